@@ -1,7 +1,7 @@
-"""The agent's cache of responses from elsewhere: the servers for a client agent, remote datacenters for a server.
+"""Caches the responses that a client agent gets from the servers, or that a server gets from remote datacenters.
 
-It serves ``?cached``, ``dns_config.use_cache`` and Connect, also during an outage: docs/reference/agent-cache.md.
-Its readers are cached_requests.py, cached_connect.py and agent/cached_lookups.py.
+The cache serves ``?cached``, ``dns_config.use_cache`` and Connect, even during an outage
+(docs/reference/agent-cache.md). It is used by cached_requests.py, cached_connect.py and agent/cached_lookups.py.
 
 An entry is a response body. It is fetched through the agent's own API, with ``stale`` in place of ``cached``, so
 forwarding, ``?dc=`` and ACLs need no second implementation.
@@ -42,18 +42,22 @@ T = TypeVar("T")
 
 ENTRIES_MAX = 4096
 EMPTY_ENTRIES_MAX = 256
-"""A server looks at the query for a missing node again after each change of any node or service."""
+"""The maximum number of entries with an empty result.
+
+Refreshing them is costly: a server evaluates the blocking query for a missing node again whenever any node or service
+changes.
+"""
 VITAL_ENTRIES_MAX = 1024
 BYTES_MAX = 128 * 1024 * 1024
 COPIES = 3
-"""Of a body: as it is, as rows of the stream, and what is derived from it."""
+"""The copies of a body that count towards an entry's size: the body, the streamed rows, and values derived from it."""
 
 IDLE_SECONDS = 20 * 60.0
-"""An entry that nobody has read for so long is kept, but no longer refreshed."""
+"""The time without a read after which an entry is no longer refreshed. The entry stays in the cache."""
 VITAL_IDLE_SECONDS = 72 * 3600.0
-"""A vital entry that nobody has read for so long is dropped."""
+"""The time without a read after which an entry that Connect depends on (``CacheKey.vital``) is evicted."""
 PATIENCE_SECONDS = 1.0
-"""How long a read waits for a fetch if an older result will do."""
+"""How long a read waits for a fetch if it may fall back to an older result."""
 RETRY = RetryPolicy(1.0, 8.0, jitter=0.5)
 """The backoff after fetches that failed, or that returned at once with nothing new."""
 
@@ -61,12 +65,14 @@ log = logging.getLogger("agent.cache")
 
 
 class CacheKey(NamedTuple):
-    """A read. ``refreshes``: it supports blocking queries, which keep it fresh. ``client``: the address that the result
-    may depend on. ``translated``: with WAN addresses, whatever ``translate_wan_addrs`` is now.
+    """The description of a read that identifies its entry in the agent cache.
 
-    ``vital``: Connect services need it for each connection, and an old result may let the wrong one in. It is refreshed
-    as long as it is kept, whatever the rate limits, each fetch sees all earlier writes if there is a leader, and it is
-    evicted last.
+    - ``refreshes``: the endpoint supports blocking queries, which keep the entry fresh in the background.
+    - ``client``: the client's address, if the result may depend on it.
+    - ``translated``: the result has WAN addresses, regardless of the current value of ``translate_wan_addrs``.
+    - ``vital``: Connect services need the result for each connection, and an outdated result may admit the wrong one.
+      Such an entry is refreshed for as long as it is cached, regardless of rate limits, and is evicted last. While
+      there is a leader, each fetch sees all earlier writes.
     """
 
     path: bytes
@@ -79,7 +85,7 @@ class CacheKey(NamedTuple):
 
 
 class CachedResult:
-    """A successful response."""
+    """A successful response in the cache, with the values that readers have derived from its body."""
 
     __slots__ = ("_derived", "body", "head", "index", "info")
 
@@ -88,7 +94,10 @@ class CachedResult:
         self._derived: dict[Hashable, asyncio.Future[Any]] = {}
 
     async def derived(self, name: Hashable, make: Callable[[bytes], Awaitable[T]]) -> T:
-        """What ``make`` gives for the body. All readers share it. After an exception, the next one tries again."""
+        """Returns the result of ``make(body)``, computed once for all readers and cached under ``name``.
+
+        If ``make`` raises an exception, the next reader tries again.
+        """
         made = self._derived.get(name)
         if made is None or (made.done() and made.exception() is not None):
             made = self._derived[name] = asyncio.ensure_future(make(self.body))
@@ -96,9 +105,12 @@ class CachedResult:
 
 
 class CacheEntry:
-    """``error``: of the last fetch, if that failed. ``valid_at``: until when the result is known to have been current;
-    None while it is being refreshed. ``checked_at``: when the token last was; None while a stream sees to that.
-    ``is_borrowed``: the result was fetched for another client's address, and only serves during an outage.
+    """The cached result of one read, and the state of the task that fetches it.
+
+    - ``error``: the response to the last fetch, if that fetch failed.
+    - ``valid_at``: the last time at which the result was known to be current; None while refreshes keep it current.
+    - ``checked_at``: when a fetch last checked the ACL token; None for a stream, whose server keeps checking the token.
+    - ``is_borrowed``: the result was fetched for another client address, and is served only during an outage.
     """
 
     def __init__(self, key: CacheKey, rate: RateLimit | None) -> None:
@@ -113,12 +125,15 @@ class CacheEntry:
         self.size = 0
         self.task: asyncio.Task[None] | None = None
         self.is_blocked = self.has_outcome = False
-        """Whether the task waits for a change, and whether it has had a result or an error."""
+        """Whether the fetch task is waiting in a blocking query, and whether it has produced a result or an error."""
         self.watchers: dict[Wake, None] = {}
 
 
 class Found(NamedTuple):
-    """``age``: in seconds; None if the result was fetched for this read."""
+    """The result of a successful cache lookup.
+
+    ``age`` is in seconds. It is None for a cache miss, that is, if the result was fetched for this read.
+    """
 
     entry: CacheEntry
     result: CachedResult
@@ -126,7 +141,10 @@ class Found(NamedTuple):
 
 
 class CacheWatch:
-    """A ``WatchHandle``. Once cancelled, it no longer refers to its reader, so no reference cycle remains."""
+    """The handle that cancels a watch on a cache entry.
+
+    Once cancelled, it drops its reference to the reader, so that no reference cycle remains.
+    """
 
     def __init__(self, cancel: Callable[[], None]) -> None:
         self._cancel: Callable[[], None] | None = cancel
@@ -138,18 +156,24 @@ class CacheWatch:
 
 
 class AgentCache:
-    """``send`` handles a request without the cache, and with or without ``translate_wan_addrs``."""
+    """An LRU cache of API responses, which background tasks keep fresh with blocking queries or streams.
+
+    ``send`` performs a request without the cache. Its second argument is the value of ``translate_wan_addrs`` to use.
+    """
 
     def __init__(self, api: Api, send: Callable[[Request, bool], Answer]) -> None:
         self._api = api
         self._now = api.clock.monotonic
         self._send = send
         self._entries: OrderedDict[CacheKey, CacheEntry] = OrderedDict()
-        """The least recently read first."""
+        """All entries, least recently read first."""
         self._empty: dict[CacheKey, None] = {}
-        """These are evicted first, because anybody can ask for any number of names that do not exist."""
+        """The keys of entries with an empty result.
+
+        They are evicted first, because anybody can ask for any number of names that do not exist.
+        """
         self._vital: OrderedDict[CacheKey, None] = OrderedDict()
-        """The least recently read first."""
+        """The keys of the entries that Connect depends on, least recently read first."""
         self.size = 0
         self._tasks = Tasks(reported_as("refreshing the cache"))
         self.stop = self._tasks.stop
@@ -160,10 +184,11 @@ class AgentCache:
     async def get(
         self, key: CacheKey, control: CacheControl, *, patient: bool, current: bool = False
     ) -> Found | Response:
-        """The result, or the error response.
+        """Returns the cached result of a read, fetching it if necessary, or the error response of a failed fetch.
 
-        ``control`` applies to reads that are not refreshed. ``patient``: it waits for the fetch of such a read even if
-        ``stale-if-error`` would allow the old result. ``current``: a fetch for this read sees all earlier writes.
+        ``control`` applies only to entries that are not refreshed in the background. With ``patient``, the call waits
+        for the fetch of such an entry to end, even if ``stale-if-error`` would allow the old result. With ``current``,
+        a fetch that this call starts sees all earlier writes.
         """
         entry = self._entry(key)
         is_fresh = entry.result is not None and self._is_fresh(entry, control)
@@ -191,7 +216,10 @@ class AgentCache:
         return 0.0 if entry.valid_at is None else self._now() - entry.valid_at
 
     def watch(self, entry: CacheEntry, wake: Wake) -> CacheWatch:
-        """Calls ``wake`` after each result or error. Until ``cancel``, even an evicted entry is fetched."""
+        """Calls ``wake`` each time the entry gets a result or an error, and starts fetching the entry if necessary.
+
+        Fetching continues until the watch is cancelled, even if the entry is evicted.
+        """
         entry.watchers[wake] = None
         if entry.task is None:
             entry.has_outcome = False
@@ -210,9 +238,11 @@ class AgentCache:
         return self.age(entry) < min(control.max_age, AGE_SECONDS_MAX)
 
     def _check_token(self, entry: CacheEntry) -> None:
-        """A blocking query does not return when permissions change, so it is repeated after the token TTL.
+        """Fetches the entry again once the ACL token TTL has passed, so that the server checks the token again.
 
-        The reader does not wait for that. The entry reveals nothing new: each change was authorized when it was sent.
+        This is needed because a blocking query does not return when permissions change. The reader does not wait for
+        the fetch. The cached result reveals nothing new, since each change in it was authorized when the server sent
+        it.
         """
         acl = self._api.config.acl
         is_due = entry.checked_at is not None and self._now() - entry.checked_at >= acl.token_ttl_seconds
@@ -240,6 +270,7 @@ class AgentCache:
         return entry
 
     def _borrow(self, entry: CacheEntry) -> None:
+        """Seeds a new entry with the result of the same read from another client address, for use during an outage."""
         key = entry.key
         for other in reversed(self._entries.values()):
             if other.key.path == key.path and other.result is not None and other.key._replace(client=key.client) == key:
@@ -289,7 +320,11 @@ class AgentCache:
         self._announce(entry)
 
     def _fail(self, entry: CacheEntry, error: Response) -> None:
-        """A result outlasts an outage, but no refusal, such as that of a deleted token."""
+        """Records a failed fetch, and wakes the entry's watchers.
+
+        The cached result survives an outage (5xx or 429). It is dropped after any other error, such as the 403 for a
+        deleted token.
+        """
         log.debug("Cannot fetch a cached read", extra=pairs(path=to_text(entry.key.path), error=to_text(error.body)))
         entry.error, entry.checked_at = error, self._now()
         self._start_aging(entry)
@@ -316,7 +351,11 @@ class AgentCache:
         entry.task = self._tasks.supervise("cache refresh", partial(self._refresh, entry), log)
 
     async def _refresh(self, entry: CacheEntry) -> None:
-        """A stream that ends or loses its server is reopened at once. A second end within a second backs off."""
+        """Fetches an entry, and keeps it fresh if it supports that, until it becomes idle or loses its result.
+
+        A stream that ends or loses its server is reopened at once. If it ends again within a second, the task backs
+        off.
+        """
         index, failures, was_lost = 0, 0, False
         while True:
             if entry.rate is not None and not entry.rate.take(self._now()):
@@ -330,7 +369,7 @@ class AgentCache:
                 index = 0
                 if isinstance(error, RpcError) and (not was_lost or self._now() - began > RETRY.first_seconds):
                     was_lost = True
-                    continue  # the server was lost or left during its response, and the next one is asked
+                    continue  # The server failed or left while it responded, so try the next server.
                 self._fail(entry, error_response(error))
             entry.is_blocked = False
             idle_seconds = VITAL_IDLE_SECONDS if entry.key.vital else IDLE_SECONDS
@@ -350,10 +389,11 @@ class AgentCache:
             self._evict(entry)
 
     async def _fetch(self, entry: CacheEntry, index: int) -> int:
-        """One request, which blocks unless ``index`` is 0. Returns the index for the next one.
+        """Sends one request for the entry, stores the outcome, and returns the index for the next request.
 
-        A server that cannot stream this read ignores ``SUBSCRIBE``, so mixed versions need no negotiation. A stream
-        ends after ten minutes, like a blocking query, so that the next request can follow a rebalancing.
+        The request blocks unless ``index`` is 0. It also asks for a stream of changes. A server that cannot stream this
+        read ignores the ``SUBSCRIBE`` header, so mixed versions need no negotiation. A stream ends after ten minutes,
+        like a blocking query, so that the next request can go to another server after a rebalancing.
         """
         request = _request(entry.key, index)
         if entry.wants_current or entry.key.vital:
@@ -369,7 +409,7 @@ class AgentCache:
                     async for at, body in read_stream(pieces):
                         self._store(entry, CachedResult(body, response.head, replace(response.info, index=at)))
             finally:
-                self._start_aging(entry)  # the next stream may take long to begin
+                self._start_aging(entry)  # The result may get stale, since the next stream may take long to begin.
             return 0
         result = CachedResult((await buffered(response)).body, response.head, response.info)
         if entry.key.vital and entry.result is not None and _is_behind(result, entry.result):
@@ -379,12 +419,18 @@ class AgentCache:
 
 
 def _is_behind(new: CachedResult, old: CachedResult) -> bool:
-    """Whether a server has missed a change. With a leader, a lower index means that the state was replaced."""
+    """Returns whether the new result comes from a leaderless server that lags behind the cached result.
+
+    If the server has a leader, a lower index means instead that the state was replaced, for example by a restore.
+    """
     return new.index < old.index and new.info.known_leader is False
 
 
 def _request(key: CacheKey, index: int) -> Request:
-    """Any server may respond, so the cache fills and follows changes without a leader, too."""
+    """Builds the request that fetches a cache entry.
+
+    It is a stale read, which any server may answer, so the cache is filled and refreshed even without a leader.
+    """
     parameters = [*key.parameters, (b"stale", b"")]
     headers = {b"x-consul-token": key.token.encode("utf-8", "surrogateescape")} if key.token else {}
     if key.refreshes:

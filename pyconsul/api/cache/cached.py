@@ -1,10 +1,10 @@
-"""Reads with ``?cached``: the headers, and what a server does for its own datacenter.
+"""Parses the headers of ``?cached`` reads, and emulates the agent cache on a server for its own datacenter.
+
+A server needs no separate cache: it has the whole state in memory, and replication keeps that fresh. It serves a
+repeated request as a stale read, and reports a hit in ``X-Cache``. Only the responses of prepared queries are stored.
+Responses from other agents are cached by agent_cache.py.
 
 See docs/reference/agent-cache.md, "Cached reads".
-
-A server has the whole state in memory, and replication keeps it fresh: that is its cache. A repeated request is served
-from it as a stale read, and ``X-Cache`` reports a hit. Only the responses of prepared queries are kept.
-For all that comes from elsewhere there is agent_cache.py.
 """
 
 from __future__ import annotations
@@ -20,24 +20,30 @@ from pyconsul.system.clock import Clock
 
 REQUESTS_MAX = 10_000
 AGE_SECONDS_MAX = 3 * 24 * 3600.0
-"""Of a response that is not refreshed."""
+"""The maximum age of a cached response that is not refreshed in the background."""
 
 FILLS_CACHE = b"Fills-Cache"
-"""Header of a stale read that should be current if there is a leader. Format 4; older servers ignore it."""
+"""The header with which an agent's cache asks that its stale read see all earlier writes if there is a leader.
+
+It is part of data format 4. Older servers ignore it.
+"""
 
 _is_integer = re.compile(r"[+-]?[0-9]+").fullmatch
 _directives = re.compile(r",\s*+((?:max-age|must-revalidate|stale-if-error)[^,]*)").findall
 
 
 class CacheControl(NamedTuple):
-    """The oldest acceptable cached response, in seconds: in general (0: revalidate), and if the fetch fails."""
+    """The limits that a Cache-Control header puts on the age of a cached response, in seconds.
+
+    ``max_age`` is the normal limit, where 0 forces a new fetch. ``stale_if_error`` is the limit if that fetch fails.
+    """
 
     max_age: float = math.inf
     stale_if_error: float = 0.0
 
 
 def parse_cache_control(header: str) -> CacheControl:
-    """Raises CallerError for a bad number."""
+    """Parses a request's Cache-Control header. Raises CallerError if a directive has an invalid number."""
     max_age, stale_if_error = CacheControl()
     for directive in _directives("," + header.lower()):
         name, has_value, number = directive.strip().partition("=")
@@ -53,7 +59,10 @@ def parse_cache_control(header: str) -> CacheControl:
 
 
 class SeenRequests:
-    """Hashes of the cache keys of recent requests. The oldest are evicted first."""
+    """A set of recent requests, by which a server decides whether to report a ``?cached`` read as a hit.
+
+    It stores hashes of the cache keys, and evicts the oldest first.
+    """
 
     __slots__ = ("_hashes",)
 
@@ -72,7 +81,7 @@ class SeenRequests:
 
 
 class ResponseCache:
-    """Response bodies with their creation time, by request and permissions."""
+    """A cache of the responses to prepared queries with their creation times, keyed by request and permissions."""
 
     BYTES_MAX = 2 * 1024 * 1024
 
@@ -81,7 +90,7 @@ class ResponseCache:
         self._cache: Cache[tuple[bytes, float, bool]] = Cache(self.BYTES_MAX)
 
     def find(self, key: Hashable, version: Hashable) -> tuple[bytes, float, bool] | None:
-        """The body, its age in seconds, and whether it came from a remote datacenter."""
+        """Returns the cached body, its age in seconds, and whether it is from a remote datacenter; None for a miss."""
         body, created, is_remote = self._cache.find(key, version) or (b"", 0.0, False)
         age = self._now() - created
         return (body, age, is_remote) if body and age < AGE_SECONDS_MAX else None

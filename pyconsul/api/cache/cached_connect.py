@@ -1,6 +1,6 @@
-"""Serves ``/v1/agent/connect/…`` from a client agent's cache. docs/reference/agent-cache.md, "Connect".
+"""Serves ``/v1/agent/connect/…`` from a client agent's cache. See docs/reference/agent-cache.md, "Connect".
 
-Both functions are an ``Endpoint.from_cache``, and may raise CallerError.
+``_roots`` and ``_authorize`` are used as ``Endpoint.from_cache``, and may raise CallerError.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ from pyconsul.server.backend import ReadMode
 
 
 def _roots(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> Answer:
-    """They need no permission, so all tokens share the entry of the own datacenter."""
+    """Serves the Connect CA roots from the cache, or forwards the request if it is a consistent read.
+
+    Reading the roots needs no permission, so all tokens share one cache entry for the local datacenter.
+    """
     call.options = read_options(call)
     if call.options.mode is ReadMode.CONSISTENT:
         return forward()
@@ -34,7 +37,10 @@ def _roots(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> Answ
 
 
 def _authorize(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> Answer:
-    """The token is checked here, with the down policy, and by the server for each fetch."""
+    """Authorizes a Connect connection from the cached intention decisions for its target service.
+
+    This agent checks the request's token, subject to the ACL down policy. The server also checks it for each fetch.
+    """
     if read_options(call).mode is ReadMode.CONSISTENT:
         return forward()
     reject_tenancy(call)
@@ -46,7 +52,8 @@ def _authorize(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> 
         key = CacheKey(DECISIONS.encode(), ((b"name", connection.target.encode()),), call.effective_token, vital=True)
         found = await cache.get(key, CacheControl(), patient=True)
         if isinstance(found, Response):
-            # An older server has no such path, and a token may be allowed to authorize but not to read intentions.
+            # Forward the request after a 4xx: an older server lacks the endpoint for decisions, and a token may be
+            # allowed to authorize connections but not to read intentions.
             return forward() if found.status < 500 else found
         known = await found.result.derived(Decisions, _decode)
         return json_response(known.decide(connection), info=with_cache_status(NO_INFO, found.age))
@@ -62,4 +69,4 @@ async def _decode(body: bytes) -> Decisions:
 
 
 FROM_CACHE = {AUTHORIZE: _authorize, AGENT_ROOTS: _roots}
-"""The paths below ``/v1/agent/`` whose data only servers have."""
+"""The cache handlers for those paths below ``/v1/agent/`` whose data only servers have."""

@@ -1,4 +1,4 @@
-"""Serves requests with ``?cached`` from the agent's cache. docs/reference/agent-cache.md, "Cached reads"."""
+"""Serves requests with ``?cached`` from the agent's cache. See docs/reference/agent-cache.md, "Cached reads"."""
 
 from __future__ import annotations
 
@@ -35,7 +35,11 @@ _LEVEL = b'"ConsistencyLevel":"%b","NotModified":false'
 
 
 def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[str]) -> Answer | None:
-    """``parameters``: those that the endpoint takes. None for an invalid request, whose error the endpoint knows."""
+    """Serves a ``?cached`` request from the agent cache.
+
+    ``parameters`` names the query parameters that the endpoint accepts. Returns None for an invalid request, so that
+    the endpoint reports the error itself.
+    """
     try:
         call.options = read_options(call)
         reject_tenancy(call)
@@ -45,7 +49,8 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
         return None
     selectors = tuple(pair for pair in call.query.selectors if pair[0] != b"passing")
     refreshes = "index" in parameters
-    is_query = path.startswith(b"/v1/query/")  # it may fail over, and sort by the client's address
+    # A prepared query may fail over to another datacenter, and may sort its result by distance from the client.
+    is_query = path.startswith(b"/v1/query/")
     translated = call.caller.settings.translate_wan_addrs and (is_query or bool(call.datacenter))
     client = client_address(call) if is_query else ""
     key = CacheKey(path, selectors, call.effective_token, refreshes, client, translated)
@@ -55,7 +60,7 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
 async def cached_response(
     cache: AgentCache, call: Call, key: CacheKey, control: CacheControl, *, passing: bool = False
 ) -> Answer:
-    """The entry as a response. A blocking query waits in the cache."""
+    """Responds with the cache entry for ``key``. A blocking query waits locally until the entry changes."""
     found = await cache.get(key, control, patient=True, current=call.options.mode is not ReadMode.STALE)
     if isinstance(found, Response):
         return found
@@ -66,7 +71,7 @@ async def cached_response(
 
 
 class _BlockedOnCache:
-    """A ``BlockingQuery``. It goes on waiting during an outage."""
+    """A blocking query that waits for a cache entry to change. It keeps waiting while the servers are unreachable."""
 
     def __init__(self, cache: AgentCache, found: Found, options: ReadOptions, passing: bool) -> None:
         self._cache = cache
@@ -91,18 +96,24 @@ class _BlockedOnCache:
 
 
 async def _response(result: CachedResult, age: float | None, mode: ReadMode, passing: bool) -> Response:
-    """As in Consul, it names the consistency mode of the request, not that of the fetch."""
+    """Builds the HTTP response from a cached result.
+
+    As in Consul, the response reports the consistency mode of the client's request, not that of the cache's fetch.
+    """
     info = result.info
     if info.consistency == ReadMode.STALE.value:
         info = replace(info, consistency=mode.value)
     body = await result.derived(PASSING, _passing_rows) if passing else result.body
-    if body.startswith(b"{"):  # the result of a prepared query repeats it
+    if body.startswith(b"{"):  # A prepared query's result also has the consistency mode in its body.
         body = body.replace(_LEVEL % b"stale", _LEVEL % mode.value.encode())
     return Response(200, body, result.head, True, with_cache_status(info, age))
 
 
 async def _passing_rows(body: bytes) -> bytes:
-    """The instances whose checks all pass. One entry serves requests with and without ``passing``."""
+    """Filters a JSON list of service instances down to those whose checks all pass.
+
+    Filtering here lets one cache entry serve requests with and without ``?passing``.
+    """
     return b"[%b]" % b",".join([row async for row in in_steps(raw_items(body)) if _passes(row)])
 
 
