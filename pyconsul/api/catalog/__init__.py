@@ -1,4 +1,4 @@
 """Endpoints for service discovery: catalog, health, prepared queries and network coordinates.
 
-Endpoint modules export ``ROUTES``. ``reads`` has the query classes that they and ``mesh`` share.
+Endpoint modules export ``ROUTES``. ``queries`` has the query classes that they and ``mesh`` share.
 """

@@ -1,4 +1,4 @@
-"""Serializes nodes, services and checks, and makes them of requests. docs/reference/http/catalog.md."""
+"""Serializes nodes, services and checks, and builds them from request bodies. See docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 
@@ -29,8 +29,9 @@ def serialize_health(health: Health) -> dict[str, Any]:
 
 NODE_FORMS = Forms(serialize_node, reply_converter(NODE))
 INSTANCE_FORMS = Forms(serialize_instance, reply_converter(INSTANCE))
-# A Consul agent registers again whatever differs from its own records, and for it nil differs from empty. Its tags are
-# stored as it sent them, and its TaggedAddresses are never nil.
+# RPC replies must keep nil and empty apart, because a Consul agent registers a service again if the catalog's copy
+# differs from its own even in that. So tags are returned as the agent sent them, and TaggedAddresses, which are never
+# nil in a Consul agent, are always a map.
 _AS_REGISTERED = SERVICE.view(Tags={"empty": None}, TaggedAddresses={"omit": False, "empty": {}})
 SERVICE_FORMS = Forms(serialize_service, reply_converter(_AS_REGISTERED))
 CHECK_FORMS = Forms(serialize_check, reply_converter(CHECK.view(ServiceTags={"empty": None})))
@@ -48,12 +49,12 @@ HEALTH_FORMS = Forms(serialize_health, _health_in_reply)
 
 
 def node_of(given: dict[str, Any], datacenter: str) -> Node:
-    """A node from the fields of NODE."""
+    """Builds a node record from the parsed NODE fields of a request."""
     return Node(**{"id": "", "node": "", "address": "", **given, "datacenter": given.get("datacenter") or datacenter})
 
 
 def service_of(given: dict[str, Any], node: str) -> Service:
-    """A service from the fields of SERVICE. The ID defaults to the name."""
+    """Builds a service record from the parsed SERVICE fields of a request. The ID defaults to the name."""
     fields = dict(given)
     weights = fields.pop("weights", {"Passing": 1, "Warning": 1})
     name = fields.setdefault("service", "")
@@ -68,14 +69,17 @@ def service_of(given: dict[str, Any], node: str) -> Service:
 
 
 def with_valid_weights(service: Service) -> Service:
-    """The service, with default weights in place of invalid ones."""
+    """Returns the service, with both weights reset to their default if either is invalid."""
     if 1 <= service.weights_passing <= WEIGHT_MAX and 0 <= service.weights_warning <= WEIGHT_MAX:
         return service
     return msgspec.structs.replace(service, weights_passing=1, weights_warning=1)
 
 
 def check_of(given: dict[str, Any]) -> Check:
-    """A check from the fields of CHECK. The ID defaults to the name, the status to critical."""
+    """Builds a check record from the parsed CHECK fields of a request.
+
+    The ID defaults to the name, and the status to critical.
+    """
     name = given.get("name", "")
     return Check(
         **{
@@ -89,9 +93,10 @@ def check_of(given: dict[str, Any]) -> Check:
 
 
 def with_type(check: Check) -> Check:
-    """The check with a type derived from its definition, unless it has one. For registrations, not for transactions.
+    """Returns the check with its type derived from its definition, unless it already has a type.
 
-    All types but ttl, alias and script need an interval.
+    Catalog registrations derive the type, but transactions do not. All types except ttl, alias and script need an
+    interval.
     """
     if check.type:
         return check

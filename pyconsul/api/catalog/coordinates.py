@@ -32,7 +32,10 @@ node_fields = COORDINATE.serialize
 
 
 class CoordinatesQuery:
-    """The coordinates of all nodes. All nodes are in the default segment."""
+    """A query for the coordinates of all nodes.
+
+    All nodes are in the default segment.
+    """
 
     __slots__ = ("segment",)
 
@@ -53,7 +56,7 @@ class CoordinatesQuery:
 
 
 class NodeCoordinateQuery(CoordinatesQuery):
-    """The coordinate of one node."""
+    """A query for the coordinate of one node."""
 
     __slots__ = ("node",)
 
@@ -88,7 +91,7 @@ def datacenters(call: Call) -> Response:
 
 
 def update(call: Call) -> Response:
-    """Accepts a node's coordinate. It is written later, in a batch. Coordinates of unknown nodes are dropped then."""
+    """Queues a node's coordinate for the next batched write, which drops the coordinates of unknown nodes."""
     fields = call.fields
     coord = fields.get("coord", {})
     vec = coord.get("vec", [])

@@ -1,4 +1,7 @@
-"""``/v1/health/…``. docs/reference/http/catalog.md, "Health"."""
+"""Serves ``/v1/health/…``, which lists health checks, and service instances with their checks.
+
+See docs/reference/http/catalog.md, "Health".
+"""
 
 from __future__ import annotations
 
@@ -79,13 +82,16 @@ def service(call: Call) -> CatalogQuery | StreamQuery:
 
 
 def _may_read(call: Call) -> None:
-    """Denies instead of filtering: otherwise the response would reveal whether the service exists."""
+    """Requires ``service:read`` on the service in the URL path.
+
+    The request is denied instead of filtered, because a filtered response would reveal whether the service exists.
+    """
     if not call.access.allows("service:read", call.argument):
         raise PermissionDeniedError
 
 
 def connect(call: Call) -> CatalogQuery | StreamQuery:
-    """The proxies and terminating gateways of a service, and its instances that use Connect natively."""
+    """Lists the proxies and terminating gateways of a service, and its instances that use Connect natively."""
     name = call.argument_text
 
     def watch(store: Store, wake: Wake) -> WatchHandle:
@@ -101,7 +107,7 @@ def connect(call: Call) -> CatalogQuery | StreamQuery:
 
 
 def of_kind(call: Call) -> CatalogQuery:
-    """The instances of all services of one ``kind``. For RPC only."""
+    """Lists the instances of all services of the requested ``kind``. Only RPC calls reach this handler."""
     kind = call.query.get("kind")
     return _instances(
         call,
@@ -113,7 +119,7 @@ def of_kind(call: Call) -> CatalogQuery:
 
 
 def ingress(call: Call) -> CatalogQuery:
-    """The ingress gateways that a config entry connects with the service."""
+    """Lists the instances of the ingress gateways whose config entries expose the service."""
     name = call.argument_text
 
     def watch(store: Store, wake: Wake) -> WatchHandle:
@@ -140,10 +146,11 @@ def _instances(
     version: Callable[[Store], int] | None = None,
     matches: Callable[[Service], bool] = lambda instance: True,
 ) -> CatalogQuery:
+    """Builds a query for service instances with their nodes and checks, filtered by ``?node-meta`` and ``?passing``."""
     wanted, of_peer = node_meta_filter(call.query), targets_peer(call)
 
     def own_rows(store: Store) -> Sequence[Service]:
-        only_passing(call.query)  # validates it here, so that the error response has the query's headers
+        only_passing(call.query)  # Validate ?passing here, so that an error response has the query's headers.
         return [] if of_peer else rows(store)
 
     def find(store: Store, instances: Sequence[Service]) -> Iterator[Health]:
@@ -186,12 +193,12 @@ def _checks(
 
 
 def targets_peer(call: Call) -> bool:
-    """Whether the request is for a cluster peer's data. There are no peers, so the result is empty."""
+    """Returns whether the request asks for a cluster peer's data, which is always empty since there are no peers."""
     return bool(call.query.get("peer"))
 
 
 def only_passing(query: Query) -> bool:
-    """Whether ``passing`` is set. It may have no value."""
+    """Parses the ``passing`` parameter, which counts as true if it is given without a value."""
     if "passing" not in query:
         return False
     value = query.get("passing")
@@ -202,7 +209,7 @@ def only_passing(query: Query) -> bool:
 
 
 class InstancesRead(CachedRead):
-    """Instances of a service. Unlike other reads, its error responses have no index."""
+    """An endpoint that lists service instances. Unlike those of other reads, its error responses have no index."""
 
     error_info = NO_INFO
 

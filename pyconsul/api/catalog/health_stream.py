@@ -1,8 +1,11 @@
 """Streams the change feed of a service's instances to the cache of a client agent (docs/reference/agent-cache.md).
 
 The client agent forwards an ordinary read with the header ``SUBSCRIBE``. The body of the response is then a sequence of
-MessagePack values (format 4): ``[node, service ID, JSON]`` sets an instance, with nil in place of the JSON it removes
-one, and a number is the index at which the preceding ones take effect.
+MessagePack values (data format 4):
+
+- ``[node, service ID, JSON]`` adds or replaces an instance.
+- ``[node, service ID, nil]`` removes an instance.
+- A number is the index at which the preceding changes take effect.
 """
 
 from __future__ import annotations
@@ -34,16 +37,19 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
 SUBSCRIBE = b"Subscribe"
-"""The names of an HTTP client's headers are in lower case, so none can send it. Older servers ignore it."""
+"""The header with which a client agent asks for a stream of changes. Older servers ignore it.
+
+No HTTP client can send it, because the header names of HTTP requests are converted to lower case.
+"""
 EVENT_BYTES_MAX = 4 * 1024 * 1024
 
 _pack = msgspec.msgpack.Encoder().encode
 
 
 class _Rows:
-    """The ``WireFormat``."""
+    """The wire format that encodes changes of service instances as MessagePack values for a client agent's cache."""
 
-    new_snapshot = b""  # a subscription never resumes
+    new_snapshot = b""  # These subscriptions never resume, so there is no old view to discard.
 
     def identity(self, item: Health) -> tuple[str, str]:
         return item.node.node.lower(), item.service.id.lower()
@@ -70,7 +76,7 @@ ROWS = _Rows()
 
 
 class _TaggedSubject(HealthSubject, frozen=True):
-    """Only the instances with all of ``tags``."""
+    """The subject of a subscription to those instances of a service that have all of ``tags``."""
 
     tags: frozenset[str] = frozenset()
 
@@ -83,14 +89,20 @@ class _TaggedSubject(HealthSubject, frozen=True):
 
 
 def is_subscription(call: Call) -> bool:
-    """Whether the caller takes a stream, and the feed has all that it asks for."""
+    """Returns whether to answer a health read with a stream of changes.
+
+    The caller must have asked for a stream, and may select by no other parameters than ``dc`` and ``tag``.
+    """
     if SUBSCRIBE not in call.headers or call.api.subscribe is None:
         return False
     return all(name in (b"dc", b"tag") for name, _ in call.query.selectors)
 
 
 class StreamQuery:
-    """A ``StateQuery`` that responds at once, and streams changes for the wait time. ``plain``: the ordinary query."""
+    """A query that responds at once with a service's instances, and then streams their changes until ``wait`` ends.
+
+    ``plain`` is the equivalent query without streaming.
+    """
 
     def __init__(self, call: Call, plain: CatalogQuery, *, connect: bool) -> None:
         call.options = msgspec.structs.replace(call.options, index=0)
@@ -101,7 +113,8 @@ class StreamQuery:
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         if refusal := self._call.api.consensus.health.refusal(ReadMode.STALE):
             raise detached(refusal)
-        if store.viewer is not None:  # lets the ACL filter note for the headers whether it removes anything
+        # Read the instances and their nodes once, so that the headers can say whether the ACL filter removes any.
+        if store.viewer is not None:
             catalog, name = store.catalog, self._call.argument_text
             for instance in catalog.connect_instances(name) if self._subject.connect else catalog.instances(name):
                 catalog.node(instance.node)
@@ -127,12 +140,15 @@ class StreamQuery:
         assert ending is not None
         if not isinstance(ending, ResetError | CallerError | NoLeaderError):
             raise ending
-        if not began:  # otherwise the next request learns the cause
+        if not began:  # A stream that has sent data just ends, and the client's next request gets the error.
             raise detached(ending) if isinstance(ending, CallerError) else CallerError(str(ending), 500)
 
 
 class InstanceRows:
-    """The instances that a stream has brought, sorted by node and service ID. ``size``: the bytes of their JSON."""
+    """The service instances received from a stream of changes, as JSON, sorted by node and service ID.
+
+    ``size`` is the total length of their JSON in bytes.
+    """
 
     __slots__ = ("_keys", "_rest", "_rows", "size")
 
@@ -143,7 +159,10 @@ class InstanceRows:
         self._rest = b""
 
     def apply(self, piece: bytes) -> int | None:
-        """Returns the index, if the last complete value of the piece is one. Raises DecodeError."""
+        """Applies the changes in the next chunk of the stream, and buffers an incomplete value at its end.
+
+        Returns the last complete value if it is a Raft index, or else None. Raises DecodeError for malformed data.
+        """
         values, self._rest = _unpack(self._rest + piece)
         for value in values:
             match value:
@@ -169,7 +188,10 @@ class InstanceRows:
         return _json_list(self._rows)
 
     def as_chunks(self) -> Chunks:
-        """Like ``as_json``, in steps. Changes after the first step do not show in it."""
+        """Yields the instances as one or more JSON lists, so that a long result does not block the event loop.
+
+        Changes that are applied after the first yield do not affect the result.
+        """
         if self.size <= PART_BYTES:
             yield self.as_json()
             return
@@ -183,7 +205,10 @@ def _json_list(rows: list[bytes]) -> bytes:
 
 
 async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:
-    """The index and the JSON list of all instances, after each piece that ends with an index. Raises DecodeError."""
+    """Reads a stream of changes, and yields the index and the JSON list of all instances after each update.
+
+    An update is complete when a chunk ends with an index. Raises DecodeError for malformed data.
+    """
     rows = InstanceRows()
     async for piece in pieces:
         if (index := rows.apply(piece)) is not None:
@@ -191,7 +216,10 @@ async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, 
 
 
 def _unpack(data: bytes) -> tuple[list[object], bytes]:
-    """The complete values, and the rest. An ``Unpacker`` takes too much memory for each stream to keep one."""
+    """Decodes the complete MessagePack values in ``data``, and returns them with the remaining bytes.
+
+    Each call creates its own ``Unpacker``, because keeping one per stream would take too much memory.
+    """
     unpacker, values, end = msgpack.Unpacker(read_size=len(data) + 1), [], 0
     try:
         unpacker.feed(data)

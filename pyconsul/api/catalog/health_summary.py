@@ -1,7 +1,7 @@
-"""The effect of the failing checks on services, and the checks that flap (docs/reference/http/ui.md).
+"""Summarizes how failing checks affect services, and which checks flap (docs/reference/http/ui.md).
 
-The web UI's overview and ``pyconsul health`` both show this summary, in its order. It is computed for each request,
-from one state, in time slices.
+The web UI's overview and ``pyconsul health`` both show this summary, in the order chosen here. It is computed for each
+request, from the state at one index, in short steps that do not block the event loop.
 """
 
 from __future__ import annotations
@@ -16,15 +16,19 @@ from pyconsul.state.store import Store
 from pyconsul.system.time_slices import in_batches
 
 FLAPPING_CHANGES, FLAPPING_WINDOW_MS = 4, 15 * 60_000
-"""A check flaps if its status has changed so often within this time."""
+"""The threshold for flapping: a check's status has changed at least this many times within this window."""
 
 STATES = ("Passing", "Maintenance", "Warning", "Critical")
-"""The states of an instance. It has the last one that any of its own checks, or of its node's, has."""
+"""The states of a service instance, from best to worst. It has the worst state among its own and its node's checks."""
 _PASSING, _MAINTENANCE, _WARNING, _CRITICAL = range(len(STATES))
 
 
 class ServiceEffect:
-    """``counts``: its instances, by ``STATES``. ``since``: when it lost its last passing instance, or 0."""
+    """The effect of failing checks on one service.
+
+    ``counts`` holds the number of instances in each of ``STATES``. ``since`` is the time at which the service lost its
+    last passing instance, or 0.
+    """
 
     __slots__ = ("counts", "is_selected", "name", "since")
 
@@ -36,7 +40,10 @@ class ServiceEffect:
 
 
 class CheckTimes(NamedTuple):
-    """``changes``: the newest first. ``flaps``: the number of recent changes if the check flaps, else 0."""
+    """A health check with the history of its status.
+
+    ``changes`` is ordered newest first. ``flaps`` is the number of recent changes if the check flaps, or else 0.
+    """
 
     check: Check
     changes: list[StatusChange]
@@ -44,15 +51,19 @@ class CheckTimes(NamedTuple):
 
 
 def check_times(check: Check, changes: list[StatusChange], now_ms: int) -> CheckTimes:
-    """A change may lie in the future, because it has the time of the leader's clock."""
+    """Combines a check with its status changes, and determines whether it flaps.
+
+    A change may seem to lie in the future, because its timestamp comes from the leader's clock.
+    """
     recent = sum(not each.registered and abs(now_ms - each.at) < FLAPPING_WINDOW_MS for each in changes)
     return CheckTimes(check, changes, recent if recent >= FLAPPING_CHANGES else 0)
 
 
 class HealthSummary:
-    """Of the state at its creation. ``service``, ``node``: if not empty, only what concerns these.
+    """A summary of the unhealthy services and checks, as of the moment at which this object is created.
 
-    When ``steps`` has ended, ``services`` has the affected services and ``checks`` those that fail or flap.
+    If ``service`` or ``node`` is not empty, the summary is limited to that service or node. Once ``steps`` is
+    exhausted, ``services`` holds the affected services, and ``checks`` the checks that fail or flap.
     """
 
     def __init__(self, store: Store, acl_filter: AclFilter, now_ms: int, service: str, node: str) -> None:
@@ -68,14 +79,17 @@ class HealthSummary:
         self._service, self._node = service.lower(), node.lower()
         self._noted: list[CheckTimes] = []
         self._states: dict[Key, int] = {}
-        """By instance, the worst state of its own checks if one fails. A node's checks have an empty instance ID."""
+        """The worst state among the failing checks, by node and service ID. Node checks have an empty service ID."""
         self._of_service: set[Key] = set()
         """The keys of the instances of ``service``, and of their nodes."""
         self._effects: dict[str, ServiceEffect] = {}
         self._ranked: list[tuple[bool, bool, float, str]] = []
 
     def steps(self) -> Iterator[bytes]:
-        """Each step takes a few milliseconds at most. Entries may be applied between them."""
+        """Computes the summary, yielding after every few milliseconds of work.
+
+        Raft log entries may be applied between the steps.
+        """
         yield from in_batches(self._all_checks, self._note_checks)
         if self._noted:
             yield from in_batches(self._instances, self._count_instances)
@@ -96,7 +110,10 @@ class HealthSummary:
                 self._noted.append(times)
 
     def _may_flap(self, packed: bytes) -> bool:
-        """A shortcut that spares most passing checks the decoding of their changes."""
+        """Returns whether a check's packed status history is long and recent enough that the check might flap.
+
+        This cheap test avoids decoding the history of most passing checks.
+        """
         is_long = len(packed) >= FLAPPING_CHANGES * CHANGE.size
         return is_long and self._now_ms - CHANGE.unpack_from(packed)[0] < FLAPPING_WINDOW_MS
 
@@ -106,7 +123,8 @@ class HealthSummary:
             if self._service not in ("", name):
                 continue
             if not self._is_readable(instance):
-                self._losses.pop(name, None)  # that time may be of an instance that the token does not see
+                # Hide the start of the service's outage: it may stem from an instance that the token may not read.
+                self._losses.pop(name, None)
                 continue
             own, of_node = (node, instance.id.lower()), (node, "")
             effect = self._effects.get(name) or self._effects.setdefault(name, ServiceEffect(instance.service))
@@ -118,7 +136,8 @@ class HealthSummary:
     def _is_readable(self, instance: Service) -> bool:
         if self._acl_filter is None:
             return True
-        node = (self._catalog.node(instance.node) or instance).node  # the node's own row may have another case
+        # The node's own record may spell the node name in a different letter case.
+        node = (self._catalog.node(instance.node) or instance).node
         return self._acl_filter.allows("node:read", node) and self._acl_filter.service(instance) is not None
 
     def _is_listed(self, times: CheckTimes) -> bool:
@@ -130,7 +149,11 @@ class HealthSummary:
         )
 
     def _rank_services(self, names: Sequence[str]) -> None:
-        """Outages come first, the newest one first. Degraded services follow, by the share of passing instances."""
+        """Computes the sort keys of the services that are down or degraded.
+
+        Services without a passing instance come first, starting with the newest outage. Degraded services follow, by
+        their share of passing instances.
+        """
         for name in names:
             effect = self._effects[name]
             passing, _, warning, critical = effect.counts
@@ -142,7 +165,7 @@ class HealthSummary:
 
 
 def _state_of_failing(check: Check) -> int:
-    """A status that Consul does not define counts as critical."""
+    """Classifies a failing check as maintenance, warning or critical. An unknown status counts as critical."""
     if check.check_id == NODE_MAINTENANCE or check.check_id.startswith(SERVICE_MAINTENANCE):
         return _MAINTENANCE
     return _WARNING if check.status == WARNING else _CRITICAL

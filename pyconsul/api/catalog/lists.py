@@ -1,4 +1,4 @@
-"""``/v1/catalog/…``: nodes and services. docs/reference/http/catalog.md."""
+"""Serves the reads below ``/v1/catalog/``, which list nodes and services. See docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 
@@ -40,9 +40,12 @@ NO_SERVICES: dict[str, Any] = {}
 NO_NODE = {"Node": None, "Services": None}
 _NODE_NAMES = "|".join(field.name for field in NODE_IN_INSTANCE)
 _NODE_SELECTOR = re.compile(rf'(?<!\.)\b({_NODE_NAMES})\b|"(/\w*)?\\')
-"""Found in every filter of instances that selects on their nodes. An escape in a JSON pointer may hide such a name."""
+"""A pattern that matches every ``?filter`` on service instances that uses a field of their nodes.
+
+It also matches an escape in a JSON pointer, because the escape may hide the name of such a field.
+"""
 ID_PREFIX_MIN = 8
-"""A shorter text that finds no node, such as ``db1``, is taken for a name."""
+"""The length from which a name that matches no node may count as a node ID prefix, so that ``db1`` does not."""
 
 
 def nodes(call: Call) -> CatalogQuery:
@@ -63,7 +66,7 @@ def nodes(call: Call) -> CatalogQuery:
 
 
 def services(call: Call) -> CatalogQuery:
-    """The names of all services, each with the tags of its instances."""
+    """Lists the names of all services, each with the tags of its instances."""
     wanted, body_format = node_meta_filter(call.query), call.body_format
     reads_nodes = bool(wanted or _NODE_SELECTOR.search(call.filter))
     tables = ("services", "nodes") if reads_nodes else ("services",)
@@ -99,7 +102,10 @@ def services(call: Call) -> CatalogQuery:
 
 
 def _name_with_tags(api: Api, store: Store, name: str) -> Chunks:
-    """``{"name":["tag"]}`` of one service. Cached per service, because usually only one of many has changed."""
+    """Encodes one service's name and tags as ``{"name":["tag"]}``.
+
+    The result is cached per service, because usually only one of many services has changed.
+    """
 
     def encode(store: Store) -> Chunks:
         tags = Tags()
@@ -110,7 +116,7 @@ def _name_with_tags(api: Api, store: Store, name: str) -> Chunks:
 
 
 class Tags:
-    """The tags of services, in the order in which they were found."""
+    """A collector of the distinct tags of each service, in the order in which they first appear."""
 
     def __init__(self) -> None:
         self._by_name: dict[str, dict[str, None]] = {}
@@ -141,7 +147,7 @@ def service(call: Call) -> CatalogQuery:
 
 
 def connect(call: Call) -> CatalogQuery:
-    """The proxies and terminating gateways of a service, and its instances that use Connect natively."""
+    """Lists the proxies and terminating gateways of a service, and its instances that use Connect natively."""
     name = call.argument_text
     return _instances(
         call,
@@ -153,7 +159,7 @@ def connect(call: Call) -> CatalogQuery:
 
 
 def at_address(call: Call) -> CatalogQuery:
-    """The instances with this service address. For RPC only."""
+    """Lists the instances that have the requested service address. Only RPC calls reach this handler."""
     address = call.argument_text
     return _instances(
         call,
@@ -172,7 +178,7 @@ def _instances(
     version: Callable[[Store], int] | None = None,
     matches: Callable[[Service], bool] = lambda service: True,
 ) -> CatalogQuery:
-    """Service instances with their nodes, filtered by ``node-meta``."""
+    """Builds a query for service instances with their nodes, filtered by ``node-meta``."""
     wanted = node_meta_filter(call.query)
 
     def find(store: Store, services: Sequence[Service]) -> Iterator[Instance]:
@@ -194,7 +200,7 @@ def node(call: Call) -> CatalogQuery:
 
 
 def node_services(call: Call) -> CatalogQuery:
-    """Like ``node``, with a list of services instead of a map."""
+    """Reads a node with its services as a list, whereas ``node`` returns them as a map."""
 
     def serialize(instances: Iterable[Service]) -> list[Any]:
         if is_merged(call):
@@ -215,7 +221,10 @@ def _node(
     missing: Any = None,
     by_id: bool = False,
 ) -> CatalogQuery:
-    """``by_id``: the ACL filter goes by the service's ID instead of its name, as in Consul."""
+    """Builds the query for one node, given by name or ID, and its services.
+
+    With ``by_id``, the ACL filter checks each service's ID instead of its name, as in Consul.
+    """
     name, body_format = call.argument_text, call.body_format
 
     def found(store: Store) -> Node | None:
@@ -225,7 +234,8 @@ def _node(
         catalog = store.catalog
         if found(store) is not None:
             return catalog.node_services_index
-        # Without a deregistration, a node can lose its ID, or get a letter case that hides it from the token.
+        # A node can vanish from this query without being deregistered: its ID may change, or its name may change to a
+        # letter case that the token may not read. Only the index of the nodes table covers these cases.
         is_id = len(name) >= ID_PREFIX_MIN and may_be_node_id(name)
         return catalog.nodes_index if is_id or store.viewer is not None else catalog.missing_node_index
 

@@ -1,4 +1,4 @@
-"""ACL enforcement for catalog writes. docs/reference/http/catalog.md."""
+"""ACL enforcement for catalog writes. See docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ Requirement = tuple[str, str | bytes]
 
 
 def may_register(access: ResolvedToken, catalog: Catalog, command: Register) -> None:
-    """Raises CallerError (403). A registration that leaves the node unchanged needs no ``node:write``."""
+    """Checks that the token may make a catalog registration, and raises CallerError (403) if not.
+
+    ``node:write`` is not needed for a node that the registration leaves unchanged.
+    """
     name, service = command.node.node, command.service
     if _changes_node(catalog, command.node, command.skip_node_update):
         for needed in for_node(catalog, command.node):
@@ -35,12 +38,15 @@ def may_register(access: ResolvedToken, catalog: Catalog, command: Register) -> 
             access.require("node:write", name)
         elif service is None or service.id.lower() != check.service_id.lower():
             of = catalog.service(name, check.service_id)
-            if of is not None:  # without it, the command will fail
+            if of is not None:  # If the service does not exist, the registration fails anyway.
                 access.require("service:write", of.service)
 
 
 def for_node(catalog: Catalog, node: Node) -> Iterator[Requirement]:
-    """The permissions to write a node. If another node has its ID, that one is removed, so it counts too."""
+    """Yields the permissions that are needed to write a node.
+
+    If a node of another name has the same ID, the write removes that node, so it needs permission on that node too.
+    """
     yield "node:write", node.node
     other = catalog.node_by_id(node.id) if node.id else None
     if other is not None and other.node.lower() != node.node.lower():
@@ -48,7 +54,7 @@ def for_node(catalog: Catalog, node: Node) -> Iterator[Requirement]:
 
 
 def for_check(catalog: Catalog, check: Check) -> Requirement:
-    """The permission to write a check: that on its service, or else on its node."""
+    """Returns the permission needed to write a check: ``service:write``, or ``node:write`` for a node check."""
     if not check.service_id:
         return "node:write", check.node
     service = catalog.service(check.node, check.service_id)
@@ -61,7 +67,11 @@ def _changes_node(catalog: Catalog, node: Node, skip_update: bool) -> bool:
 
 
 def may_deregister(access: ResolvedToken, catalog: Catalog, command: Deregister) -> None:
-    """Raises CallerError: 403, or 500 for an unknown ID. ``node:write`` allows removing anything on the node."""
+    """Checks that the token may deregister a node, a service or a check.
+
+    ``node:write`` allows removing anything on the node. Raises CallerError with status 403 if a permission is missing,
+    or with 500 for an unknown service or check ID.
+    """
     node = command.node
     if access.allows("node:write", node):
         return

@@ -1,4 +1,4 @@
-"""``/v1/query…``. docs/reference/http/prepared-queries.md."""
+"""Serves ``/v1/query…``, which manages and executes prepared queries. See docs/reference/http/prepared-queries.md."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ NO_UUID = "failed prepared query lookup: index error: UUID must be 36 characters
 
 
 def query_of(given: dict[str, Any]) -> PreparedQuery:
-    """The prepared query that the fields of a body describe."""
+    """Builds a prepared query from the parsed fields of a request body."""
     return msgspec.convert(given, PreparedQuery)
 
 
@@ -109,7 +109,10 @@ def _may_write(access: ResolvedToken, query: PreparedQuery) -> None:
 
 
 def _may_change(call: Call) -> None:
-    """Raises CallerError if the ID is no UUID, or if the token may not write the existing query."""
+    """Checks that the token may change the existing prepared query whose ID is in the URL path.
+
+    Raises CallerError if it may not, or if the ID is not a UUID.
+    """
     if not is_uuid(call.argument_text):
         raise CallerError(f"Prepared Query lookup failed: {NO_UUID}", 500)
     old = call.api.consensus.store.prepared_queries.get(call.argument_text)
@@ -124,7 +127,7 @@ def _missing(call: Call) -> CallerError:
 
 
 def _check(query: PreparedQuery) -> None:
-    """Raises CallerError (500) for errors that can be found without the state."""
+    """Validates a prepared query as far as possible without the state store. Raises CallerError (500) if invalid."""
     why = _validation_error(query)
     if why:
         raise CallerError(f"Invalid prepared query: {why}", 500)
@@ -161,7 +164,7 @@ def _validation_error(query: PreparedQuery) -> str | None:
 
 
 class ListQuery:
-    """All prepared queries, filtered by ACLs."""
+    """A read of all prepared queries, filtered by ACLs."""
 
     def __init__(self, call: Call) -> None:
         self._api = call.api
@@ -184,7 +187,10 @@ class ListQuery:
         return encode_readable(store, lambda store: store.prepared_queries.list(), lambda query: query)
 
     def _readable(self, query: PreparedQuery | None) -> PreparedQuery:
-        """The query, redacted for the token. Raises CallerError."""
+        """Returns the prepared query as the caller may see it: without ``acl:write``, its stored token is redacted.
+
+        Raises CallerError if the query is None, or if the caller may not read it.
+        """
         if query is None:
             raise NotFoundError(NOT_FOUND, 404)
         access = self._call.access
@@ -196,12 +202,12 @@ class ListQuery:
 
 
 class GetQuery(ListQuery):
-    """One query, by its ID."""
+    """A read of one prepared query by its ID."""
 
     def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
         try:
             return super().respond(store, meta)
-        except NotFoundError as error:  # a result like any other: watchers compare its index
+        except NotFoundError as error:  # A 404 needs the real index too, because watchers block on it.
             response = self._call.failed(error)
             response.info = msgspec.structs.replace(response.info, index=self.index(store))
             return response
@@ -214,12 +220,12 @@ class GetQuery(ListQuery):
 
 
 class ExplainQuery(ListQuery):
-    """A query as it would be executed, with its template rendered. It never blocks."""
+    """A read that shows a prepared query as it would be executed, with its template rendered. It never blocks."""
 
     TIME = PREPARED_QUERY_EXPLAIN
 
     def __init__(self, call: Call) -> None:
-        """Raises CallerError for an invalid parameter."""
+        """Parses the ``limit`` parameter. Raises CallerError if it is invalid."""
         super().__init__(call)
         self._limit = parse_limit(call.query.get("limit"))
 
@@ -247,7 +253,7 @@ class ExplainQuery(ListQuery):
             raise CallerError(str(error), 500) from error
 
     def _query_meta(self, meta: ReadMeta, *, filtered_by_acls: bool) -> dict[str, Any]:
-        """The query metadata, which Consul puts in the body as well as in the headers."""
+        """Returns the query metadata, which Consul puts in the body as well as in the headers."""
         return {
             "Index": 1,
             "LastContact": meta.last_contact_ms,
@@ -260,13 +266,13 @@ class ExplainQuery(ListQuery):
 
 
 class ExecuteQuery(ExplainQuery):
-    """The instances that a query finds."""
+    """A read that executes a prepared query, and responds with the service instances found."""
 
     TIME = PREPARED_QUERY_EXECUTE
     _may_fail_over = True
 
     def __init__(self, call: Call) -> None:
-        """Raises CallerError for an invalid parameter."""
+        """Parses the ``limit`` and ``connect`` parameters. Raises CallerError if either is invalid."""
         super().__init__(call)
         self._connect = parse_connect(call.query.get("connect"))
 
@@ -284,12 +290,13 @@ class ExecuteQuery(ExplainQuery):
         body, age, is_remote = kept.find(key, version) or (b"", math.inf, False)
         control = parse_cache_control(call.header(b"cache-control"))
         hit = json_bytes(body, info=with_cache_status(info, age if body else 0))
-        # A change of permissions in a remote datacenter shows only when it is asked again.
+        # A result from a remote datacenter expires after the token TTL, because only a new request reveals whether the
+        # token's permissions there have changed.
         is_due = is_remote and self._api.resolver is not None and age >= self._api.config.acl.token_ttl_seconds
         if age < control.max_age and not is_due:
             return hit
         response, remote = await self._execute(query, access, meta, with_cache_status(info, None))
-        if remote is not None and not remote.datacenter:  # none has replied
+        if remote is not None and not remote.datacenter:  # No failover datacenter has replied.
             return hit if is_remote and age < max(control.max_age, control.stale_if_error) else response
         kept.put(key, version, response.body, remote is not None)
         return response
@@ -297,7 +304,10 @@ class ExecuteQuery(ExplainQuery):
     async def _execute(
         self, query: PreparedQuery, access: ResolvedToken, meta: ReadMeta, info: ResponseInfo
     ) -> tuple[Response, LookupResult | None]:
-        """Executes the query with these permissions. Also returns the result of its failover, if there was one."""
+        """Executes the prepared query with the permissions of ``access``.
+
+        Returns the response, and the result of the failover to other datacenters, or None if there was no failover.
+        """
         api, call, store = self._api, self._call, self._api.consensus.store
         acl_filter = AclFilter(access)
         visible = store if acl_filter.allows_all else FilteredStore(store, acl_filter)
@@ -338,7 +348,7 @@ class ExecuteQuery(ExplainQuery):
 
 
 class ExecuteRemoteQuery(ExecuteQuery):
-    """Executes a query for a remote datacenter that fails over to this one. The query is in the body."""
+    """A read that executes the prepared query in the request body, for a datacenter that fails over to this one."""
 
     _may_fail_over = False
 
@@ -361,7 +371,7 @@ def parse_connect(text: str) -> bool:
 
 
 def client_address(call: Call) -> str:
-    """The client's address: the first in ``X-Forwarded-For``, or else the peer's."""
+    """Returns the client's IP address: the first one in ``X-Forwarded-For``, or else that of the connection."""
     first = call.header(b"x-forwarded-for").partition(",")[0].strip()
     try:
         return str(parse_ip(first))
@@ -370,7 +380,7 @@ def client_address(call: Call) -> str:
 
 
 def _serialize(health: Health) -> dict[str, Any]:
-    """An instance as in health reads, but with null instead of an empty list of checks."""
+    """Serializes an instance as in health reads, but with null instead of an empty list of checks."""
     checks = [serialize_check(check) for check in health.checks]
     return {
         "Node": serialize_node(health.node),
@@ -383,7 +393,7 @@ def _serialize(health: Health) -> dict[str, Any]:
 
 
 class PreparedRead(BlockingRead):
-    """Executes or explains a query at once: ``index`` does not make it block."""
+    """An endpoint that executes or explains a prepared query. It responds at once, even if ``?index`` is given."""
 
     PARAMETERS = f"{Read.PARAMETERS} near limit connect"
 
@@ -399,7 +409,7 @@ class PreparedRead(BlockingRead):
 
 
 class QueryRoute(Route):
-    """A path for which Consul handles OPTIONS and unknown methods differently."""
+    """A route below ``/v1/query/``, where Consul answers OPTIONS and unsupported methods differently than elsewhere."""
 
     __slots__ = ()
 

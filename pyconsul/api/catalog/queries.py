@@ -1,4 +1,4 @@
-"""Shared by the reads of catalog and health: headers, watches, filters by node metadata and tags."""
+"""The query classes, watches, caching and filters (by node metadata and tag) that catalog and health reads share."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from pyconsul.state.store import Store
 
 
 class WatchSet:
-    """Several watches that together wake a reader once."""
+    """A group of watches that calls ``wake`` once, when the first of them fires."""
 
     __slots__ = ("_handles", "_wake")
 
@@ -47,14 +47,14 @@ class WatchSet:
             wake()
 
     def cancel(self) -> None:
-        self._wake = None  # the reader refers to this set: no reference cycle may remain
+        self._wake = None  # This breaks a reference cycle, since the callback's owner refers to this set.
         handles, self._handles = self._handles, []
         for handle in handles:
             handle.cancel()
 
 
 def watch_tables(*names: str) -> Callable[[Store, Wake], WatchHandle]:
-    """Calls ``wake`` once, when the index of any of the tables changes."""
+    """Returns a watch function that calls its ``wake`` argument once, when the index of any of these tables changes."""
 
     def watch(store: Store, wake: Wake) -> WatchHandle:
         if len(names) == 1:
@@ -68,9 +68,10 @@ def watch_tables(*names: str) -> Callable[[Store, Wake], WatchHandle]:
 
 
 class CatalogQuery:
-    """A ``StateQuery`` made of three functions: index, watch and body.
+    """A ``StateQuery`` built from three functions that compute its index, watch for changes and encode its body.
 
-    ``hit``: whether it is a cache hit; None without ``?cached``. ``mode``: reported in a header unless it is None.
+    ``hit`` says whether to report a cache hit, and is None without ``?cached``. The consistency ``mode`` is reported in
+    a response header unless it is None.
     """
 
     __slots__ = ("_body", "_consistency", "_format", "hit", "index", "watch")
@@ -106,7 +107,10 @@ class CatalogQuery:
 
 
 class SharedCatalogQuery(CatalogQuery, SharedQuery):
-    """A query for nodes, services and checks, which needs no other permissions than to read those."""
+    """A catalog query whose result is computed once for all identical blocking queries.
+
+    The result must depend on no other permissions than those to read nodes, services and checks.
+    """
 
     __slots__ = ()
 
@@ -129,10 +133,10 @@ def records_query(
     forms: Forms,
     version: Callable[[Store], int] | None = None,
 ) -> CatalogQuery:
-    """A query for the records that match ``filter``, sorted by ``near``.
+    """Builds a query for the catalog records that match ``?filter``, sorted by distance from ``?near``.
 
-    ``rows``: the candidates. ``find``: the results for a batch of them. ``version``: changes whenever the response
-    would, which is cached until then. None: no caching.
+    ``rows`` returns the candidate rows, and ``find`` turns a batch of them into results. ``version`` returns a number
+    that changes whenever the response would; the response is cached until then. Without ``version``, nothing is cached.
     """
     near, body_format = call.near, call.body_format
 
@@ -159,7 +163,10 @@ def cached_chunks(
     make: Callable[[Store], Chunks],
     body_format: BodyFormat = JSON,
 ) -> Chunks:
-    """The chunks of ``make``, cached per key and permissions while ``version`` stays the same."""
+    """Yields a response body from the cache, or else yields the chunks that ``make`` produces and caches them.
+
+    A body is cached by ``cache_key`` and the token's permissions, for as long as ``version`` returns the same value.
+    """
     acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
     key = (*cache_key, store.viewer)
     now = (store.epoch, version(store))
@@ -176,19 +183,23 @@ def cached_chunks(
             parts.append(part)
         yield part
     newest = api.consensus.store
-    if size <= CACHE_BYTES_MAX // SHARE_MAX and now == (newest.epoch, version(newest)):  # nothing has changed meanwhile
+    # Cache the body only if it is small enough, and the data has not changed while it was encoded.
+    if size <= CACHE_BYTES_MAX // SHARE_MAX and now == (newest.epoch, version(newest)):
         body = body_format.whole(parts)
         left_out = acl_filter is not None and acl_filter.filtered_by_acls
         api.cache.put(key, now, CachedBody(now[1], body, left_out), len(body) + len(repr(cache_key)))
 
 
 class CachedRead(BlockingRead):
-    """A blocking query that supports ``?cached``."""
+    """An endpoint that supports both blocking queries and ``?cached``."""
 
     PARAMETERS = f"{BlockingRead.PARAMETERS} cached"
 
     def admit(self, call: Call, limit: str) -> None:
-        """An unknown token gets its 403 also above the limit: after a 429, an agent's cache would go on serving it."""
+        """Applies the request rate limit, but rejects a cache refresh with an unknown token with 403 instead of 429.
+
+        After a 429, the client agent would keep serving its cached result to the deleted token.
+        """
         try:
             super().admit(call, limit)
         except RateLimitError:
@@ -215,7 +226,7 @@ class CachedRead(BlockingRead):
 
 
 def node_meta_filter(query: Query) -> dict[str, str]:
-    """The node metadata that ``node-meta`` requires. If a key is given twice, the last value counts."""
+    """Parses the ``node-meta`` parameters into a dict. If a key is given twice, the last value counts."""
     wanted = {}
     for pair in query.all("node-meta"):
         key, _, value = pair.partition(":")
@@ -229,10 +240,13 @@ def has_meta(node: Node, wanted: dict[str, str]) -> bool:
 
 
 def tag_filter(query: Query) -> frozenset[str]:
-    """The tags that ``tag`` requires, in lower case. As a set, their number adds no work for each instance."""
+    """Returns the values of the ``tag`` parameters, in lower case.
+
+    They form a set, so that the cost of matching an instance does not grow with the number of requested tags.
+    """
     return frozenset(map(str.lower, query.all("tag")))
 
 
 def has_tags(service: Service, wanted: frozenset[str]) -> bool:
-    """Whether the service has all tags of a ``tag_filter``, ignoring case."""
+    """Returns whether the service has all ``wanted`` tags, ignoring case. ``wanted`` comes from ``tag_filter``."""
     return not wanted or wanted <= {tag.lower() for tag in service.tags or ()}

@@ -1,4 +1,4 @@
-"""``/v1/catalog/register``, ``deregister``. docs/reference/http/catalog.md."""
+"""Serves ``/v1/catalog/register`` and ``/v1/catalog/deregister``. See docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.txn import node_error, service_error
 
 WRITE_REQUEST = (Field("WriteRequest", "", ANY), Field("Token", "", TEXT))
-"""Ignored, as in Consul: only the token of the HTTP request counts."""
+"""Body fields that are accepted but ignored, as in Consul: only the token of the HTTP request counts."""
 
 _CHECK = nested(*CHECK, go="HealthCheck")
 REGISTRATION = (
@@ -69,7 +69,7 @@ _OF_NODE = {field.attribute for field in NODE}
 
 
 class CatalogWrite(Endpoint):
-    """A write whose datacenter is named in the body, not in the query."""
+    """A write endpoint that takes its datacenter from the request body instead of the query string."""
 
     def datacenter(self, call: Call) -> str:
         name: str = call.fields.get("datacenter", "")
@@ -84,7 +84,8 @@ def register(call: Call) -> Answer:
         raise call.caller.from_leader(error)  # noqa: B904 - the same error
     if call.access is not UNCHECKED:
         may_register(call.access, call.api.consensus.store.catalog, command)
-    too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
+    # A registration may rename a node with many dependent records, so the size limits of transactions apply.
+    too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])
     if too_much:
         raise call.caller.from_leader(CallerError(too_much[0].what, 500))
     return respond_in_task(call, _register(call, command))
@@ -98,10 +99,11 @@ async def _register(call: Call, command: Register) -> Response:
 
 
 async def _changes_nothing(call: Call, command: Register) -> bool:
-    """Whether the command has only a service and its checks, and the catalog has them already.
+    """Returns whether a registration only repeats a service and its checks as the catalog already has them.
 
-    A Consul agent sends those at every full sync if ``Proxy`` has an empty list or map, which the catalog does not
-    store, or if the tags were overridden, which its checks never learn.
+    A Consul agent sends such a registration at every full sync in two cases: if ``Proxy`` has an empty list or map,
+    which the catalog does not store, or if the service's tags were overridden, since the agent's checks keep the old
+    tags.
     """
     service = command.service
     if service is None or not command.skip_node_update or any(each.service_id != service.id for each in command.checks):
@@ -121,7 +123,9 @@ async def _changes_nothing(call: Call, command: Register) -> bool:
     if not is_stored():
         return False
     if call.precondition is not None:
-        raise NotAppliedError  # no write would let the leader confirm it
+        # This follower has authorized the call from a state that may be stale. Without a write, the leader cannot
+        # confirm that, so the call must be repeated after catching up.
+        raise NotAppliedError
     await call.read(ReadMode.CONSISTENT)  # this server may not have applied a change yet
     return is_stored()
 
@@ -148,7 +152,10 @@ async def write(call: Call, command: Command[bool]) -> Response:
 
 
 def registration_of(api: Api, given: dict[str, Any]) -> Register:
-    """The command for a registration. Raises CallerError (500) for errors that can be found without the state."""
+    """Builds the Raft command from the fields of a registration request.
+
+    Raises CallerError (500) for errors that can be found without the state store.
+    """
     node = node_of({name: item for name, item in given.items() if name in _OF_NODE}, api.backend.datacenter)
     skip = given.get("skip_node_update", False)
     error = node_error(node)

@@ -1,4 +1,7 @@
-"""The filters of the catalog's records: their fields, and those that Consul has besides."""
+"""Defines the selectors that ``?filter`` expressions can use on catalog records.
+
+They are the records' own fields, plus fields such as ``PeerName`` that Consul has and that are always empty here.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What subscribers follow of the catalog. They see what ``/v1/health/service`` and ``/v1/health/connect`` show."""
+"""Defines what a subscription to a service's health follows in the change feed, and how ACLs filter it.
+
+Subscribers see the same instances that ``/v1/health/service`` or ``/v1/health/connect`` would show them.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ from pyconsul.state.store import Store
 
 
 class HealthSubject(msgspec.Struct, frozen=True):
-    """An ``ItemSubject``: the instances of a service. ``of_peer``: those of a cluster peer, of which there are none."""
+    """The subject (``ItemSubject``) of a subscription to the instances of one service.
+
+    With ``of_peer``, the subscriber asks for the instances of a cluster peer. There are no peers, so it sees none.
+    """
 
     name: bytes
     connect: bool = False
@@ -37,7 +43,11 @@ class HealthSubject(msgspec.Struct, frozen=True):
 
 
 def visible_instance(acl_filter: AclFilter, instance: Health) -> Health | None:
-    """The instance itself if the token may read all of it, a copy with the readable checks, or None."""
+    """Applies the ACL filter to a service instance with its node and checks.
+
+    Returns the same object if the token may read all of it, a copy if some checks are hidden, or None if the service or
+    the node is hidden.
+    """
     if acl_filter.service(instance.service) is None or acl_filter.node(instance.node) is None:
         return None
     checks = acl_filter.rows(instance.checks)

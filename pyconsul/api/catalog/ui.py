@@ -1,4 +1,7 @@
-"""``/v1/internal/ui/…``: nodes and services with their health, for Consul's web UI. docs/reference/http/ui.md."""
+"""``/v1/internal/ui/…``: nodes and services with their health, for Consul's web UI.
+
+See docs/reference/http/ui.md.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,7 @@ SOURCE = "external-source"
 
 
 class NodeHealth(NamedTuple):
-    """A node with the services on it, and the checks of all."""
+    """A node with its services, and the checks of both the node and the services."""
 
     node: Node
     services: list[Service]
@@ -56,7 +59,7 @@ class NodeHealth(NamedTuple):
 
 
 class UiQuery(CatalogQuery):
-    """A read of nodes, services and checks together."""
+    """A query for the web UI, which wakes on any change to nodes, services, checks or config entries."""
 
     __slots__ = ()
 
@@ -87,7 +90,7 @@ def nodes(call: Call) -> UiQuery:
 
 
 class UiNodeQuery(UiQuery):
-    """A read of one node."""
+    """A query for one node with its services and checks."""
 
     __slots__ = ("_name",)
 
@@ -124,7 +127,7 @@ def _serialize_node(health: NodeHealth) -> dict[str, Any]:
 
 
 class ServiceSummary:
-    """The summary of a service's instances."""
+    """The totals over a service's instances that the web UI shows, such as tags, nodes and check statuses."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -192,7 +195,10 @@ def services(call: Call) -> UiQuery:
 
 
 class GatewayQuery(UiQuery):
-    """A read of the services behind a gateway. While it has no config entry, only config entries advance its index."""
+    """A query for the services behind a gateway.
+
+    While the gateway has no config entry, the query's index advances only when config entries change.
+    """
 
     __slots__ = ()
 
@@ -242,7 +248,7 @@ def with_health(store: Store, services: Iterable[Service]) -> Iterator[Health]:
 
 
 class Summaries:
-    """A summary for each service, even if only its proxies are left."""
+    """A collection of ``ServiceSummary`` objects by name. It includes services of which only proxies are registered."""
 
     def __init__(self, instances: Iterable[Health] = ()) -> None:
         self._by_name: dict[str, ServiceSummary] = {}
@@ -256,7 +262,10 @@ class Summaries:
                 self._of((service.proxy or {}).get("DestinationServiceName", "")).add_proxy(instance)
 
     def count_links(self, links: Iterable[Link]) -> None:
-        """Notes the links of the gateways that are registered. Call it after ``add``."""
+        """Counts the services behind each registered gateway, and marks those services as having a gateway.
+
+        Call it after all instances have been added with ``add``.
+        """
         for link in links:
             gateway, service = (self._by_name.get(link[end]["Name"]) for end in ("Gateway", "Service"))
             if gateway is not None:
@@ -266,7 +275,10 @@ class Summaries:
                     service.has_gateway = True
 
     def add_linked(self, call: Call, links: Iterable[Link]) -> None:
-        """Adds the services of a gateway, even without instances, and their addresses at an ingress gateway."""
+        """Adds a summary for each service behind a gateway, even if the service has no instances.
+
+        For an ingress gateway, the summary also gets the addresses at which the gateway exposes the service.
+        """
         config, datacenter = call.api.config, call.datacenter or call.api.backend.datacenter
         for link in links:
             summary = self._of(link["Service"]["Name"])
@@ -284,7 +296,7 @@ class Summaries:
         return found
 
     def sorted(self) -> list[ServiceSummary]:
-        """The summaries by name."""
+        """Returns the summaries, sorted by service name."""
         return [self._by_name[name] for name in sorted(self._by_name)]
 
 
@@ -323,7 +335,7 @@ def _overview(catalog: Catalog) -> Chunks:
 
 
 class StatusCounts:
-    """Counts by name and status."""
+    """A counter of nodes, service instances or checks, by name and health status."""
 
     def __init__(self) -> None:
         self._counts: dict[str, Counter[str]] = {}
@@ -365,7 +377,11 @@ def _route(
     statuses: dict[int, str] | None = None,
     resource: ResourceName | None = None,
 ) -> Route:
-    """``resource``: names a service that the token must be allowed to read."""
+    """Declares the route of a blocking read below ``/v1/internal/ui/``.
+
+    ``missing`` is the error message for an empty path argument. ``resource``, if given, returns the name of a service
+    that the token must be allowed to read.
+    """
     check = require_argument(missing) if missing else None
     permission = "node:read service:read" if resource is None else "service:read"
     endpoint = BlockingRead(

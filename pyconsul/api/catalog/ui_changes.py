@@ -1,7 +1,7 @@
-"""``/v1/internal/ui/catalog-changes``: the catalog once, then only the rows that change (docs/design/ui.md).
+"""Serves ``/v1/internal/ui/catalog-changes``, which returns the whole catalog once, and then only the changed rows.
 
-Consul has no such endpoint. The web UI keeps a copy of the catalog with it, so that a change costs the server the same
-in a catalog of any size.
+The web UI uses it to keep a copy of the catalog, so the cost of a change to the server does not depend on the catalog's
+size (docs/design/ui.md). Consul has no such endpoint.
 """
 
 from __future__ import annotations
@@ -34,19 +34,23 @@ from pyconsul.state.store import Store
 from pyconsul.system.time_slices import in_batches
 
 TEXT_MAX = 512
-"""The characters of a check's output and notes. The endpoints for a node have the whole texts."""
+"""The number of characters at which a check's output and notes are cut. The per-node endpoints have the full texts."""
 
 WHOLE_CATALOG = "all"
-"""The scope of a token that may read all nodes and services."""
+"""The result of ``_scope`` for a token that may read all nodes and services."""
 
 _CURSOR = re.compile(r"([0-9]{1,20})-([0-9a-z]{1,32})")
 
 Row = Node | Service | Check | RowName
-"""A name stands for a row that was removed."""
+"""A catalog row in a response. A ``RowName`` stands for a row that was removed."""
 
 
 class ChangesQuery:
-    """The rows that changed since a cursor, or all rows. A cursor names an index, a timeline and a token's scope."""
+    """A query for the catalog rows that changed since a cursor, or for all rows if there is no usable cursor.
+
+    A cursor holds an index, and identifies the timeline (which changes with a restore) and the token's read
+    permissions.
+    """
 
     __slots__ = ("_call", "_since", "_view")
 
@@ -66,7 +70,11 @@ class ChangesQuery:
         return watch_tables("nodes", "services", "checks")(store, wake)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
-        """All rows are taken in this one step, so they are those of one index, however long the encoding takes."""
+        """Responds with the changed rows, or with all rows, and with the next cursor.
+
+        The rows are collected without yielding to the event loop, so they all belong to one index, however long the
+        encoding takes.
+        """
         whole = self._call.api.consensus.store
         catalog, index, scope = whole.catalog, self.index(whole), _scope(self._call.access.authorizer)
         acl_filter = store.acl_filter if isinstance(store, FilteredStore) and scope != WHOLE_CATALOG else None
@@ -80,7 +88,11 @@ class ChangesQuery:
 
 
 def _scope(authorizer: Authorizer) -> str:
-    """Differs if other nodes or services may be read: the reader's copy is then incomplete, or has too much."""
+    """Returns a fingerprint of the nodes and services that a token may read.
+
+    When the fingerprint changes, the client's copy of the catalog may lack rows, or have rows that are no longer
+    readable.
+    """
     if authorizer.reads_catalog:
         return WHOLE_CATALOG
     rules = sorted(repr(rule) for rule in authorizer.rules if rule.kind in ("node", "service"))
@@ -88,7 +100,10 @@ def _scope(authorizer: Authorizer) -> str:
 
 
 def _view(timeline: str, scope: str) -> str:
-    """The part of a cursor that must be the same for its index to count."""
+    """Returns the second part of a cursor, a fingerprint of the state's timeline and the token's permissions.
+
+    A client can continue from the cursor's index only while this part stays the same.
+    """
     return scope if timeline == NO_TIMELINE else hashlib.sha256(f"{timeline} {scope}".encode()).hexdigest()[:16]
 
 
@@ -98,7 +113,10 @@ def _all_rows(catalog: Catalog) -> list[Row]:
 
 
 def _current(catalog: Catalog, acl_filter: AclFilter | None, name: RowName) -> Row:
-    """The row as it is now. It counts as removed if it now belongs to a service that the token may not read."""
+    """Looks up the current version of a changed row, or returns ``name`` if the row was removed.
+
+    A row also counts as removed if it has moved to a service that the token may not read.
+    """
     table, node, row_id, _ = name
     row: Node | Service | Check | None
     if table == NODES:
@@ -114,7 +132,8 @@ def _is_readable(catalog: Catalog, acl_filter: AclFilter, row: Row) -> bool:
     elif isinstance(row, Check):
         return acl_filter.check(row) is not None
     elif isinstance(row, Service):
-        node, service = (catalog.node(row.node) or row).node, row.service  # the node's own row may have another case
+        # The node's own record may spell the node name in a different letter case.
+        node, service = (catalog.node(row.node) or row).node, row.service
     else:
         node, service = row.node, ""
     return acl_filter.allows("node:read", node) and (not service or acl_filter.allows("service:read", service))
@@ -130,7 +149,10 @@ def _encode(rows: Sequence[Row], catalog: Catalog, acl_filter: AclFilter | None)
 
 
 class RowSerializer:
-    """Serializes the rows of one response. Many instances have the same long tags, so those are sent once."""
+    """A serializer for the catalog rows of one response.
+
+    Many instances have the same long list of tags, so each list is sent once, and later rows refer to it by number.
+    """
 
     def __init__(self) -> None:
         self._tag_lists: dict[tuple[str, ...], int] = {}

@@ -1,4 +1,7 @@
-"""``/v1/internal/ui/health-summary`` and ``check-history``: what fails, and since when. Consul has neither."""
+"""Serves ``/v1/internal/ui/health-summary`` and ``check-history``, which show what is failing, and since when.
+
+Consul has neither endpoint.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,7 @@ async def check_history(call: Call) -> Response:
 
 
 async def _encode_items(call: Call, rows: Sequence[T], serialize: Callable[[T], Any]) -> bytes:
-    """A JSON list without its brackets."""
+    """Encodes the rows as a JSON list without the enclosing brackets, yielding to the event loop between batches."""
     parts: list[bytes] = []
     for _ in in_batches(rows, lambda some: parts.append(json.encode(list(map(serialize, some)))[1:-1])):
         await call.caller.time_slices.next()
@@ -99,7 +102,7 @@ def _serialize_check(times: CheckTimes) -> dict[str, Any]:
 
 
 class HealthRead(UiRead):
-    """A read whose ``service`` and ``node`` are names, not regular expressions."""
+    """A UI endpoint whose ``service`` and ``node`` parameters are documented as names, not as regular expressions."""
 
     own_parameters = MappingProxyType(
         {"service": (TEXT, "Only what concerns this service"), "node": (TEXT, "Only what concerns this node")}

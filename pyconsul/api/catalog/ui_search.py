@@ -1,6 +1,7 @@
 """``/v1/internal/ui/instance-search``: finds service instances for the web UI's search (docs/design/ui.md).
 
-Consul has no such endpoint. Its lists can be filtered, but not limited: a short word would return the whole catalog.
+Consul has no such endpoint. Consul's lists can be filtered but not limited in length, so a short search term would
+return the whole catalog.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ WORDS_MAX = 32
 
 
 class SearchHit(NamedTuple):
-    """A matching instance. The best one sorts first."""
+    """A service instance that matches a search. Better matches sort first."""
 
     rank: int
     id: str
@@ -49,7 +50,10 @@ def _check_words(call: Call) -> None:
 
 
 async def search(call: Call) -> Response:
-    """Matches ID, address with port, and tags, ignoring case."""
+    """Finds service instances by ID, address with port, and tags, ignoring case.
+
+    An instance must contain every ``has`` parameter, and no ``lacks`` parameter.
+    """
     wanted, unwanted = ([word.lower() for word in call.query.all(name)] for name in ("has", "lacks"))
     meta = await call.read()
     catalog, acl_filter = call.api.consensus.store.catalog, AclFilter(call.access)

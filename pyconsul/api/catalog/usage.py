@@ -1,4 +1,4 @@
-"""``/v1/operator/usage``: counts what a datacenter holds, as Consul 1.16 does."""
+"""``/v1/operator/usage``: counts the nodes, services and instances of a datacenter, as Consul 1.16 does."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ NATIVE = "connect-native"
 
 
 class UsageQuery:
-    """Counts nodes, services and instances. Billable are instances that are neither servers nor part of a mesh."""
+    """A query that counts nodes, services and instances.
+
+    An instance counts as billable unless it is a proxy, a gateway, or the ``consul`` service of a server.
+    """
 
     __slots__ = ("_datacenter", "_mode")
 
@@ -59,7 +62,7 @@ class UsageQuery:
 
 
 class GlobalUsageQuery(UsageQuery):
-    """The usage of all datacenters."""
+    """A query that collects the usage counts of all datacenters."""
 
     __slots__ = ("_call",)
 
@@ -88,7 +91,7 @@ def usage(call: Call) -> UsageQuery:
 
 
 class Counts:
-    """How many instances there are of each kind."""
+    """A counter of services, and of their instances by kind."""
 
     def __init__(self) -> None:
         self._all = self._billable = 0
