@@ -24,7 +24,7 @@ _scanning = WorkThread("docker_networks")
 
 
 def _may_read_prefix(call: Call) -> None:
-    """Requires the whole prefix: a filtered view would show damage where there is none."""
+    """Requires read permission on every key under the prefix, because hidden keys would look like damage."""
     call.access.require("key_prefix:read", _prefix(call))
 
 
@@ -33,7 +33,11 @@ def _prefix(call: Call) -> str:
 
 
 async def damages(call: Call) -> Response:
-    """Responds at once if nothing seems wrong, else checks again after ``wait``. ``prefix`` ends in ``docker/``."""
+    """Lists the inconsistencies in the network records that Docker keeps in the KV store.
+
+    If the first scan finds none, the response is immediate. Otherwise a second scan follows after ``?wait``, and only
+    the inconsistencies in both scans are reported. ``?prefix`` is the key prefix up to and including ``docker/``.
+    """
     from pyconsul.docker.rules import SCAN_INTERVAL_SECONDS, find_damages
     from pyconsul.docker.scan import NETWORK_KEYS
 

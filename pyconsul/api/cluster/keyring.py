@@ -1,4 +1,4 @@
-"""``/v1/operator/keyring``: manages the gossip encryption keys of all members. docs/reference/tls.md."""
+"""``/v1/operator/keyring``: manages the gossip encryption keys of all members. See docs/reference/tls.md."""
 
 from __future__ import annotations
 
@@ -58,7 +58,10 @@ async def _change(call: Call, operation: KeyOperation) -> Response:
 async def _in_all_pools(
     call: Call, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
 ) -> list[KeyringResponse]:
-    """Runs the operation in the WAN pool, then in each datacenter's LAN pool. ``local_only``: only in this LAN pool."""
+    """Runs a keyring operation in the WAN gossip pool, then in the LAN pool of each datacenter.
+
+    With ``local_only``, it runs only in this datacenter's LAN pool.
+    """
     replies = await call.api.backend.agent.keyring(operation, key, relay_factor, local_only)
     others = call.api.remote_datacenters
     if local_only or others is None:
@@ -97,7 +100,7 @@ def _fields(reply: KeyringResponse) -> dict[str, Any]:
 
 
 def _raise_errors(replies: Sequence[KeyringResponse]) -> None:
-    """Raises CallerError (500) with the errors of all pools, if there are any."""
+    """Combines the errors that the gossip pools reported, if there are any, and raises them as a CallerError (500)."""
     texts = []
     for reply in replies:
         if reply.error:

@@ -1,4 +1,4 @@
-"""``/v1/operator/…``. docs/reference/operator.md."""
+"""Serves the Raft and autopilot endpoints below ``/v1/operator/``. See docs/reference/operator.md."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ NO_STATE = "Failed to get autopilot state: no state found"
 
 
 async def raft_configuration(call: Call) -> Response:
-    """The Raft peers. With ``stale``, this server's own copy, which also works without a leader."""
+    """Lists the Raft peers. With ``?stale``, this server's own Raft configuration is used, so no leader is needed."""
     peers, _ = await call.at_server(call.api.consensus.raft_configuration(call.options.mode is ReadMode.STALE))
     servers = [
         {
@@ -77,12 +77,15 @@ async def transfer_leader(call: Call) -> Response:
 
 
 async def verify(call: Call) -> Response:
-    """Responds when the servers have compared their state. A repair that follows is not awaited."""
+    """Has the servers compare their states, and responds with the result without waiting for any repair."""
     return _verification(await call.api.backend.operators.verify())
 
 
 def last_verification(call: Call) -> Response:
-    """The newest result that the leader has sent to this server, in any consistency mode."""
+    """Reports the latest comparison of the servers' states that the leader has sent to this server.
+
+    The request's consistency mode does not affect the result.
+    """
     last = call.api.backend.operators.last_verification()
     if last is None:
         return json_response({"Status": "none", "Index": 0, "Time": None, "Servers": []})
@@ -127,7 +130,10 @@ def parse_cas(text: str) -> int:
 
 
 async def set_autopilot_configuration(call: Call) -> Response:
-    """Replaces the configuration. With ``cas``, only if its ModifyIndex matches. Returns ``true`` or ``false``."""
+    """Replaces the autopilot configuration, and responds with whether it was written.
+
+    With ``?cas``, it is written only if the stored ModifyIndex matches.
+    """
     cas_index = parse_cas(call.query.get("cas")) if "cas" in call.query else -1
     try:
         written = await call.write(AutopilotConfigSet({**DEFAULTS, **call.fields}, cas_index))
@@ -137,7 +143,7 @@ async def set_autopilot_configuration(call: Call) -> Response:
 
 
 async def autopilot_health(call: Call) -> Response:
-    """The health of all servers. The status is 429 instead of 200 if any of them is unhealthy."""
+    """Reports the health of all servers. The status is 429 instead of 200 if any of them is unhealthy."""
     state = await call.api.backend.operators.autopilot_state(call.options.mode is ReadMode.STALE)
     if state is None:
         return json_response({"Healthy": False, "FailureTolerance": 0, "Servers": None}, 429)
@@ -175,7 +181,10 @@ async def autopilot_state(call: Call) -> Response:
 
 
 def _problem_fields(state: AutopilotState, server: AutopilotServer) -> dict[str, Any]:
-    """Nothing for a server without problems, whose fields are thus those of Consul."""
+    """Returns the ``Problems`` field for a server's entry in an autopilot response.
+
+    The field is omitted if the server has no problems, so that the entry has the same fields as in Consul.
+    """
     problems = [
         {"Kind": each.kind, "Reason": each.reason, "Since": format_time(each.since_ns // SECOND * SECOND)}
         for each in state.problems.get(server.id, ())
@@ -225,7 +234,10 @@ _PEERS = "/v1/operator/raft"
 _AUTOPILOT = "/v1/operator/autopilot"
 
 _TRANSFER_LEADER = (transfer_leader, "Hands leadership on", "operator:write", "id", ANY_OBJECT)
-"""For both methods, which pyconsul 0.1.0 documented. Each needs its own endpoint, since metrics label the method."""
+"""The endpoint arguments for transfer-leader, shared by POST and PUT because pyconsul 0.1.0 documented both.
+
+Each method needs its own endpoint object, since metrics are labelled with the method.
+"""
 _VERIFY = (verify, "Verifies that all servers have the same state", "operator:write", "", ref("Verification"))
 _LONG = Forwarding(may_wait_long=True, for_operators=True, exempt_from_limits=True)
 

@@ -1,4 +1,4 @@
-"""``/v1/status/…`` and ``/v1/catalog/datacenters``: they work without a leader."""
+"""Serves ``/v1/status/…`` and ``/v1/catalog/datacenters``, which work without a leader."""
 
 from __future__ import annotations
 
@@ -42,7 +42,11 @@ def _ready_endpoint() -> AgentEndpoint:
 
 
 def datacenters(call: Call) -> Response:
-    """An invalid consistency mode or Cache-Control puts its error message in front of the list, as in Consul."""
+    """Lists the known datacenters.
+
+    As in Consul, an invalid consistency mode or Cache-Control header gets an error response whose body is the error
+    message followed by the list.
+    """
     names, control = json.encode(call.api.backend.datacenters()), call.header(b"cache-control")
     try:
         consistency(call)
