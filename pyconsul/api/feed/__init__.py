@@ -1,1 +1,4 @@
-"""Delivers the change feed to subscribers of any wire format. The interface: ``publisher`` and ``subscriber``."""
+"""Delivers the change feed, the changes made by each Raft log entry, to subscribers in any wire format.
+
+Other packages use the modules ``publisher`` and ``subscriber``.
+"""

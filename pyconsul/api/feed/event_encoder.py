@@ -1,4 +1,8 @@
-"""Turns events of the change feed into bytes: filtered once per scope, and encoded once per wire format."""
+"""Filters the events of the change feed by ACLs and encodes them, sharing that work between subscribers.
+
+An event is encoded once per wire format, and filtered once per scope. Tokens have the same scope if they may read the
+same items (``Subject.scope``).
+"""
 
 from __future__ import annotations
 
@@ -17,40 +21,52 @@ from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED
 
 CACHE_BYTES_MAX = 32 * 1024 * 1024
 KEEP_SECONDS = 5.0
-"""The caches are emptied this often. Subscribers get an event within moments of each other; for a later one, it is
-filtered and joined again. A smaller size would instead keep large events from being shared.
+"""The interval at which the caches of encoded events are emptied.
+
+Subscribers get an event within moments of each other. For a late subscriber, the event is filtered and assembled again.
+Saving memory with a smaller cache instead would keep large events from being shared.
 """
 
 ENCODINGS_PER_STEP = 16
 
 
 class Encoded(NamedTuple):
-    """``data``: empty if the token sees nothing of the event. ``whole``: the ACL filter removed nothing."""
+    """An event after ACL filtering and encoding.
+
+    ``data`` is empty if the token may see nothing of the event. ``whole`` is true if the ACL filter removed nothing.
+    """
 
     data: bytes
     whole: bool
 
 
 class EventEncoder:
-    """Shared by all subscriptions of a server. Its caches are keyed by scope, never by token."""
+    """The encoder that filters, encodes and caches events for all subscriptions of a server.
+
+    Its caches are keyed by scope (the read permissions), never by token.
+    """
 
     def __init__(self, metrics: Metrics, clock: Clock) -> None:
         self._clock, self._kept_until = clock, 0.0
         self._filtered, self._encoded = metrics.count(FEED_FILTERED), metrics.count(FEED_ENCODED)
         self._by_scope: Cache[Encoded] = Cache(CACHE_BYTES_MAX)
         self._by_content: Cache[bytes] = Cache(CACHE_BYTES_MAX)
-        """Lets different scopes that see the same of an event share its bytes."""
+        """Encoded events by their visible changes, so that different scopes with the same result share the bytes."""
         self._unfinished: dict[Hashable, Iterator[Encoded | None]] = {}
 
     @property
     def size(self) -> int:
-        """The bytes of its caches."""
+        """The total size of the encoder's caches, in bytes."""
         return self._by_scope.size + self._by_content.size
 
     def encode(
         self, event: Event, subscriber: Subscriber, access: ResolvedToken, scope: Hashable, *, of_snapshot: bool = False
     ) -> Encoded | None:
-        """None: a few milliseconds of the work were done, and it must be called again. Raises ResetError."""
+        """Returns an event filtered and encoded for a subscriber, or None if more work remains.
+
+        Each call works for a few milliseconds at most, so after None it must be called again. Raises ResetError if the
+        event is too large for the wire format.
+        """
         key = (event.number, subscriber.format, scope)
         found = self._by_scope.find(key, None)
         if found is None:
@@ -66,12 +82,13 @@ class EventEncoder:
         return found
 
     def drop_unfinished(self) -> None:
-        """Call it when nobody waits for a result."""
+        """Discards partly encoded events. Call it only when no subscription is waiting for one."""
         self._unfinished.clear()
 
     def _steps(
         self, event: Event, subscriber: Subscriber, access: ResolvedToken, scope: Hashable, of_snapshot: bool
     ) -> Iterator[Encoded | None]:
+        """Filters and encodes an event, yielding None after each batch of changes, and finally the result."""
         wire, visible, acl_filter = subscriber.format, subscriber.subject.visible, AclFilter(access)
         parts: list[bytes] = []
         whole, encoded_before = True, self._encoded.total
@@ -99,7 +116,10 @@ class EventEncoder:
         return found
 
     def _upsert(self, change: FeedChange, wire: WireFormat, item: object) -> bytes:
-        """An item of which parts are hidden is rare, and encoded for each scope."""
+        """Encodes an added or changed item, and caches the bytes on the change.
+
+        An item that the ACL filter has partly hidden is rare, so it is encoded again for each set of permissions.
+        """
         found = change.encoded.get(wire) if item is change.new else None
         if found is None:
             self._encoded.total += 1
@@ -109,7 +129,8 @@ class EventEncoder:
         return found
 
     def _joined(self, event: Event, wire: WireFormat, parts: list[bytes], of_snapshot: bool) -> bytes:
-        key = (event.number, wire, *parts)  # cheap: bytes keep their hash, and equal parts are the same objects
+        # This key is cheap to look up: bytes objects cache their hash, and equal parts are the same object.
+        key = (event.number, wire, *parts)
         found = self._by_content.find(key, None)
         if found is None:
             found = (wire.snapshot if of_snapshot else wire.event)(event.index, parts)

@@ -1,7 +1,8 @@
 """Delivers the change feed to subscribers, in time slices (docs/design/change-feed.md).
 
-A subscription has a position in the feed, and no task or timer of its own. Whatever concerns it puts it into the
-publisher's queue. When its turn comes, its token is checked, and it gets what it lacks in one write.
+A subscription has a position in the feed, and no task or timer of its own. Anything that affects it, such as a new
+event or an ACL change, puts it into the publisher's queue. When its turn comes, its token is checked, and its pending
+events are sent in one write.
 """
 
 from __future__ import annotations
@@ -36,19 +37,26 @@ from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED, FEED_SNAPSHOTS, SUBSCRIPTIONS
 
 WRITE_BYTES = 256 * 1024
-"""No further event is added to a write of this size."""
+"""The size at which no further events are added to one write to a subscriber."""
 EVENTS_PER_STEP = 64
 SUBSCRIPTIONS_PER_SLICE = 100
-"""A write to an HTTP response only wakes its task, which does the work in the next iteration of the loop."""
+"""The number of subscriptions that are served before the publisher yields to the event loop.
+
+A time limit is not enough: a write to an HTTP response only wakes that response's task, which does the real work in the
+next iteration of the loop.
+"""
 
 PAUSE_SECONDS_PER_SUBSCRIBER = 0.0002
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 0.005, 0.5
-"""The time from one round of writes to a topic's subscribers to the next. Changes in between share a write."""
+"""The bounds of the pause between two rounds of writes to a topic's subscribers.
+
+A pause below the minimum is skipped. The changes that arrive during a pause are sent in one write.
+"""
 
 TICK_SECONDS = 1.0
 """How often the publisher looks for tokens that have expired or are due to be checked."""
 RECHECK_SECONDS = 5.0
-"""How often a token is resolved again if this server's log does not announce its changes."""
+"""How often a subscriber's token is resolved again if changes to it do not appear in this server's Raft log."""
 
 PERMISSIONS_CHANGED = "the permissions of the token have changed"
 STATE_REPLACED = "the state of this server was replaced"
@@ -56,7 +64,10 @@ TOO_SLOW = "the subscriber is too far behind"
 
 
 class _Group:
-    """Subscriptions that are woken together: at once after a quiet time, otherwise after a pause."""
+    """A set of subscriptions that are woken together, with throttling.
+
+    They are woken at once after an idle period. Otherwise they wait for a pause that grows with their number.
+    """
 
     __slots__ = ("_clock", "_next_round", "_round", "members")
 
@@ -80,7 +91,7 @@ class _Group:
 
 
 class _Audience(_Group):
-    """The subscriptions of one topic."""
+    """The subscriptions that follow one topic of the change feed, and are woken together when it has an event."""
 
     __slots__ = ("feed",)
 
@@ -91,7 +102,10 @@ class _Audience(_Group):
 
 
 class Publisher:
-    """All subscriptions of a server. ``acl_changes`` counts the log entries that changed ACLs while it had any."""
+    """The scheduler that serves all of a server's subscriptions to the change feed from one queue.
+
+    ``acl_changes`` counts the Raft log entries that changed ACLs while there were subscriptions.
+    """
 
     def __init__(self, api: Api) -> None:
         self.api = api
@@ -102,10 +116,10 @@ class Publisher:
         api.meter.buffers["event-cache"] = lambda: self.encoder.size
         self._time_slices = TimeSlices(api.clock)
         self.caller = Caller(api, self._time_slices)
-        """Resolves the tokens of subscribers, to which no token of this agent applies."""
+        """The caller that resolves subscribers' tokens. This agent's default and recovery tokens do not apply."""
         self._queue: dict[Subscription, None] = {}
         self._turn: list[Subscription] = []
-        """The part of the queue that is being served, last first."""
+        """The subscriptions that remain to be served in the current round, in reverse order."""
         self._all = _Group(api.clock)
         self.health = SubscriptionHealth(api, self._all.wake)
         self._audiences: dict[Topic, _Audience] = {}
@@ -118,7 +132,10 @@ class Publisher:
         return len(self._all.members)
 
     def subscribe(self, subscriber: Subscriber, kind: type[Subscription] | None = None) -> Subscription:
-        """Nothing is written or ended before it returns. The default ``kind`` is ``ItemSubscription``."""
+        """Creates a subscription of the class ``kind``, by default ``ItemSubscription``, and queues its first step.
+
+        Nothing is written to the subscriber, and its ``on_end`` is not called, before this method returns.
+        """
         subscription = (kind or ItemSubscription)(self, subscriber)
         if not self._all.members:
             self._watch_acls()
@@ -145,7 +162,11 @@ class Publisher:
         self._all.wake()
 
     def _wake_outdated(self) -> None:
-        """Wakes topic by topic, so that an event reaches all its subscribers before those of other topics evict it."""
+        """Wakes the subscribers of the topics that must be read again from the state store, and watches for more.
+
+        They are woken topic by topic, so that an event reaches all its subscribers before the events of other topics
+        evict it from the shared buffer.
+        """
         if not self._all.members or (self._outdated_watch is not None and self._outdated_watch.active):
             return
         watches = self.api.consensus.store.watches
@@ -155,7 +176,7 @@ class Publisher:
                 for member in audience.members:
                     member.wake()
 
-    # For subscriptions
+    # The methods that subscriptions call
 
     def enqueue(self, subscription: Subscription) -> None:
         if not self._queue and not self._turn:
@@ -163,7 +184,10 @@ class Publisher:
         self._queue[subscription] = None
 
     def _serve(self) -> None:
-        """Serves one subscription. While any is queued, exactly one call of this method is too."""
+        """Serves the next subscription in the queue.
+
+        As long as any subscription is queued, exactly one call of this method is scheduled.
+        """
         if not self._turn:
             self._turn, self._queue = list(reversed(self._queue)), {}
         subscription, meter = self._turn[-1], self.api.meter
@@ -172,7 +196,7 @@ class Publisher:
                 meter.run(subscription.label, subscription.serve)
             else:
                 subscription.serve()
-        except Exception as error:  # while it was being ended; the others must go on
+        except Exception as error:  # Ending this subscription has failed. The others must still be served.
             report("a subscription", error)
         self._turn.pop()
         if len(self._turn) % SUBSCRIPTIONS_PER_SLICE == 0 and self._turn:
@@ -208,7 +232,7 @@ class Publisher:
             self._acl_watch = self._tick = None
 
     def wake_at(self, subscription: Subscription, wall: float) -> None:
-        """Wakes it at the first tick after this time, in place of an earlier wish."""
+        """Wakes a subscription at the first tick after the wall-clock time ``wall``, replacing any time set before."""
         self._due[subscription] = wall
         if self._tick is None:
             self._tick = asyncio.get_running_loop().call_later(TICK_SECONDS, self._on_tick)
@@ -222,7 +246,10 @@ class Publisher:
 
 
 class Subscription(ABC):
-    """One subscriber's place in the feed. Its stream calls ``drained``, and ``cancel`` when the subscriber is gone."""
+    """One subscriber's position in the change feed, with the logic that authorizes it and delivers its events.
+
+    The transport calls ``drained`` once it has sent all written data, and ``cancel`` when the subscriber is gone.
+    """
 
     __slots__ = (
         "_access", "_acl_changes", "_began", "_ended", "_fetched", "_opening", "_publisher", "_queued", "_scope",
@@ -235,11 +262,11 @@ class Subscription(ABC):
         self._began = publisher.api.clock.monotonic()
         self._topics: tuple[Topic, ...] = ()
         self._opening: Iterator[bytes] | None = None
-        """The steps that remain before events are delivered; each yields what to write."""
+        """The remaining steps of the initial snapshot or of resuming. Each step yields the bytes to write."""
         self._access = UNCHECKED
         self._scope: Hashable = True
         self._acl_changes = 0
-        """``Publisher.acl_changes`` when the token was last checked."""
+        """The value of ``Publisher.acl_changes`` when the token was last checked."""
         self._queued = self._stalled = self._waiting = self._fetched = self._ended = False
 
     @property
@@ -262,7 +289,10 @@ class Subscription(ABC):
             self._publisher.leave(self, self._topics)
 
     def serve(self) -> None:
-        """Does one step, and queues the subscription again if there is more to do."""
+        """Checks the server's health and the subscriber's token, and delivers the next batch of data.
+
+        The subscription is queued again if more data is pending.
+        """
         self._queued = False
         if self._ended:
             return
@@ -286,17 +316,22 @@ class Subscription(ABC):
         subscriber = self._subscriber
         if isinstance(error, ResetError):
             self._publisher.reset.total += 1
-        elif isinstance(error, CallerError) and subscriber.index:  # its view may be from before the revocation
+        elif isinstance(error, CallerError) and subscriber.index:
+            # Make the subscriber discard its view, which may date from before its token was revoked.
             subscriber.stream.write(subscriber.format.new_snapshot)
         self._publisher.api.meter.count_error(self.label, error.status if isinstance(error, CallerError) else 0)
-        if isinstance(error, PyconsulError):  # the subscriber keeps it, and its frames would close a reference cycle
+        # The subscriber keeps the error, so the frames in the traceback would form a reference cycle.
+        if isinstance(error, PyconsulError):
             error.__traceback__ = error.__cause__ = error.__context__ = None
         subscriber.on_end(error)
 
-    # The token
+    # Authorization
 
     def _begin(self) -> None:
-        """Authorizes the subscriber and joins its topics, unless it has to wait for the state or the token."""
+        """Authorizes the subscriber, and starts following its topics.
+
+        If the local state or the token is not available yet, it returns early, and runs again once they are.
+        """
         publisher, subject = self._publisher, self._subscriber.subject
         api = publisher.api
         if api.consensus.read_now(ReadMode.STALE) is None:
@@ -317,7 +352,7 @@ class Subscription(ABC):
         self._deliver()
 
     def _has_token(self, prepare: Callable[[], AsyncStep | None]) -> bool:
-        """Whether the token can be resolved now. If not, the subscription is woken when it can."""
+        """Returns whether the token can be resolved now. If not, fetches it, and wakes the subscription afterwards."""
         fetched, self._fetched = self._fetched, False
         step = None if fetched else prepare()
         if step is not None:
@@ -336,6 +371,7 @@ class Subscription(ABC):
         step(done)
 
     def _accept(self, access: ResolvedToken) -> None:
+        """Stores the resolved token, and schedules a wake-up for when it expires or must be resolved again."""
         publisher = self._publisher
         self._access, self._acl_changes = access, publisher.acl_changes
         due = access.expires or math.inf
@@ -345,7 +381,10 @@ class Subscription(ABC):
             publisher.wake_at(self, due)
 
     def _is_authorized(self) -> bool:
-        """False while the token is being fetched. Raises ResetError if its permissions are not what they were."""
+        """Returns True if the token still has the same permissions, or False while the token is being fetched.
+
+        Raises ResetError if the permissions have changed.
+        """
         publisher, before = self._publisher, self._access
         if before is UNCHECKED:
             return True
@@ -362,7 +401,8 @@ class Subscription(ABC):
             access = publisher.caller.resolve_token(secret)
         except CallerError as error:
             raise ResetError(PERMISSIONS_CHANGED) from error
-        # Permissions may have changed and changed back. An index from that time must not get these permissions' view.
+        # The permissions may have changed and then changed back. A subscriber that is behind is reset in that case, so
+        # that events with an index from that period are not filtered with the current permissions.
         is_behind = self._opening is not None or self._is_behind()
         if not _has_same_permissions(before, access) or (is_behind and access.index != before.index):
             raise ResetError(PERMISSIONS_CHANGED)
@@ -392,16 +432,22 @@ class Subscription(ABC):
         return encoder.encode(event, self._subscriber, self._access, self._scope, of_snapshot=of_snapshot)
 
     def _floor(self) -> int:
-        """An index below this may stand for another state or other permissions, so none is given out or taken back."""
+        """Returns the lowest index that a subscriber may be given, or may resume from.
+
+        A lower index may date from before the state was replaced, or before the token's permissions changed.
+        """
         return max(self._publisher.api.consensus.store.first_index, self._access.index or 0)
 
     @abstractmethod
     def _open_topics(self, store: Store) -> tuple[Feed[Any], tuple[Topic, ...]]:
-        """At least one topic, and the feed that has them."""
+        """Opens the topics that the subscriber follows (at least one), and returns their feed and the topics."""
 
     @abstractmethod
     def _open(self) -> Iterator[bytes]:
-        """The steps of ``_opening``, which ends itself."""
+        """Starts the subscription with a snapshot or by resuming, and yields the bytes to write after each step.
+
+        The generator must set ``_opening`` to None before its last yield.
+        """
 
     @abstractmethod
     def _next_events(self) -> bytes: ...
@@ -411,7 +457,10 @@ class Subscription(ABC):
 
 
 class ItemSubscription(Subscription):
-    """Follows the items of one topic, for a client agent's view. Its subject is an ``ItemSubject``."""
+    """A subscription to the items of one topic, which keeps a client agent's materialized view current.
+
+    The subscriber's subject must be an ``ItemSubject``.
+    """
 
     __slots__ = ("_feed", "_position", "_topic")
 
@@ -443,26 +492,29 @@ class ItemSubscription(Subscription):
                 parts.append(encoded.data)
                 size += len(encoded.data)
         publisher.delivered.total += len(parts)
-        return b"".join(parts)  # of one part, it is that part
+        return b"".join(parts)  # Joining a single part makes no copy, so subscribers still share its bytes.
 
     def _open(self) -> Iterator[bytes]:
-        """Resumes from the subscriber's index if that is exact, else sends a snapshot."""
+        """Resumes from the subscriber's index if that index exactly identifies its view, or else sends a snapshot."""
         publisher, topic, wire, index = self._publisher, self._topic, self._subscriber.format, self._subscriber.index
         while not topic.load():
             yield b""
         floor, store = self._floor(), publisher.api.consensus.store
         position = topic.position_of(index, floor) if index > 1 and self._has_logged_permissions() else None
-        # The agent's readers notice another view only by a larger index.
-        if store.format < FORMAT_5 and topic.source.gateway_keys():  # up to 0.3.0, the same index had no gateways
+        # Blocking queries at the client agent notice a changed view only if its index is larger.
+        # Servers up to 0.3.0 leave out terminating gateways, so they give a different view for the same index.
+        if store.format < FORMAT_5 and topic.source.gateway_keys():
             position, floor = None, store.state_index
-        elif position is None and index > topic.index:  # an outdated topic misses a change that is soon undone
+        elif position is None and index > topic.index:
+            # A topic that was waiting to be read again may have missed a change that was soon undone.
             floor = max(floor, topic.source.index())
         if position is not None and self._scope is not True:
             missed = [topic.event(each) for each in range(position, topic.head)]
             for event, of_snapshot in [*((each, False) for each in missed), *((each, True) for each in self._parts())]:
                 while (encoded := self._encode(event, of_snapshot)) is None:
                     yield b""
-                if not encoded.whole:  # it may have been shown more under another default policy
+                # The subscriber's previous server may have had another default ACL policy, and shown it more.
+                if not encoded.whole:
                     position = None
                     break
                 yield b""
@@ -481,19 +533,19 @@ class ItemSubscription(Subscription):
                 yield data
                 data = b""
         if data:
-            self._write(data)  # apart from its end, so that subscribers share it
+            self._write(data)  # Write the data separately from the end marker, so that subscribers share the bytes.
         self._opening = None
         yield end
 
     def _has_logged_permissions(self) -> bool:
-        """Whether all that the token may read follows from the log, and nothing from this server's configuration."""
+        """Returns whether the token's permissions follow from the Raft log alone, and not from local configuration."""
         access = self._access
         if access is UNCHECKED:
             return not self._publisher.api.consensus.store.acl.tokens
         return access.index is not None and (access.authorizer is MANAGE_ALL or not access.authorizer.allows_by_default)
 
     def _parts(self) -> list[Event]:
-        """The snapshot of the topic."""
+        """Returns the topic's current items as a list of snapshot events."""
         self._publisher.snapshots.total += not self._topic.has_snapshot
         return self._topic.snapshot()
 

@@ -1,4 +1,7 @@
-"""What the publisher needs to know of a subscription: what it follows, who may see that, and its wire format."""
+"""The interfaces through which the change feed's publisher sees a subscriber.
+
+They describe the data that the subscriber follows, how ACLs filter that data, and how events are encoded and sent.
+"""
 
 from __future__ import annotations
 
@@ -18,61 +21,70 @@ from pyconsul.state.store import Store
 
 
 class ResetError(PyconsulError):
-    """The subscriber must discard its view and subscribe again."""
+    """The signal that a subscriber must discard its copy of the data and subscribe again."""
 
 
 class StateReplacedError(ResetError):
-    """A restore, or a snapshot from the leader, has replaced the whole state."""
+    """A reset of a subscription because a restore, or a snapshot from the leader, has replaced the whole state."""
 
 
 class SentAwayError(NoLeaderError):
-    """This server is too sick for the subscriber, which must subscribe at another one."""
+    """The signal that this server is too unhealthy to serve a subscriber, which must subscribe at another server."""
 
 
 class Subject(Protocol):
-    """What a subscriber follows."""
+    """The data that a subscriber follows, with the ACL rules for reading it."""
 
     def authorize(self, access: ResolvedToken) -> None:
-        """Raises CallerError if the token may not subscribe."""
+        """Checks that the token may subscribe, and raises CallerError if not."""
 
     def scope(self, access: ResolvedToken) -> Hashable:
-        """Equal for tokens for which ``visible`` has the same results. True if it never removes anything."""
+        """Returns a cache key that is equal for all tokens for which ``visible`` gives the same results.
+
+        The key is True if ``visible`` hides nothing from this token.
+        """
 
     def visible(self, acl_filter: AclFilter, item: Any) -> Any:
-        """The item itself if the token may read all of it, a copy with the readable parts, or None."""
+        """Returns the item itself if the token may read all of it, a copy with only the readable parts, or None."""
 
 
 class ItemSubject(Subject, Protocol):
-    """The items of one topic."""
+    """A subject that consists of the items of one topic of the change feed, such as the instances of a service."""
 
     def source(self, store: Store) -> Source: ...
 
 
 class WireFormat(Hashable, Protocol):
-    """Encodes events. Subscribers with the same format object share the bytes."""
+    """An encoding of the change feed's events. Subscribers with the same format object share the encoded bytes."""
 
     @property
     def new_snapshot(self) -> bytes:
         """The message that makes a subscriber discard its view."""
 
     def identity(self, item: Any) -> Hashable:
-        """What a subscriber stores the item under."""
+        """Returns the key under which a subscriber stores the item."""
 
     def upsert(self, index: int, item: Any) -> bytes: ...
 
     def removal(self, index: int, item: Any) -> bytes: ...
 
     def event(self, index: int, changes: list[bytes]) -> bytes:
-        """One message with these upserts and removals, or with none. Raises ResetError if it is too large."""
+        """Combines encoded upserts and removals, possibly none, into one message.
+
+        Raises ResetError if the message would be too large.
+        """
 
     def snapshot(self, index: int, upserts: list[bytes]) -> bytes:
-        """The messages for a part of a snapshot."""
+        """Combines encoded upserts into the messages for one part of the initial snapshot."""
 
     def end_of_snapshot(self, index: int) -> bytes: ...
 
 
 class EventSink(Protocol):
-    """Where the bytes go. While any are unsent, nothing more is written until ``Subscription.drained`` is called."""
+    """The output stream to which a subscription writes its encoded events.
+
+    If the stream has unsent bytes, nothing more is written until ``Subscription.drained`` is called.
+    """
 
     @property
     def unsent_bytes(self) -> int: ...
@@ -81,7 +93,10 @@ class EventSink(Protocol):
 
 
 class BufferedStream:
-    """An ``EventSink`` for the body of an HTTP response. ``ending``: why it has ended, if it has."""
+    """An ``EventSink`` that buffers events for the body of an HTTP response.
+
+    ``ending`` is the exception that ended the stream, or None while the stream is open.
+    """
 
     __slots__ = ("_changed", "_unsent", "ending")
 
@@ -103,7 +118,7 @@ class BufferedStream:
         self._changed.set()
 
     async def read(self) -> bytes:
-        """Waits for what is written next; b"" at the end."""
+        """Waits for data, and returns everything written since the last read, or b"" at the end of the stream."""
         while not self.unsent_bytes and self.ending is None:
             self._changed.clear()
             await self._changed.wait()
@@ -112,9 +127,11 @@ class BufferedStream:
 
 
 class Subscriber(msgspec.Struct, frozen=True):
-    """``secret``: of its token. ``index``: that of the view it already has; 0: none.
+    """The parameters of a subscription: what to follow, with which token, and where to send the events.
 
-    ``on_end`` gets the reason, at most once: ResetError, SentAwayError, or why the subscription was refused.
+    ``secret`` is the secret of the ACL token. ``index`` is the index of the view that the subscriber already has, or 0
+    if it has none. ``on_end`` is called at most once, with the reason why the subscription ended: a ResetError, a
+    SentAwayError, or the error with which it was refused.
     """
 
     subject: Subject
@@ -124,7 +141,10 @@ class Subscriber(msgspec.Struct, frozen=True):
     stream: EventSink
     on_end: Callable[[Exception], None]
     timeline: str | None = None
-    """That of ``index`` (state/changes/timeline.py). Empty: it does not know it. None: it ignores timelines."""
+    """The timeline of ``index``: an ID that tells apart indexes reused after a restore (state/changes/timeline.py).
+
+    It is empty if the subscriber does not know its timeline, and None if the subscriber ignores timelines.
+    """
     mode: ReadMode = ReadMode.STALE
-    """Decides how sick this server may get."""
+    """The consistency mode. The subscription ends when this server is too unhealthy to serve reads in this mode."""
     label: RequestLabel = RequestLabel("", "", "", "", UNKNOWN_ROUTE)

@@ -1,4 +1,7 @@
-"""When the health of this server ends subscriptions (docs/design/change-feed.md, "At a sick server")."""
+"""Ends subscriptions when this server is unhealthy or isolated, so that subscribers move to another server.
+
+See docs/design/change-feed.md, "At a sick server".
+"""
 
 from __future__ import annotations
 
@@ -12,15 +15,24 @@ from pyconsul.errors import NoLeaderError
 from pyconsul.server.backend import ReadMode
 
 ISOLATED_SECONDS = 30.0
-"""How often a server without a leader looks whether the others can have one. Gossip finds dead ones in less."""
+"""How often a server without a leader checks whether the other servers have a quorum without it.
+
+Gossip detects dead servers in less time than this.
+"""
 SETTLED_SECONDS = 5.0
-"""A younger subscription is not sent away then: Consul's agents report the second failure in a row."""
+"""The minimum age of a subscription that an isolated server ends.
+
+Younger subscriptions are kept, because Consul's agents report an error after a second failure in a row.
+"""
 
 ISOLATED = "this server is cut off from the other servers"
 
 
 class SubscriptionHealth:
-    """One watcher for all subscriptions. ``wake`` makes each of them ask ``refusal`` in its turn."""
+    """A watcher of this server's health on behalf of all subscriptions.
+
+    When subscriptions may have to end, it calls ``wake``, which makes each of them call ``refusal``.
+    """
 
     def __init__(self, api: Api, wake: Callable[[], None]) -> None:
         self._api = api
@@ -28,7 +40,7 @@ class SubscriptionHealth:
         self._unwatch: Callable[[], None]
         self._timer: asyncio.TimerHandle | None = None
         self._keeps_from = -math.inf
-        """Subscriptions that began earlier must leave, even if they allow stale data."""
+        """The cutoff for an isolated server: subscriptions that began earlier end, even if they allow stale data."""
 
     def start(self) -> None:
         self._unwatch = self._api.consensus.health.watch(self._on_change)
@@ -39,7 +51,10 @@ class SubscriptionHealth:
         self._keep_all()
 
     def refusal(self, mode: ReadMode, began: float) -> SentAwayError | None:
-        """Why a subscription that began at this monotonic time must end; None if it may go on."""
+        """Returns the error with which a subscription must end, or None if it may continue.
+
+        ``began`` is the monotonic time at which the subscription started.
+        """
         error = self._api.consensus.health.refusal(mode)
         if error is not None:
             return SentAwayError(str(error))
@@ -67,7 +82,10 @@ class SubscriptionHealth:
             self._wake()
 
     def _others_are_a_majority(self) -> bool:
-        """By gossip, which also reaches them through client agents."""
+        """Returns whether gossip shows a majority of the servers alive, not counting this server.
+
+        Gossip can tell even if the other servers are unreachable from here, because client agents relay it.
+        """
         backend = self._api.backend
         servers = backend.agent.members(False, "consul")
         alive = sum(server.alive and server.tags.get("id") != backend.node_id for server in servers)
