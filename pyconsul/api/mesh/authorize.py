@@ -1,7 +1,8 @@
-"""``/v1/agent/connect/authorize``: whether a service may connect to another. docs/reference/http/mesh.md, "Intentions".
+"""Serves ``/v1/agent/connect/authorize``, which decides whether one service may connect to another.
 
-A server decides from its state. A client agent caches the server's decisions for all sources of a target, so both use
-the same intentions, trust domain and default policy, whatever the client agent's own configuration says.
+A server decides from its state. A client agent caches the server's decisions for all sources of a target service, so
+both use the same intentions, trust domain and default policy, whatever the client agent's own configuration says. See
+docs/reference/http/mesh.md, "Intentions".
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from pyconsul.net.http.response import Response, json_response
 
 AUTHORIZE = "/v1/agent/connect/authorize"
 DECISIONS = "/v1/internal/connect/decisions"
-"""Format 5."""
+"""The path from which client agents fetch the decisions that they cache. Servers have it from data format 5 on."""
 
 _SERVICE_URI = re.compile(r"spiffe://([^/]+)/(?:ap/[^/]+/)?ns/([^/]+)/dc/([^/]+)/svc/([^/]+)")
 AUTHORIZE_BODY = Body(
@@ -43,7 +44,7 @@ AUTHORIZE_BODY = Body(
 
 
 class MeshConnection(NamedTuple):
-    """``trust_domain``: of the source's certificate."""
+    """A connection to be authorized, from one service to another. ``trust_domain`` is from the source's certificate."""
 
     trust_domain: str
     source: str
@@ -51,7 +52,11 @@ class MeshConnection(NamedTuple):
 
 
 class Decisions(msgspec.Struct, frozen=True, rename="pascal"):
-    """For one target. ``sources``: by name, and ``*`` for all others. ``trust_domain``: empty without a CA."""
+    """The decisions on which source services may connect to one target service.
+
+    ``sources`` is keyed by service name, with ``*`` for all other services. ``trust_domain`` is the cluster's trust
+    domain, or empty if there is no CA.
+    """
 
     trust_domain: str
     sources: dict[str, Decision]
@@ -63,7 +68,7 @@ class Decisions(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 def connection_of(call: Call) -> MeshConnection:
-    """Raises CallerError."""
+    """Reads the connection to be authorized from the request body. Raises CallerError if the body is invalid."""
     if not call.fields.get("target"):
         raise CallerError("Target service must be specified")
     uri = _SERVICE_URI.fullmatch(call.fields.get("uri", ""))
@@ -98,16 +103,19 @@ def _may_read_decisions(call: Call) -> None:
 
 
 class AuthorizeRead(VitalRead, LocalDatacenterRead):
-    """Works without a quorum, and ignores ``dc``."""
+    """An endpoint for authorizing connections, which works without a quorum and ignores ``?dc``."""
 
 
 class DecisionsRead(AuthorizeRead, BlockingRead):
-    """The same, as a blocking query."""
+    """The endpoint that serves all decisions for a target service as a blocking query, even without a quorum."""
 
     PARAMETERS = "stale consistent max_stale index wait"
 
     def admit(self, call: Call, limit: str) -> None:
-        """An agent's cache is not limited: it would keep its old decisions. No HTTP client can send that header."""
+        """Applies the request rate limit, except to requests that fill a client agent's cache.
+
+        A refused agent would keep its outdated decisions. No HTTP client can send the header that marks such requests.
+        """
         if FILLS_CACHE not in call.headers:
             super().admit(call, limit)
 
@@ -123,7 +131,7 @@ ROUTES = (
             ANY_OBJECT,
             AUTHORIZE_BODY,
             resource=body_field("target"),
-            forwarding=UNLIMITED,  # Connect services ask for each connection
+            forwarding=UNLIMITED,  # Connect services call this endpoint for each connection.
         ),
     ),
     Route(

@@ -1,6 +1,6 @@
 """``merge-central-config``: merges config entries into the registrations of proxies and gateways.
 
-docs/reference/http/catalog.md, "Parameters of catalog reads".
+See docs/reference/http/catalog.md, "Parameters of catalog reads".
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ def instances_query(
     forms: Forms,
     version: Callable[[Store], int] | None,
 ) -> CatalogQuery:
-    """Like ``records_query``, for records with a ``service``. When merging, config entries also wake the query."""
+    """Builds a ``records_query`` for service instances that supports ``?merge-central-config``.
+
+    Each record must have a ``service`` field. If the parameter is given, changes to config entries also wake the query.
+    """
     if not is_merged(call):
         return records_query(call, index=index, watch=watch, rows=rows, find=find, forms=forms, version=version)
 
@@ -59,7 +62,7 @@ def instances_query(
 
 
 def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:
-    """Extends an index and a watch to cover config entries."""
+    """Wraps a query's index and watch functions so that they also cover changes to config entries."""
 
     def watch_both(store: Store, wake: Wake) -> WatchHandle:
         both = WatchSet(wake)
@@ -71,7 +74,10 @@ def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:
 
 
 def merge_central_config(store: Store, service: Service) -> Service:
-    """The service with central config merged in. Precedence: the registration, service-defaults, proxy-defaults."""
+    """Returns a proxy or gateway with the settings of config entries merged in. Other services are unchanged.
+
+    The registration takes precedence over service-defaults, which take precedence over proxy-defaults.
+    """
     if not service.kind:
         return service
     proxy = dict(service.proxy or {})
@@ -114,7 +120,11 @@ def _id_of(upstream: Fields) -> Upstream:
 
 
 def _merge_upstream(upstream: Fields, config: Fields) -> None:
-    """The mesh gateway mode has its own field. For a peer's service, the central protocol is not merged."""
+    """Merges the settings from config entries into a proxy's upstream, in place.
+
+    The mesh gateway mode goes into its own field instead of ``Config``. The protocol is not merged if the upstream is a
+    cluster peer's service.
+    """
     own, gateway = upstream.get("Config") or {}, config.get("mesh_gateway", {})
     excluded = ("mesh_gateway", "protocol") if upstream.get("DestinationPeer") else ("mesh_gateway",)
     merged_ = _with_defaults(own, {name: value for name, value in config.items() if name not in excluded})
@@ -125,7 +135,7 @@ def _merge_upstream(upstream: Fields, config: Fields) -> None:
 
 
 def _implied(upstream: Upstream, config: Fields) -> Fields:
-    """An upstream that only config entries define."""
+    """Builds an upstream that config entries define, but that the proxy's registration does not list."""
     peer = {"DestinationPeer": upstream.peer} if upstream.peer else {}
     return {
         "DestinationType": "",
@@ -141,7 +151,7 @@ def _implied(upstream: Upstream, config: Fields) -> Fields:
 
 
 def _with_defaults(own: Fields, defaults: Fields) -> Fields:
-    """Deep merge: missing or empty values are taken from the defaults."""
+    """Returns a deep merge of two dicts, in which values that are missing or empty in ``own`` come from defaults."""
     found = dict(own)
     for name, value in defaults.items():
         given = found.get(name)

@@ -19,7 +19,10 @@ PROXY_DEFAULTS = "proxy-defaults"
 
 
 async def check_chains(call: Call, kind: str, name: str, fields: Fields | None) -> None:
-    """Raises CallerError if the change introduces an error. ``fields``: None if the entry is deleted."""
+    """Checks that writing or deleting a config entry does not break any discovery chain.
+
+    ``fields`` is None for a deletion. Raises CallerError for an error that did not exist before the change.
+    """
     entries = call.api.consensus.store.config_entries
     before = entries.fields
 
@@ -35,7 +38,7 @@ async def check_chains(call: Call, kind: str, name: str, fields: Fields | None) 
 
 
 ChainCheck = Callable[[Find, str], None]
-"""Raises ChainError."""
+"""A function that validates the config entries of one service or gateway, and raises ChainError for a problem."""
 
 
 def _error(check: ChainCheck, find: Find, service: str) -> ChainError | None:
@@ -47,7 +50,7 @@ def _error(check: ChainCheck, find: Find, service: str) -> ChainError | None:
 
 
 def _affected(entries: ConfigEntries, kind: str, name: str, fields: Fields | None) -> Iterator[tuple[ChainCheck, str]]:
-    """The checks to run, each with its service or gateway."""
+    """Yields each validation that a change to a config entry requires, with the service or gateway to run it on."""
     if kind in (INTENTIONS, INGRESS) and fields is not None:
         yield (_permissions, name) if kind == INTENTIONS else (_listeners(exactly=True), name)
     if kind not in (PROXY_DEFAULTS, *OF_SERVICES):
@@ -68,7 +71,7 @@ def _affected(entries: ConfigEntries, kind: str, name: str, fields: Fields | Non
 
 
 def referenced_services(kind: str, fields: Fields) -> set[str]:
-    """The services that an entry refers to."""
+    """Returns the local services that a router, splitter, resolver or ingress gateway entry refers to."""
     targets: list[Fields] = []
     if kind == ROUTER:
         targets = [route.get("Destination", {}) for route in fields.get("Routes", ())]
@@ -92,7 +95,7 @@ def _chain(find: Find, service: str) -> None:
 
 
 def _permissions(find: Find, service: str) -> None:
-    """L7 intentions need an HTTP-based protocol."""
+    """Checks that a service with L7 intentions has an HTTP-based protocol. Raises ChainError if it does not."""
     sources = (find(INTENTIONS, service) or {}).get("Sources", ())
     if service == "*" or not any(source.get("Permissions") for source in sources):
         return
@@ -105,7 +108,10 @@ def _permissions(find: Find, service: str) -> None:
 
 
 def _listeners(exactly: bool) -> ChainCheck:
-    """Checks the protocols of a gateway's listeners. Unless ``exactly``, a TCP listener may front an HTTP service."""
+    """Returns a check that each listener of an ingress gateway has the same protocol as its services.
+
+    Unless ``exactly`` is set, a TCP listener may also expose an HTTP service that has no router or splitter.
+    """
 
     def check(find: Find, gateway: str) -> None:
         for listener in (find(INGRESS, gateway) or {}).get("Listeners", ()):

@@ -1,4 +1,4 @@
-"""``/v1/config…``: config entries. docs/reference/http/mesh.md, "Config entries"."""
+"""Serves ``/v1/config…``, which manages config entries. See docs/reference/http/mesh.md, "Config entries"."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
 from pyconsul.state.store import Store
 
 LONG_ENTRY_BYTES = 64 * 1024
-"""Validating a longer entry may take a second. So that is done after its authorization, and in a thread."""
+"""The size above which a config entry is validated in a thread and only after authorization: it may take a second."""
 
 
 class EntryBody(Body):
-    """A config entry; its fields depend on its kind."""
+    """A request body with a config entry. It is parsed as a plain object, because its fields depend on its kind."""
 
     def read(self, call: Call) -> dict[str, Any]:
         try:
@@ -44,7 +44,7 @@ class EntryBody(Body):
 def _may_read(call: Call) -> None:
     kind, _, name = call.argument_text.partition("/")
     permission = read_permission(kind)
-    if name and permission:  # lists are filtered
+    if name and permission:  # Without a name, the request lists entries, and the ACL filter applies instead.
         call.access.require(permission, name)
 
 
@@ -63,7 +63,7 @@ def _may_delete(call: Call) -> None:
 
 
 def read(call: Call) -> CatalogQuery:
-    """One entry, or all entries of a kind if the path has no name."""
+    """Reads one config entry, or all entries of a kind if the URL path has no name."""
     kind, name = _named(call)
 
     def body(store: Store) -> bytes:
@@ -82,7 +82,7 @@ def read(call: Call) -> CatalogQuery:
 
 
 def _named(call: Call) -> tuple[str, str]:
-    """Kind and name in the path; the name may be empty."""
+    """Returns the kind and the name of the config entry in the URL path. The name may be empty."""
     kind, _, name = call.argument_text.partition("/")
     try:
         check_kind(kind)
@@ -121,7 +121,7 @@ async def delete(call: Call) -> Response:
 
 
 def _cas_index(call: Call) -> int:
-    """-1 without ``cas``."""
+    """Returns the index in ``?cas``, or -1 if the parameter is missing."""
     return parse_cas(call.query.get("cas")) if "cas" in call.query else -1
 
 
@@ -133,7 +133,7 @@ def parse_cas(text: str) -> int:
 
 
 _WRITE_PERMISSIONS = "mesh:write service:write intention:write operator:write"
-"""Which of these permissions is needed depends on the kind."""
+"""The permissions that writing a config entry may require. The entry's kind decides which one applies."""
 
 ROUTES = (
     Route(
@@ -157,7 +157,7 @@ ROUTES = (
             "",
             ANY_OBJECT,
             guard=_may_read,
-            filters=Filters(selectors("service-defaults")),  # the only kind that Consul filters
+            filters=Filters(selectors("service-defaults")),  # Consul supports ?filter only for this kind.
         ),
         DELETE=PrimaryWrite(
             delete,

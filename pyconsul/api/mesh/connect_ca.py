@@ -1,4 +1,7 @@
-"""``/v1/connect/ca/…``: the Connect CA, its roots and leaf certificates. docs/reference/http/mesh.md, "Connect"."""
+"""``/v1/connect/ca/…``: the Connect CA, its roots and leaf certificates.
+
+See docs/reference/http/mesh.md, "Connect".
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ CONNECT_IS_OFF = "Connect must be enabled in order to use this endpoint"
 
 
 class RootRead(BlockingRead):
-    """A read that initializes the CA first, if there is no root yet."""
+    """A read endpoint that first initializes the Connect CA if there is no root certificate yet."""
 
     def _wrap_handler(self, handler: AnyHandler) -> Handler:
         read = super()._wrap_handler(handler)
@@ -54,23 +57,23 @@ class RootRead(BlockingRead):
 
 
 class AgentRootRead(VitalRead, RootRead):
-    """The same, also without a quorum."""
+    """The endpoint for the CA roots below ``/v1/agent/``, which falls back to a stale read without a quorum."""
 
 
 def check_enabled(api: Api) -> None:
-    """Raises CallerError (500)."""
+    """Checks that Connect is enabled, and raises CallerError (500) if it is not."""
     if not api.config.connect.enabled:
         raise CallerError(CONNECT_IS_OFF, 500)
 
 
 def roots(call: Call) -> CatalogQuery:
-    """The roots that services trust. Certificates are signed by the active one."""
+    """Lists the CA roots that services trust, and names the active root, which signs new certificates."""
     check_enabled(call.api)
     return CatalogQuery(call.options.mode, index=lambda store: store.ca.index, watch=watch_tables("ca"), body=_roots)
 
 
 class PemQuery(CatalogQuery):
-    """Only the root certificates, as PEM."""
+    """A query that responds with only the CA's root certificates, as concatenated PEM."""
 
     __slots__ = ()
 
@@ -81,7 +84,7 @@ class PemQuery(CatalogQuery):
 
 
 def roots_or_pem(call: Call) -> CatalogQuery:
-    """Like ``roots``; with ``pem``, the concatenated certificates."""
+    """Lists the CA roots as JSON or, with ``?pem``, as concatenated PEM certificates."""
     read = roots(call)
     return PemQuery(call.options.mode, index=read.index, watch=read.watch, body=_roots) if wants_pem(call) else read
 
@@ -125,7 +128,10 @@ async def configuration(call: Call) -> Response:
 
 
 async def configure(call: Call) -> Response:
-    """Replaces the configuration. A change of the key rotates the root, and the old root cross-signs the new one."""
+    """Replaces the configuration of the Connect CA.
+
+    Changing the private key rotates the root, and the old root cross-signs the new one.
+    """
     check_enabled(call.api)
     await call.api.backend.ca.configure(call.fields.get("provider", ""), call.fields.get("config", {}))
     return Response(200)
@@ -154,7 +160,7 @@ class LeafQuery:
 
 
 def leaf(call: Call) -> Answer:
-    """A leaf certificate for a service, with its private key, which only this agent has."""
+    """Responds with a service's leaf certificate and its private key. Only this agent stores the key."""
     check_enabled(call.api)
     index, wait_ns = blocking_options(call.query)
     certificates, service = call.api.backend.certificates, call.argument_text

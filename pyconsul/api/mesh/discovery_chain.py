@@ -1,4 +1,7 @@
-"""``/v1/discovery-chain``: the compiled discovery chain of a service. docs/reference/http/mesh.md, "Connect"."""
+"""``/v1/discovery-chain``: the compiled discovery chain of a service.
+
+See docs/reference/http/mesh.md, "Connect".
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ GATEWAY_MODES = ("", "none", "local", "remote")
 
 
 class Overrides(Body):
-    """Settings that override config entries."""
+    """A request body with settings that override those of config entries when a discovery chain is compiled."""
 
     def read(self, call: Call) -> dict[str, Any]:
         try:
@@ -43,7 +46,10 @@ class Overrides(Body):
 
 
 def chain(call: Call) -> CatalogQuery:
-    """Compiles from unfiltered config entries: traffic also follows those that the token may not read."""
+    """Compiles the discovery chain of a service.
+
+    The ACL filter is not applied, because config entries that the token may not read still direct the traffic.
+    """
     check_enabled(call.api)
     datacenter = call.query.get("compile-dc") or call.api.backend.datacenter
 
@@ -59,7 +65,7 @@ def chain(call: Call) -> CatalogQuery:
 
 
 def trust_domain(api: Api) -> str:
-    """Raises CallerError."""
+    """Returns the trust domain of the Connect CA. Raises CallerError if the CA is not initialized."""
     authority = api.consensus.store.ca.current
     if authority is None:
         raise CallerError("no cluster ca config setup", 500)
@@ -67,7 +73,7 @@ def trust_domain(api: Api) -> str:
 
 
 class ChainRead(RootRead, CachedRead):
-    """A ``RootRead`` that supports ``?cached``."""
+    """The endpoint for discovery chains, which initializes the CA if necessary and supports ``?cached``."""
 
 
 _MISSING = require_argument("Missing chain name")

@@ -1,4 +1,4 @@
-"""``/v1/catalog/gateway-services``, and the links of gateways as responses have them."""
+"""Serves ``/v1/catalog/gateway-services``, and serializes the links from gateways to the services behind them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from pyconsul.state.store import Store
 from pyconsul.system.time_slices import in_batches
 
 Link = dict[str, Any]
-"""A ``GatewayLink`` in JSON."""
+"""The JSON form of a ``GatewayLink``, which says that a gateway routes to a service."""
 
 
 def gateway_services(call: Call) -> CatalogQuery:
@@ -38,7 +38,7 @@ def gateway_services(call: Call) -> CatalogQuery:
 
 
 def gateway_entries(store: Store, gateway: str | None) -> list[ConfigEntry]:
-    """The config entries of a gateway, whatever its kind; with None, those of all gateways."""
+    """Returns the ingress and terminating config entries of a gateway, or of all gateways if ``gateway`` is None."""
     entries, kinds = store.config_entries, (INGRESS, TERMINATING)
     if gateway is None:
         return [entry for kind in kinds for entry in entries.of_kind(kind)]
@@ -46,7 +46,10 @@ def gateway_entries(store: Store, gateway: str | None) -> list[ConfigEntry]:
 
 
 def links_of(api: Api, store: Store, gateway: str | None) -> Generator[bytes, None, list[Link]]:
-    """Finds in steps the links of a gateway (None: of all) to the services that the token may read."""
+    """Returns the serialized links from a gateway to those of its services that the token may read.
+
+    If ``gateway`` is None, all gateways are covered. The generator yields b"" between batches of work.
+    """
     gateways, found = store.catalog.gateways, []
 
     def add(entry: ConfigEntry, services: Sequence[str]) -> None:
@@ -77,7 +80,11 @@ def _serialize(store: Store, link: GatewayLink) -> Link:
 
 
 def _warn_of_protocol(api: Api, link: GatewayLink) -> None:
-    """Up to 0.3.0 a wildcard ignored protocols, but left out the services that any listener of the gateway lists."""
+    """Warns once that an ingress gateway's wildcard does not expose a service because their protocols differ.
+
+    Versions up to 0.3.0 exposed such a service, unless a listener of the gateway listed it by name. So there is no
+    warning for a listed service.
+    """
     entries, wanted = api.consensus.store.config_entries, link.settings["Protocol"]
     if link.gateway not in entries.gateways_listing(INGRESS, link.service):
         api.wildcard_warnings.warn(

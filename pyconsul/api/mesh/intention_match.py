@@ -1,4 +1,4 @@
-"""Matches intentions, and decides whether a connection is allowed. docs/reference/http/mesh.md, "Intentions"."""
+"""Matches intentions, and decides whether a connection is allowed. See docs/reference/http/mesh.md, "Intentions"."""
 
 from __future__ import annotations
 
@@ -27,8 +27,10 @@ class Decision(msgspec.Struct, frozen=True, rename="pascal", gc=False):
 
 
 def all_intentions(store: Store, *, peered: bool = False) -> Iterator[Intention]:
-    """``peered``: also those whose source is a service of a cluster peer. They come from Consul, by a snapshot or by
-    replication, and never apply to the local service of the same name.
+    """Yields all intentions, or only the readable ones if the store has an ACL filter.
+
+    With ``peered``, intentions whose source is a cluster peer's service are included. Those come from Consul, through a
+    snapshot or replication, and never apply to the local service of the same name.
     """
     whole, acl_filter = (store.unfiltered, store.acl_filter) if isinstance(store, FilteredStore) else (store, None)
     for entry in whole.config_entries.of_kind(INTENTIONS):
@@ -38,7 +40,7 @@ def all_intentions(store: Store, *, peered: bool = False) -> Iterator[Intention]
 
 
 def matching_intentions(store: Store, by: str, name: str, *, peered: bool = True) -> list[Intention]:
-    """The intentions that match this source or destination, wildcards included, by precedence.
+    """Returns the intentions that match this source or destination, wildcards included, sorted by precedence.
 
     As in Consul, destinations are compared ignoring case, and sources are not.
     """
@@ -58,7 +60,7 @@ def by_precedence(rules: Iterable[Intention]) -> list[Intention]:
 
 
 def _intentions_for(store: Store, destination: str) -> list[Intention]:
-    """Those with local sources, by precedence."""
+    """Returns the intentions from local sources to a destination or to ``*``, highest precedence first."""
     entries = (store.config_entries.get(INTENTIONS, name) for name in {destination, "*"})
     return by_precedence(
         (entry, source) for entry in entries if entry for source in entry.fields["Sources"] if "Peer" not in source
@@ -66,12 +68,15 @@ def _intentions_for(store: Store, destination: str) -> list[Intention]:
 
 
 def deciding_intention(store: Store, source: str, destination: str) -> Intention | None:
-    """The intention that decides this connection; None: the default policy applies. ``store``: without ACL filter."""
+    """Returns the intention that decides a connection, or None if the default policy applies.
+
+    ``store`` must not have an ACL filter.
+    """
     return next((rule for rule in _intentions_for(store, destination) if rule[1]["Name"] in (source, "*")), None)
 
 
 def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> list[str]:
-    """The candidates that a service may connect to, at least with some requests."""
+    """Returns those ``candidates`` that intentions let ``source`` connect to, at least for some L7 requests."""
     rules: dict[str, tuple[int, Source]] = {}
     for rank, (entry, rule) in enumerate(matching_intentions(api.consensus.store, "source", source, peered=False)):
         rules.setdefault(entry.name.lower(), (rank, rule))
@@ -88,12 +93,15 @@ def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> li
 
 
 def decide(api: Api, source: str, destination: str) -> Decision:
-    """All intentions count, also those that the token may not read."""
+    """Decides whether one service may connect to another, using all intentions regardless of the caller's ACLs."""
     return _decision(api, deciding_intention(api.consensus.store, source, destination))
 
 
 def decisions(api: Api, destination: str) -> dict[str, Decision]:
-    """What ``decide`` gives for each source that an intention names, and under ``*`` for all others."""
+    """Returns the decisions on connections to a destination, by source service.
+
+    There is an entry for each source that an intention names, and one under ``*`` for all other sources.
+    """
     found: dict[str, Decision] = {}
     for rule in _intentions_for(api.consensus.store, destination):
         found.setdefault(rule[1]["Name"], _decision(api, rule))
@@ -103,7 +111,10 @@ def decisions(api: Api, destination: str) -> dict[str, Decision]:
 
 
 def _decision(api: Api, found: Intention | None) -> Decision:
-    """L7 intentions cannot be evaluated here, so they deny."""
+    """Converts the matching intention to a decision, or applies the default ACL policy if there is none.
+
+    An L7 intention denies the connection, because there is no HTTP request here to evaluate it on.
+    """
     if found is None:
         return Decision(api.config.acl.policy_in_force == "allow", BY_DEFAULT)
     entry, rule = found

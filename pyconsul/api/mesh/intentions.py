@@ -1,6 +1,6 @@
-"""Which service may connect to which: ``/v1/connect/intentions…``.
+"""Serves ``/v1/connect/intentions…``, which manages the rules on which services may connect to each other.
 
-Intentions are the sources of config entries of the kind service-intentions, one entry for each destination.
+Intentions are stored as the sources of service-intentions config entries, with one entry per destination. See
 docs/reference/http/mesh.md, "Intentions".
 """
 
@@ -47,10 +47,10 @@ from pyconsul.state.store import Store
 from pyconsul.system.clock import random_uuid
 
 SourcesEdit = Callable[[list[Source]], list[Source] | None]
-"""Returns the new local sources of a destination; None: nothing to change."""
+"""A function that takes the local sources of a destination, and returns the new list, or None to change nothing."""
 
 NAMES_IN_ONE_STEP_MAX = 4
-"""Each name of a match scans all intentions. If there are more, each takes a step of its own."""
+"""The most names that a match request handles without yielding to the event loop. Each name scans all intentions."""
 
 REFRESH_WAIT_NS = 600 * SECOND
 """The ``wait`` with which agents refresh their caches."""
@@ -102,7 +102,10 @@ def _may_match(call: Call) -> None:
 
 
 def legacy_id(destination: str, source: Source) -> str:
-    """The ID by which Consul before 1.9 knows an intention. It needs one also for those that were written without."""
+    """Returns the ID by which Consul before 1.9 identifies an intention.
+
+    Those versions need an ID for every intention, so a missing one is derived from the source and the destination.
+    """
     return source.get("LegacyID") or derived_uuid("intention", source["Name"], destination.lower())
 
 
@@ -145,7 +148,10 @@ def _encoded_query(call: Call, body: Callable[[Store], bytes | Chunks]) -> Catal
 
 
 def service_named(call: Call, parameter: str) -> str:
-    """The name of a service in the query, without its namespace. Raises CallerError."""
+    """Returns the service name in a query parameter, without its namespace.
+
+    Raises CallerError if the parameter is missing, or names another namespace than "default".
+    """
     value = call.query.get(parameter)
     if not value:
         raise CallerError(f"required query parameter '{parameter}' not set")
@@ -173,7 +179,11 @@ def intentions(call: Call) -> CatalogQuery:
 
 
 def match_query(call: Call) -> tuple[str, dict[str, str]]:
-    """``by``, and for each ``name`` the service without its namespace. Raises CallerError."""
+    """Parses the ``by`` and ``name`` parameters of a request to match intentions.
+
+    Returns ``by``, and a map from each given name to that name without its namespace. Raises CallerError if a parameter
+    is missing or invalid.
+    """
     by = call.query.get("by")
     if not by:
         raise CallerError("required query parameter 'by' not set")
@@ -186,7 +196,7 @@ def match_query(call: Call) -> tuple[str, dict[str, str]]:
 
 
 def match(call: Call) -> CatalogQuery:
-    """For each name, the intentions with this source or destination, by precedence."""
+    """Lists, for each ``?name``, the intentions with that source or destination, highest precedence first."""
     by, names = match_query(call)
 
     def encode(store: Store) -> Chunks:
@@ -202,9 +212,10 @@ def match(call: Call) -> CatalogQuery:
 
 
 class MatchRead(CachedRead):
-    """Consul's client agents authorize connections from their cache of this read, and keep it after a refusal.
+    """The endpoint that matches intentions, with an extra rate limit allowance for the caches of client agents.
 
-    Their clients can imitate a refresh, so it has a reserve instead of an exemption.
+    Consul's client agents authorize connections from their cached result of this read, and keep an outdated result if a
+    refresh is refused. Refreshes are not fully exempt from the limit, because an agent's HTTP clients can imitate them.
     """
 
     def admit(self, call: Call, limit: str) -> None:
@@ -212,7 +223,7 @@ class MatchRead(CachedRead):
         if not caller.is_local and call.options.wait_ns == REFRESH_WAIT_NS and len(call.query.all("name")) == 1:
             try:
                 accessor_id = "" if api.resolver is None else call.resolve_token().accessor_id
-            except PyconsulError:  # anybody can make up secrets, so they share one reserve
+            except PyconsulError:  # Anybody can make up secrets, so all invalid tokens share one allowance.
                 accessor_id = ""
             index = api.consensus.store.config_entries.index
             if api.request_limits.intentions_reserve.take(caller.time_slices.address, accessor_id, index):
@@ -270,7 +281,7 @@ async def create(call: Call) -> Response:
 
 
 def _errors(source: str, destination: str, given: dict[str, Any]) -> Errors:
-    """Validation errors of a legacy intention, which has an ID."""
+    """Yields the validation errors of an intention that is created through the legacy, ID-based API."""
     for field, name in (("SourceName", source), ("DestinationName", destination)):
         if partial_wildcard(name):
             yield f"{field}: {NO_PARTIAL_WILDCARD}"
@@ -309,13 +320,14 @@ async def delete_by_id(call: Call) -> Response:
 async def upsert(call: Call) -> Response:
     """Creates or replaces the intention for a source and a destination."""
     source, destination, given = service_named(call, "source"), service_named(call, "destination"), dict(call.fields)
-    _pair(given)  # drops source and destination: the query names them
+    _pair(given)  # Remove the source and destination from the body's fields: the query string names them.
 
     def replace(sources: list[Source]) -> list[Source]:
         new = _source(source, given)
         entry = call.api.consensus.store.config_entries.get(INTENTIONS, destination)
         if entry is not None and new.get("LegacyMeta") == entry.fields.get("Meta"):
-            new.pop("LegacyMeta", None)  # the entry's metadata, sent back as it was read
+            # The client has only echoed the config entry's metadata, which reads show on each intention.
+            new.pop("LegacyMeta", None)
         return list(({each["Name"]: each for each in sources} | {source: new}).values())
 
     await _change(call, destination, replace)
@@ -329,7 +341,10 @@ async def delete_exact(call: Call) -> Response:
 
 
 def _pair(given: dict[str, Any]) -> tuple[str, str]:
-    """Source and destination of a body. Raises CallerError for other namespaces."""
+    """Removes the source and the destination from the fields of a request body, and returns their names.
+
+    Raises CallerError for any namespace other than "default".
+    """
     for field in ("source_ns", "destination_ns"):
         if given.pop(field, "") not in ("", "default"):
             raise CallerError('Invalid namespace: this edition has "default" only')
@@ -337,7 +352,7 @@ def _pair(given: dict[str, Any]) -> tuple[str, str]:
 
 
 def _source(name: str, given: dict[str, Any], **more: str) -> Source:
-    """Raises CallerError."""
+    """Builds one source of a service-intentions entry from request fields. Raises CallerError if they are invalid."""
     try:
         return read("Source", {"Name": name, **given, **more})
     except DecodeError as error:
@@ -357,14 +372,18 @@ def _now(api: Api) -> str:
 
 
 async def _change(call: Call, destination: str, change: SourcesEdit) -> None:
-    """Updates a destination's entry with check-and-set, retrying on conflict. An entry without sources is deleted."""
+    """Applies ``change`` to the sources in a destination's service-intentions entry.
+
+    The write is a check-and-set, and is retried after a conflict. An entry that is left without sources is deleted.
+    """
     check_enabled(call.api)
     written = False
     while not written:
         await call.read(ReadMode.DEFAULT)
         entries = call.api.consensus.store.config_entries
         old = entries.get(INTENTIONS, destination)
-        fields = {} if old is None else from_record(INTENTIONS, old.fields)  # drops fields that older versions stored
+        # Parsing the stored entry again drops fields that only older versions stored.
+        fields = {} if old is None else from_record(INTENTIONS, old.fields)
         stored = [each for each in fields.get("Sources", ()) if "Peer" not in each]
         peered = [each for each in fields.get("Sources", ()) if "Peer" in each]
         sources = change(stored)
@@ -373,13 +392,14 @@ async def _change(call: Call, destination: str, change: SourcesEdit) -> None:
         cas_index = old.modify_index if old is not None else 0
         if sources or peered:
             name, fields = old.name if old is not None else destination, {**fields, "Sources": sources}
-            if len(sources) < len(stored):  # no validation, so that another version's data cannot block a delete
+            # A deletion skips validation, so that data written by another version cannot block it.
+            if len(sources) < len(stored):
                 new = ConfigEntry(INTENTIONS, name, fields)
             else:
                 new = validated_entry(INTENTIONS, name, fields)
                 raise_first(write_conflicts(entries, new))
                 await check_chains(call, INTENTIONS, name, new.fields)
-            if peered:  # validation refuses them, but they stay
+            if peered:  # Sources of cluster peers must be kept, but would fail validation, so they are added last.
                 new.fields["Sources"] = sorted([*new.fields["Sources"], *peered], key=lambda each: -each["Precedence"])
             written = await call.write(ConfigEntrySet(new, cas_index))
         else:

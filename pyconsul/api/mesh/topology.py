@@ -1,6 +1,6 @@
 """``/v1/internal/ui/service-topology``: the upstreams and downstreams of a service.
 
-docs/reference/http/ui.md.
+See docs/reference/http/ui.md.
 """
 
 from __future__ import annotations
@@ -32,15 +32,23 @@ from pyconsul.state.store import Store
 from pyconsul.system.time_slices import in_batches
 
 PREPARED_QUERY = "prepared_query"
-"""The type of a destination that is no service."""
+"""The ``DestinationType`` of an upstream that is a prepared query instead of a service."""
 REGISTERED, ROUTING_CONFIG = "proxy-registration", "routing-config"
-"""Sources of a connection: a proxy or gateway names the upstream; the upstream exists only in config entries."""
+"""Values of ``Source``, which says why a service appears in the topology.
+
+``REGISTERED`` means that a proxy or gateway names the upstream. ``ROUTING_CONFIG`` means that the upstream exists only
+in config entries.
+"""
 
 Decision = dict[str, Any]
 
 
 class Neighbours(NamedTuple):
-    """The upstreams or the downstreams. ``instances`` include their proxies. The others are by service name."""
+    """The upstream services or the downstream services of a service.
+
+    ``instances`` holds their instances and proxies. By service name, ``decisions`` holds what intentions decide, and
+    ``sources`` says why the service is listed.
+    """
 
     instances: list[Health]
     decisions: dict[str, Decision]
@@ -62,14 +70,17 @@ def _kind(call: Call) -> str:
 
 
 def check_kind(call: Call) -> None:
-    """Raises CallerError if ``kind`` is missing or has no topology."""
+    """Validates the ``kind`` parameter. Raises CallerError if it is missing, or neither empty nor ingress-gateway."""
     if "kind" not in call.query:
         raise CallerError("Missing service kind")
     _kind(call)
 
 
 def topology_query(call: Call, encode: Callable[[Store, Topology], Chunks]) -> UiQuery:
-    """A query for the topology of the requested service. Raises CallerError."""
+    """Builds a query for the topology of the requested service.
+
+    Raises CallerError if the service kind is unsupported, or Connect is disabled.
+    """
     name, kind = call.argument_text, _kind(call)
     if not call.api.config.connect.enabled:
         chain = f'failed to fetch discovery chain for "{name}": no cluster ca config setup'
@@ -93,7 +104,7 @@ def topology(call: Call) -> UiQuery:
 
 
 def encode_topology(found: Topology, datacenter: str, *, filtered_by_acls: bool) -> Chunks:
-    """The HTTP response, which has summaries in place of instances."""
+    """Encodes a topology as the body of the HTTP response, with one summary per service instead of its instances."""
     fields: dict[str, Any] = {"Protocol": found.protocol, "TransparentProxy": found.is_transparent}
     fields["Upstreams"] = yield from _summaries(found.upstreams, datacenter)
     fields["Downstreams"] = yield from _summaries(found.downstreams, datacenter)
@@ -118,7 +129,11 @@ def _summaries(neighbours: Neighbours, datacenter: str) -> Generator[bytes, None
 
 
 def _find(api: Api, store: Store, name: str, kind: str) -> Generator[bytes, None, Topology]:
-    """The connections are derived from all registrations. ACLs filter the neighbours."""
+    """Computes the upstreams and downstreams of a service, yielding b"" between batches of work.
+
+    The connections are derived from all registrations. The ACL filter then removes the services that the token may not
+    read.
+    """
     whole = store.unfiltered if isinstance(store, FilteredStore) else store
     own = [] if kind else whole.catalog.connect_instances(name)
     links = yield from links_of(api, store, name)
@@ -157,7 +172,11 @@ def _find(api: Api, store: Store, name: str, kind: str) -> Generator[bytes, None
 def _neighbours(
     store: Store, registered: set[str], if_allowed: set[str], decision_for: Callable[[str], Decision]
 ) -> Generator[bytes, None, Neighbours]:
-    """``if_allowed``: services that are neighbours only if intentions let at least some requests pass."""
+    """Collects the instances and intention decisions for the upstreams or the downstreams of a service.
+
+    The services in ``registered`` are included regardless of intentions. Those in ``if_allowed`` are included only if
+    intentions let at least some requests pass.
+    """
     found, catalog = Neighbours([], {}, {}), store.catalog
     instances: dict[tuple[str, str], Service] = {}
 
@@ -184,7 +203,7 @@ def _intention_source(decision: Decision) -> str:
 
 
 def _chains_to(api: Api, target: str) -> Iterator[str]:
-    """The services whose discovery chains lead to the target. Its own does, unless it is redirected."""
+    """Yields the services whose discovery chains lead to ``target``, including itself unless it is redirected."""
     entries = api.consensus.store.config_entries
     referrers: dict[str, list[str]] = {}
     for entry in (entry for rule in RULES for entry in entries.of_kind(rule)):
@@ -197,13 +216,16 @@ def _chains_to(api: Api, target: str) -> Iterator[str]:
         try:
             chain = compile_chain(entries.fields, CompileRequest(name, api.backend.datacenter, "consul"))
         except ChainError:
-            continue  # it leads nowhere; a read of the chain tells why
+            continue  # An invalid chain leads to no target. /v1/discovery-chain reports its error.
         if any(each.get("Service") == target for each in chain["Targets"].values()):
             yield name
 
 
 def _ingress_protocol(store: Store, gateway: str) -> str:
-    """The protocol of a gateway's metrics: http only if all listeners speak a form of it."""
+    """Returns the protocol for an ingress gateway's metrics: "http" if all listeners are HTTP-based, or else "tcp".
+
+    The result is empty if the gateway has no config entry.
+    """
     entry = store.config_entries.get(INGRESS, gateway)
     if entry is None:
         return ""
@@ -212,7 +234,10 @@ def _ingress_protocol(store: Store, gateway: str) -> str:
 
 
 def _dials_any(instance: Service) -> bool:
-    """Whether it can connect to services without registering them as upstreams."""
+    """Returns whether an instance can reach services that are not its registered upstreams.
+
+    That is true of transparent proxies and of Connect-native services.
+    """
     return _proxy(instance).get("Mode") == TRANSPARENT or bool((instance.connect or {}).get("Native"))
 
 

@@ -1,4 +1,4 @@
-"""Reads that Connect services need for each connection, and that a server therefore serves without a quorum, too."""
+"""Lets a server answer the reads that Connect services need for each connection, even without a quorum."""
 
 from __future__ import annotations
 
@@ -15,11 +15,17 @@ from pyconsul.net.http.response import Answer
 from pyconsul.server.backend import ReadMode
 
 LEADER_SECONDS_MAX = 1.0
-"""A leader that has just failed is still known for some seconds."""
+"""How long to wait for the leader before falling back to a stale read.
+
+The timeout is needed because a leader that has just failed is still taken for the leader for some seconds.
+"""
 
 
 class VitalRead(Read):
-    """Sees all earlier writes if the leader responds. Otherwise it is a stale read, unless ``consistent`` is given."""
+    """A read endpoint that falls back to a stale read if the leader does not respond.
+
+    If the leader responds, the read sees all earlier writes. With ``?consistent``, there is no fallback.
+    """
 
     def dispatch(self, call: Call) -> Answer:
         has_mode = "consistent" in call.query or ("stale" in call.query and FILLS_CACHE not in call.headers)
