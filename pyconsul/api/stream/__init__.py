@@ -1,1 +1,1 @@
-"""``/v1/stream``: the change feed as Server-Sent Events. docs/reference/http/stream.md."""
+"""Serves ``/v1/stream``: changes to keys and services, as Server-Sent Events. See docs/reference/http/stream.md."""

@@ -1,4 +1,4 @@
-"""The stream's wire format: Server-Sent Events, each with one line of JSON."""
+"""Encodes the events of ``/v1/stream`` as Server-Sent Events (SSE), each with one line of JSON."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from pyconsul.net.http.response import EVENT_STREAM_HEAD, Response
 from pyconsul.state.catalog import spelling_of
 
 Item = KVEntry | Health | bytes
-"""Bytes are the name of a deleted key."""
+"""An item in a stream: a KV entry, a service instance, or the name of a deleted key as bytes."""
 
 MEDIA_TYPE = "text/event-stream"
 HEAD = EVENT_STREAM_HEAD + b"Cache-Control: no-cache\r\nX-Accel-Buffering: no\r\n"
-"""The last one keeps nginx from buffering."""
+"""The response headers of a stream. ``X-Accel-Buffering`` keeps nginx from buffering the events."""
 
 BOUNDARY = b"\n\n"
-"""Ends each event, and occurs nowhere else."""
+"""The separator that ends each event, and occurs nowhere else in a stream."""
 RETRY_MS, RESUME_MS = 1000, 250
-"""How long a standard client waits before it reconnects: after a refusal, and after a stream that has worked."""
+"""How long a standard SSE client waits to reconnect: after a refused request, and after a working stream has ended."""
 
 SNAPSHOT_PART_BYTES = 60 * 1024
-"""Of its changes. By default, Go's SSE clients read no event above 64 KiB."""
+"""The size limit for the changes in one snapshot event. By default, Go's SSE clients read no event above 64 KiB."""
 
 HEARTBEAT = b": heartbeat\n\n"
 
@@ -34,12 +34,15 @@ _CHANGES = b'event: %b\nid: %d\ndata: {"Index":%d,"Changes":[%b]}\n\n'
 
 
 def heartbeat_at(index: int) -> bytes:
-    """An ID without data is no event, but is what a client resumes from."""
+    """Encodes a heartbeat that advances the client's last event ID to ``index``.
+
+    In SSE, an ID without data triggers no event, but the client resumes from that ID.
+    """
     return b": heartbeat\nid: %d\n\n" % index
 
 
 def position(name: bytes, index: int, timeline: str) -> bytes:
-    """An event that says from where a client can resume."""
+    """Encodes an event that tells the client the index and the timeline from which it can resume."""
     return b"event: %b\nid: %d\ndata: %b\n\n" % (name, index, json.encode({"Index": index, "Timeline": timeline}))
 
 
@@ -57,9 +60,12 @@ def end(error: Response, retry_ms: int = RESUME_MS) -> bytes:
 
 
 class ServerSentEvents:
-    """A ``WireFormat``. The parts of a snapshot have the ID 0, since a client cannot resume from them."""
+    """The ``WireFormat`` that encodes changes as Server-Sent Events.
 
-    new_snapshot = b""  # the endpoint sends ``reset``, with a reason
+    The events of the initial snapshot have the ID 0, since a client cannot resume from the middle of a snapshot.
+    """
+
+    new_snapshot = b""  # The handler sends its own `reset` event instead, which includes a reason.
 
     def identity(self, item: Item) -> Hashable:
         return spelling_of(item) if isinstance(item, Health) else item
@@ -83,16 +89,21 @@ class ServerSentEvents:
         return b"".join(_CHANGES % (b"snapshot", 0, index, b",".join(part)) for part in _in_small_parts(upserts))
 
     def snapshot_of_keys(self, index: int, entries: Iterable[KVEntry]) -> bytes:
-        """As ``snapshot``, but faster: nobody shares the encodings."""
+        """Encodes KV entries as snapshot events.
+
+        It encodes all entries in one call, which is faster than ``upsert`` for each, and possible because subscribers
+        do not share these encodings.
+        """
         puts = json.encode([{"Op": "put", "KV": serialize_entry(entry)} for entry in entries])
-        return self.snapshot(index, puts[1:-1].replace(b',{"Op":', b'\n{"Op":').split(b"\n"))  # keys escape both
+        # Splitting the JSON text this way is safe, because quotes and newlines inside a key are escaped.
+        return self.snapshot(index, puts[1:-1].replace(b',{"Op":', b'\n{"Op":').split(b"\n"))
 
     def end_of_snapshot(self, index: int, timeline: str = NO_TIMELINE) -> bytes:
         return position(b"end-of-snapshot", index, timeline)
 
 
 def _in_small_parts(changes: list[bytes]) -> Iterator[list[bytes]]:
-    """A change above ``SNAPSHOT_PART_BYTES`` is a part of its own."""
+    """Groups encoded changes into lists of at most ``SNAPSHOT_PART_BYTES``. A larger change gets its own list."""
     part: list[bytes] = []
     size = 0
     for change in changes:

@@ -1,4 +1,4 @@
-"""``/v1/stream``. docs/reference/http/stream.md."""
+"""Validates requests to ``/v1/stream``, and streams their responses. See docs/reference/http/stream.md."""
 
 from __future__ import annotations
 
@@ -33,13 +33,14 @@ INTERRUPTED = "the last snapshot was not complete"
 
 
 class _StoppingError(Exception):
-    """The agent stops."""
+    """The signal that ends a stream because the agent is shutting down."""
 
 
 class ChangeStream:
-    """The body of one response. After a reset, it subscribes again.
+    """The body of one ``/v1/stream`` response. It subscribes to the change feed, and does so again after a reset.
 
-    ``index``: to resume from. 0: the client has a part of a snapshot. None: it has nothing.
+    ``index`` is the index to resume from. It is 0 if the client has an incomplete snapshot, and None if the client has
+    no data.
     """
 
     def __init__(self, call: Call, index: int | None) -> None:
@@ -65,11 +66,12 @@ class ChangeStream:
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
             try:
                 while data := await stream.read():
-                    if reset:  # only now: if no snapshot can follow, the client keeps what it has
+                    # Send the reset only with new data: if no snapshot can follow, the client keeps its old data.
+                    if reset:
                         data, reset = reset + data, b""
                     for begin in range(0, len(data), PIECE_BYTES):
                         yield data[begin : begin + PIECE_BYTES]
-                    del data  # an idle stream must not hold its last event
+                    del data  # An idle stream must not keep its last event in memory.
                     subscription.drained()
             finally:
                 subscription.cancel()
@@ -100,13 +102,14 @@ def _subject(call: Call) -> SelectionSubject:
 
 
 def _label(call: Call, selection: Selection) -> RequestLabel:
-    """A stream counts for the first prefix or service that it follows."""
+    """Returns the load meter's label for a stream, which names the first key prefix or service that it follows."""
     if selection.prefixes:
         return call.label._replace(kind=KEY, name=selection.prefixes[0])
     return call.label._replace(kind=SERVICE, name=selection.services[0].encode())
 
 
 def _check(call: Call) -> None:
+    """Validates the parameters of a stream request, and refuses the request if this server is too unhealthy."""
     services, own = call.query.all("service"), call.api.backend.datacenter
     count = len(services) + len(call.query.all("kv"))
     if not count:
@@ -121,12 +124,16 @@ def _check(call: Call) -> None:
             f"{quote(own)}. Connect to an agent of that datacenter, or use a blocking query"
         )
     _last_index(call)
-    if refusal := call.api.consensus.health.refusal(call.options.mode):  # before the token waits for a leader
+    # Refuse here already, because resolving the token may wait for a leader.
+    if refusal := call.api.consensus.health.refusal(call.options.mode):
         raise detached(refusal)
 
 
 def _last_index(call: Call) -> int | None:
-    """A browser reconnects to the same URL, so the header takes precedence."""
+    """Returns the index to resume from, taken from ``Last-Event-ID`` or ``?index``, or None if there is none.
+
+    The header takes precedence, because a browser reconnects with the original URL.
+    """
     text = call.header(b"last-event-id")
     try:
         return parse_uint(text) if text else call.options.index or None
@@ -139,13 +146,13 @@ async def stream(call: Call) -> StreamedResponse:
     await call.read()
     store, timeline = consensus.store, call.query.get("timeline")
     if index and (index > store.state_index or (timeline and not store.timeline.includes(timeline, index))):
-        await call.read(ReadMode.CONSISTENT)  # the previous server may have been ahead of this one
+        await call.read(ReadMode.CONSISTENT)  # The client's previous server may have been ahead of this server.
     changes = ChangeStream(call, index)
     return StreamedResponse(head=events.HEAD, pieces=changes.pieces(), hurry=changes.stop)
 
 
 class StreamRead(Read):
-    """A read whose response has no end."""
+    """The endpoint of ``/v1/stream``, a read whose response is an endless stream of Server-Sent Events."""
 
     media_type = events.MEDIA_TYPE
     own_parameters = MappingProxyType(

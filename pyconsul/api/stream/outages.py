@@ -1,6 +1,7 @@
-"""How a stream that cannot begin for now is refused. docs/reference/http/stream.md, "When a stream ends".
+"""Reports a temporary failure to start a stream in a way that makes SSE clients retry.
 
-A standard SSE client closes for good on any status but 200, so it gets 200 and the event ``end``.
+A standard SSE client gives up for good on any status but 200, so it gets a 200 with an ``end`` event instead. See
+docs/reference/http/stream.md, "When a stream ends".
 """
 
 from __future__ import annotations
@@ -9,20 +10,27 @@ from pyconsul.api.stream import events
 from pyconsul.net.http.response import Answer, Deferred, Response
 
 WANTS_STATUS = b"pyconsul"
-"""The ``User-Agent`` of our own clients. Released ones take a 200 for a success, and would never give up."""
+"""The ``User-Agent`` of pyconsul's own clients, which get the real error status.
+
+Their released versions treat a 200 as a success, and would retry forever.
+"""
 
 
 def for_client(headers: dict[bytes, bytes], response: Response) -> Response:
-    """The response to a request for a stream with these headers, as its client needs it."""
+    """Converts a temporary error response to a 200 with an ``end`` event, so that a standard SSE client retries.
+
+    Other responses, and all responses to pyconsul's own clients, are returned unchanged.
+    """
     if not events.is_temporary(response.status) or headers.get(b"user-agent") == WANTS_STATUS:
         return response
     last_id = headers.get(b"last-event-id", b"")
-    kept = b"id: %b\n" % last_id if last_id.isdigit() else b""  # by the standard, each response begins without an ID
+    # Repeat the client's last event ID, because by the SSE standard each response begins without one.
+    kept = b"id: %b\n" % last_id if last_id.isdigit() else b""
     return Response(200, kept + events.end(response, events.RETRY_MS), events.HEAD)
 
 
 def for_client_later(headers: dict[bytes, bytes], answer: Answer) -> Answer:
-    """``for_client`` for a response that may not be ready yet."""
+    """Applies ``for_client``, which turns temporary errors into SSE events, to a response that may be deferred."""
     if isinstance(answer, Response):
         return for_client(headers, answer)
     adapted = _Adapted(headers)

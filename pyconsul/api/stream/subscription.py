@@ -1,4 +1,7 @@
-"""A subscription to keys and services together, in log order (docs/design/change-feed.md)."""
+"""Delivers changes to keys and services to a reader of ``/v1/stream``, in the order of the Raft log.
+
+See docs/design/change-feed.md.
+"""
 
 from __future__ import annotations
 
@@ -38,9 +41,10 @@ TOO_LARGE = "one log entry changed too much for an event"
 
 
 class SelectionSubject(msgspec.Struct, frozen=True):
-    """A ``Subject``: what ``/v1/kv`` and ``/v1/health/service`` show.
+    """The key prefixes and services that a stream follows, with the ACL rules for reading them.
 
-    ``needs_list``: ``acl.enable_key_list_policy``. ``history_needs_write``: ``key_history.require_write``.
+    A subscriber sees the same data as through ``/v1/kv`` and ``/v1/health/service``. ``needs_list`` is the setting
+    ``acl.enable_key_list_policy``, and ``history_needs_write`` is ``key_history.require_write``.
     """
 
     selection: Selection
@@ -48,7 +52,11 @@ class SelectionSubject(msgspec.Struct, frozen=True):
     history_needs_write: bool
 
     def authorize(self, access: ResolvedToken) -> None:
-        """As for a list, the ACL filter removes what may not be read. But a stream of nothing at all is refused."""
+        """Checks that the token may read at least a part of the selection, and raises CallerError if not.
+
+        As with list endpoints, the ACL filter removes the rest. With ``needs_list``, every prefix requires
+        ``key:list``.
+        """
         prefixes, services = self.selection.prefixes, self.selection.services
         for prefix in prefixes if self.needs_list else ():
             access.require("key:list", prefix)
@@ -67,7 +75,10 @@ class SelectionSubject(msgspec.Struct, frozen=True):
         return item if acl_filter.allows("key:read", item if isinstance(item, bytes) else item.key) else None
 
     def replay_refusal(self, change: FeedChange, store: Store, access: ResolvedToken) -> str:
-        """Why a change from before the request would reveal what the history of keys hides; empty if it would not."""
+        """Returns the reason why a missed change must not be replayed to a resuming client, or "" if it may be.
+
+        A replay must not reveal former values or deleted keys that the key history would hide from this token.
+        """
         history, entry = store.history, change.new
         if isinstance(change.old, bytes):
             return _why_forgotten(history, change.index) if access.allows("key:read", change.old) else ""
@@ -82,7 +93,10 @@ class SelectionSubject(msgspec.Struct, frozen=True):
 
 
 def _why_not_kept(history: History, entry: KVEntry) -> str:
-    """The rule that keeps a former value out of the history, if any. Coalescing is none: it only saves space."""
+    """Returns the reason why the key history excludes a former value, or "" if no rule excludes it.
+
+    The merging of frequent changes does not count as such a rule, because it only saves space.
+    """
     if not history.on:
         return HISTORY_OFF
     if entry.key.startswith(history.excluded):
@@ -99,7 +113,10 @@ def _why_forgotten(history: History, index: int) -> str:
 
 
 class LogSubscription(Subscription):
-    """Its position is a log index, which means the same at every server. Its subject is a ``SelectionSubject``."""
+    """A subscription that delivers changes to keys and services in the order of the Raft log.
+
+    Its position is a log index, so a client can resume at any server. Its subject must be a ``SelectionSubject``.
+    """
 
     __slots__ = (
         "_announced", "_heartbeat", "_index", "_pending", "_reached", "_resumed_at", "_selection", "_subject",
@@ -111,18 +128,18 @@ class LogSubscription(Subscription):
         self._subject = cast(SelectionSubject, subscriber.subject)
         self._selection = self._subject.selection
         self._resumed_at = 0
-        """The index of the state when it resumed."""
+        """The index of the state when the subscription resumed. Events up to this index are replays."""
         self._index = self._announced = subscriber.index
-        """Up to where events were taken from the feed, and the last index that the subscriber was given."""
+        """The index up to which events were taken from the feed, and the last index sent to the subscriber."""
         self._timeline = ""
-        """The last one that the subscriber was given."""
+        """The last timeline ID that was sent to the subscriber."""
         self._pending: deque[Event] = deque()
         self._reached = False
-        """Whether the feed had nothing beyond ``_pending``."""
+        """Whether the last read of the feed reached its end, so that no events followed those in ``_pending``."""
         self._heartbeat = False
 
     def heartbeat(self) -> None:
-        """Writes something even if nothing has changed, once the subscriber has all changes."""
+        """Schedules a heartbeat, which is sent once the subscriber has received all pending changes."""
         self._heartbeat = True
         self.wake()
 
@@ -150,7 +167,10 @@ class LogSubscription(Subscription):
         yield last
 
     def _announce_timeline(self) -> bytes:
-        """The event ``timeline``, if the subscriber takes it and was not given the current one."""
+        """Returns a ``timeline`` event if the subscriber tracks timelines and has not been sent the current one.
+
+        Otherwise it returns b"". A timeline is an ID that changes with each restore, after which indexes may be reused.
+        """
         current = self._publisher.api.consensus.store.timeline.id
         if self._subscriber.timeline is None or current == self._timeline:
             return b""
@@ -158,7 +178,11 @@ class LogSubscription(Subscription):
         return position(b"timeline", self._announced, current)
 
     def _snapshot(self, store: Store) -> Iterator[bytes]:
-        """Takes everything in one step, and so at one index, once the services are loaded."""
+        """Yields the encoded initial snapshot of the selected keys and services.
+
+        It first loads the services' topics. Then it captures all data without yielding, so that the snapshot belongs to
+        one index.
+        """
         feed, selection = store.watches.feed, self._selection
         with ExitStack() as following:
             topics = [feed.open(ServiceHealth(store, name)) for name in selection.services]
@@ -202,6 +226,7 @@ class LogSubscription(Subscription):
         self._index, self._reached = index or store.state_index, not index
 
     def _next_events(self) -> bytes:
+        """Returns the next batch of encoded events, followed by a heartbeat if one is due."""
         pending = self._pending
         parts: list[bytes] = []
         if not pending:
@@ -227,4 +252,4 @@ class LogSubscription(Subscription):
 
 
 def _ignore() -> None:
-    """A listener that only keeps its topic open."""
+    """Does nothing. Registering it as a listener keeps a topic of the change feed open."""
