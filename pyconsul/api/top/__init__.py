@@ -1,1 +1,4 @@
-"""``/v1/operator/top``: who loads the servers, and what takes their memory. docs/reference/top.md."""
+"""Serves ``/v1/operator/top``, which shows the clients that cause load on the servers, and what uses their memory.
+
+See docs/reference/top.md.
+"""

@@ -12,9 +12,9 @@ from pyconsul.model.top import KEY, Load, LoadResource, LoadRow
 from pyconsul.telemetry.heavy_hitters import HeavyHitters
 
 ROWS_MAX = 20
-"""A report has this many rows for each grouping and measure."""
+"""The number of top rows that a report has for each grouping and each measure, such as CPU time or requests."""
 NAME_BYTES_MAX = 1024
-"""Longer names are cut, after the reader's permission was checked."""
+"""The length at which names in a report are truncated. ACLs are checked against the full name first."""
 
 GROUPINGS = {
     "All": ("client", "token", "route", "resource"),
@@ -30,7 +30,7 @@ _MEASURES: tuple[Callable[[LoadRow], float], ...] = (
 
 
 def common_folder(one: str, other: str) -> str:
-    """The longest prefix of both that ends with a slash; the key itself if they are equal."""
+    """Returns the longest common prefix of two keys that ends with a slash, or the key itself if they are equal."""
     if one == other:
         return one
     folders = zip(one.split("/")[:-1], other.split("/")[:-1], strict=False)
@@ -38,14 +38,17 @@ def common_folder(one: str, other: str) -> str:
 
 
 class Groupings:
-    """Keys are grouped by their first folder after ``prefix``. A row shows the folder that all of its keys share."""
+    """The heaviest sources of load, summed up in each of the ``GROUPINGS``.
+
+    KV keys are grouped by their first folder after ``prefix``. A row shows the longest folder that all its keys share.
+    """
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = to_text(prefix)
         self._sketches = {name: HeavyHitters[LoadRow](_MEASURES) for name in GROUPINGS}
 
     def add(self, grouping: str, subject: LoadRow, load: Load) -> None:
-        """Adds the load to the row that agrees with ``subject`` in the fields of the grouping."""
+        """Adds load to the row of a grouping whose client, token, route or resource matches that of ``subject``."""
         fields = {name: getattr(subject, name) for name in GROUPINGS[grouping]}
         if not any(fields.values()):
             return

@@ -1,4 +1,4 @@
-"""The endpoint: measures one server or all of them at the same time, and merges their reports."""
+"""Handles ``/v1/operator/top``: measures the load of one server or of all at once, and merges their reports."""
 
 from __future__ import annotations
 
@@ -49,7 +49,10 @@ def _seconds(call: Call) -> float:
 
 
 async def _servers(call: Call) -> list[tuple[str, str]]:
-    """Names and addresses of the servers to measure. This one comes first, without an address."""
+    """Returns the name and address of each server to measure.
+
+    If the local server is among them, it comes first and has an empty address.
+    """
     backend, wanted = call.api.backend, call.query.get("server")
     peers, _ = await call.api.consensus.raft_configuration(True)
     known = [(backend.node_name, ""), *((peer.node, peer.address) for peer in peers if peer.id != backend.node_id)]

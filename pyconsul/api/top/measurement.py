@@ -1,4 +1,7 @@
-"""Measures this server for one reader, who learns no secret, and no name that its token may not read."""
+"""Measures this server's load and memory for one ``/v1/operator/top`` request.
+
+The report contains no secrets, and no names that the request's token may not read.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,10 @@ NO_MEMBER = ("", "")
 
 
 async def measure(api: Api, secret: str, options: TopOptions) -> TopReport:
-    """Takes ``options.seconds``. Raises PyconsulError, also if the token lacks ``operator:read``."""
+    """Measures this server's load for ``options.seconds``, and returns the report.
+
+    Raises PyconsulError if that fails, for example because the token lacks ``operator:read``.
+    """
     access = UNCHECKED if api.resolver is None else await resolve_token(api.resolver, secret)
     access.require("operator:read")
     counts = _LoadCounts(api, access, await _members_by_address(api), options.prefix)
@@ -51,7 +57,7 @@ async def measure(api: Api, secret: str, options: TopOptions) -> TopReport:
     async for watch in in_steps(list(api.meter.watches)):
         counts.add({watch.label: Load(watches=1)})
     server.total = counts.total
-    with suppress(OSError):  # it stays 0
+    with suppress(OSError):  # If the memory usage cannot be read, it is reported as 0.
         _, server.resident_bytes = memory_bytes()
     server.buffers = {
         "key-history": store.history.size + store.history.unpaged_size,
@@ -65,7 +71,10 @@ async def measure(api: Api, secret: str, options: TopOptions) -> TopReport:
 
 
 async def _members_by_address(api: Api) -> dict[str, tuple[str, str]]:
-    """Node and remote datacenter. An address that several members share names none."""
+    """Maps the address of each live gossip member to its node name and, if it is remote, its datacenter.
+
+    An address that several members share maps to ``NO_MEMBER``.
+    """
     found: dict[str, tuple[str, str]] = {}
     own = api.backend.datacenter
     for wan in (False, True):
@@ -78,7 +87,11 @@ async def _members_by_address(api: Api) -> dict[str, tuple[str, str]]:
 
 
 class _LoadCounts:
-    """Turns labels into what the reader may see, before they are grouped."""
+    """The load counted during one measurement.
+
+    Secrets, and names that the token ``reader`` may not read, are removed from request labels before the load is
+    grouped.
+    """
 
     def __init__(self, api: Api, reader: ResolvedToken, members: dict[str, tuple[str, str]], prefix: bytes) -> None:
         self.total = Load()

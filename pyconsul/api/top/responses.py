@@ -11,13 +11,16 @@ from pyconsul.net.http.response_info import STREAMING
 
 
 def metered(answer: Answer, time_slices: MeteredSlices) -> Answer:
-    """The same answer. A 404 is no error: it is the result for a missing key."""
+    """Counts a response's bytes and errors in the load meter, and returns the response, wrapped if it is deferred.
+
+    A 404 does not count as an error, because it is the normal result for a missing key.
+    """
     if not isinstance(answer, Response):
         return _MeteredDeferred(answer, time_slices)
     time_slices.count_sent(len(answer.body))
     if answer.status >= 400 and answer.status != 404:
         time_slices.meter.count_error(time_slices.label, answer.status)
-    # The publisher counts for subscriptions, because most of them are older than the measurement.
+    # Subscriptions are skipped here. The publisher counts their load, since most of them begin before the measurement.
     if isinstance(answer, StreamedResponse) and answer.hurry is None and answer.info.backend != STREAMING:
         answer.pieces = _MeteredPieces(answer.pieces, time_slices)
     return answer
@@ -37,7 +40,10 @@ class _MeteredDeferred(Deferred):
 
 
 class _MeteredPieces(AsyncGenerator[bytes, None]):
-    """A generator function would not close the pieces if it is closed before its first step."""
+    """A wrapper around a streamed body that counts its bytes and CPU time.
+
+    It is a class because a generator that is closed before its first step would not close the wrapped body.
+    """
 
     def __init__(self, pieces: AsyncGenerator[bytes, None], time_slices: MeteredSlices) -> None:
         self._pieces = pieces

@@ -1,4 +1,4 @@
-"""The bytes of the state, by table and by key prefix."""
+"""Computes the size of the state store in bytes, by table and by key prefix."""
 
 from __future__ import annotations
 
@@ -22,14 +22,17 @@ from pyconsul.system.time_slices import in_steps
 from pyconsul.telemetry.heavy_hitters import HeavyHitters
 
 SAMPLE_ROWS = 1000
-"""The size of a table with more rows is estimated from about this many."""
+"""The approximate number of rows that are sampled to estimate the size of a larger table."""
 
 _value = attrgetter("value")
 _MEASURES = tuple(map(attrgetter, ("bytes", "growth", "rows")))
 
 
 async def table_sizes(store: Store) -> list[SizeRow]:
-    """The tables that have rows, largest first. Keys count with name and value, other rows as in a snapshot."""
+    """Returns the row count and size of each non-empty table, largest first.
+
+    A KV entry counts with the length of its key and value. Other rows count with their encoded size in a snapshot.
+    """
     keys = store.kv.freeze()
     found = [SizeRow(TABLES[KEYS], len(keys), sum([_size_of(block) async for block in in_steps(keys.blocks)]))]
     for kind, part in store.parts.items():
@@ -44,9 +47,10 @@ async def table_sizes(store: Store) -> list[SizeRow]:
 
 
 async def prefix_sizes(prefix: bytes, before: Slice[KVEntry], now: Slice[KVEntry]) -> list[PrefixRow]:
-    """The largest and the fastest growing folders under the prefix. The keys outside of them have its own row.
+    """Returns the largest and the fastest-growing KV folders under a prefix.
 
-    Keys are sorted, so the row of a folder is complete before the sketch can evict it.
+    Keys that are directly under the prefix are summed up in a row for the prefix itself. The keys are sorted, so the
+    row of a folder is complete before the heavy-hitters sketch can evict it.
     """
     own, folders = PrefixRow(to_text(prefix)), HeavyHitters[PrefixRow](_MEASURES)
     unchanged = set(before.blocks) & set(now.blocks)
@@ -67,7 +71,10 @@ async def prefix_sizes(prefix: bytes, before: Slice[KVEntry], now: Slice[KVEntry
 
 
 def _runs(prefix: bytes, blocks: list[Block[KVEntry]]) -> Iterator[tuple[Block[KVEntry], bytes, SizeRow]]:
-    """The adjacent keys of each block that are in the same folder, or in none."""
+    """Splits each block of sorted keys into runs with the same folder, and yields each run's block, folder and size.
+
+    The folder is empty for keys that are directly under the prefix.
+    """
     folder_of = partial(_folder_of, len(prefix))
     for block in blocks:
         names = block.names
