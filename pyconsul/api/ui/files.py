@@ -13,7 +13,7 @@ from pyconsul.errors import ConfigError
 DIST = Path(__file__).parent / "dist"
 INDEX = "index.html"
 BUILT_CONTENT_PATH = '="/ui/'
-"""How the built ``index.html`` refers to its assets; rewritten for another content path."""
+"""The prefix of asset URLs in the built ``index.html``. It is rewritten if the UI is served at another path."""
 
 CODINGS = {"gzip": ".gz", "br": ".br"}
 CUSTOM_FILE_BYTES_MAX = 64 * 1024 * 1024
@@ -28,20 +28,25 @@ class Asset:
         self.body = body
         self.coded = dict(coded or {})
         self.hashed = hashed
-        """Whether the name contains a content hash, so that it may be cached forever."""
+        """Whether the file name contains a content hash, so that browsers may cache the file forever."""
         self.etag = f'"{hashlib.sha256(body).hexdigest()[:20]}"'
 
 
 class UiFiles(Protocol):
-    """``find`` takes a path below the content path, "" for ``index.html``; None: no such file."""
+    """A source of the web UI's static files.
+
+    ``find`` takes a path relative to the UI's content path, or "" for ``index.html``. It returns None if there is no
+    such file.
+    """
 
     def find(self, name: str) -> Asset | None: ...
 
 
 class BuiltFiles:
-    """The build output in ``dist``; read once, since it is small. Raises ConfigError if it is missing.
+    """The web UI's files that ship in the package's ``dist`` directory. They are small, so they are read only once.
 
-    ``service_dashboard``: the template of a URL, which the page of a service links to.
+    ``service_dashboard`` is the URL template for the dashboard link on a service's page. Raises ConfigError if the
+    files are missing.
     """
 
     def __init__(self, content_path: str, datacenter: str, dist: Path = DIST, service_dashboard: str = "") -> None:
@@ -72,7 +77,10 @@ class BuiltFiles:
 
 
 class FolderFiles:
-    """The operator's directory (``-ui-dir``), read on each request. Nothing outside of it is served."""
+    """The web UI's files in a directory chosen with ``-ui-dir``.
+
+    They are read on each request. Nothing outside the directory is served.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder.resolve()

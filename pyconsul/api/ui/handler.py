@@ -23,7 +23,7 @@ NODE_PLACEHOLDER = b'data-node=""'
 
 
 class UiHandler:
-    """Serves ``files`` below ``api.ui_path``. ``by_token``: ACLs are enabled."""
+    """The handler that serves the web UI's files below ``api.ui_path``. ``by_token`` says whether ACLs are enabled."""
 
     def __init__(self, files: UiFiles, api: Api, by_token: bool) -> None:
         self._files = files
@@ -46,13 +46,15 @@ class UiHandler:
                 return Response(404)
         if name in ("", INDEX):
             page = asset.body.replace(ACCESS_PLACEHOLDER, b'data-access="%b"' % self._access(request))
-            node = html.escape(self._api.backend.node_name).encode()  # no secret: refusals of /v1/agent/self name it
+            # The node name is not a secret: even the "Permission denied" error of /v1/agent/self contains it.
+            node = html.escape(self._api.backend.node_name).encode()
             asset = Asset(page.replace(NODE_PLACEHOLDER, b'data-node="%b"' % node))
         return self._serve(request, name or INDEX, asset)
 
     def _access(self, request: Request) -> bytes:
-        """The access mode that is embedded in ``index.html``, so that the UI offers no action that would be
-        rejected.
+        """Returns the client's access mode: ``read-only``, ``by-token`` or ``open``.
+
+        The mode is embedded in ``index.html``, so that the UI offers no action that would be rejected.
         """
         if not may_write(parse_networks(self._api.config.http.allow_write_http_from), request.peer):
             return b"read-only"
@@ -61,7 +63,8 @@ class UiHandler:
     def _serve(self, request: Request, name: str, asset: Asset) -> Response:
         accepted = accepted_codings(request.headers.get(b"accept-encoding"))
         coding = next((each for each in accepted if each in asset.coded), "")
-        etag = f'{asset.etag[:-1]}-{coding}"' if coding else asset.etag  # RFC 9110, 8.8.3.3
+        # Each content coding needs its own ETag (RFC 9110, section 8.8.3.3).
+        etag = f'{asset.etag[:-1]}-{coding}"' if coding else asset.etag
         head = [
             b"Vary: Accept-Encoding\r\n",
             security_head({name.lower() for name in self._api.config.http.response_headers}),

@@ -15,10 +15,10 @@ SECURITY_HEADERS = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "X-Frame-Options": "DENY",
 }
-"""Same-origin resources only, no inline script or style, no markup from strings, no framing."""
+"""Headers that allow only same-origin resources, and forbid inline scripts and styles, HTML strings and framing."""
 
 IMMUTABLE = b"Cache-Control: public, max-age=31536000, immutable\r\n"
-"""For files whose name contains a content hash."""
+"""The caching header for files whose name contains a content hash."""
 
 REVALIDATE = b"Cache-Control: no-cache\r\n"
 
@@ -37,20 +37,26 @@ CONTENT_TYPES = {
 
 
 def security_head(configured: Container[str]) -> bytes:
-    """The security headers, without those that the operator set (``configured``: names in lower case)."""
+    """Returns the lines of the security headers, except for those that the operator has configured.
+
+    ``configured`` holds the names of the operator's headers in lower case.
+    """
     return b"".join(
         f"{name}: {value}\r\n".encode() for name, value in SECURITY_HEADERS.items() if name.lower() not in configured
     )
 
 
 def content_type(name: str) -> bytes:
-    """The Content-Type line for a file's name."""
+    """Returns the Content-Type header line for a file, based on its extension."""
     _, dot, ending = name.rpartition(".")
     return f"Content-Type: {CONTENT_TYPES.get(dot + ending.lower(), 'application/octet-stream')}\r\n".encode()
 
 
 def accepted_codings(accept_encoding: bytes | None) -> list[str]:
-    """Which of br and gzip the client accepts, br first. A quality of 0 excludes one."""
+    """Returns which of br and gzip the client accepts, br first.
+
+    A quality of 0 excludes one.
+    """
     taken = set()
     for part in set((accept_encoding or b"").decode("latin-1").lower().split(",")):
         coding, _, parameter = part.partition(";")
