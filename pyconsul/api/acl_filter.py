@@ -34,9 +34,10 @@ T = TypeVar("T")
 
 
 class AclFilter:
-    """The filter for one response.
+    """A filter that removes the records that a token may not read from one response.
 
-    ``allows_all``: the token may read everything. ``filtered_by_acls``: something was removed.
+    ``allows_all`` is true if the token may read everything. ``filtered_by_acls`` becomes true once the filter has
+    removed something.
     """
 
     __slots__ = ("_decisions", "access", "allows_all", "filtered_by_acls")
@@ -46,7 +47,7 @@ class AclFilter:
         self.allows_all = access.authorizer is MANAGE_ALL
         self.filtered_by_acls = filtered_by_acls
         self._decisions: dict[tuple[str, str | bytes], bool] = {}
-        """Caches decisions: thousands of records may be on the same nodes."""
+        """The cached decisions, by permission and name. Thousands of records may belong to the same few nodes."""
 
     def allows(self, permission: str, name: str | bytes) -> bool:
         allowed = self._decisions.get((permission, name))
@@ -56,11 +57,14 @@ class AclFilter:
         return allowed
 
     def only(self, rows: Iterable[T], permission: str, name_of: Callable[[T], str | bytes]) -> list[T]:
-        """The rows that the token may read."""
+        """Returns the rows that the token may read."""
         return [row for row in rows if self.allows(permission, name_of(row))]
 
     def keys(self, prefix: bytes, entries: Slice[T]) -> Slice[T]:
-        """Like ``only``, for all keys with the prefix. Fast for any number of them."""
+        """Returns the KV entries that the token may read, out of ``entries``, whose keys all start with ``prefix``.
+
+        Unlike ``only``, it is fast for any number of keys.
+        """
         found = entries.within(self.access.authorizer.readable(prefix))
         self.filtered_by_acls |= len(found) < len(entries)
         return found
@@ -71,15 +75,15 @@ class AclFilter:
         return self.filtered_by_acls and self.access.accessor_id != ANONYMOUS_ID
 
     def report(self, info: ResponseInfo = NO_INFO) -> ResponseInfo:
-        """The info of a response, with ``reports_filtering``."""
+        """Returns the response metadata, with ``filtered_by_acls`` set if the client should learn of the filtering."""
         return replace(info, filtered_by_acls=True) if self.reports_filtering else info
 
     def rows(self, rows: Sequence[T]) -> list[T]:
-        """The readable rows of a table, redacted where necessary."""
+        """Returns the rows that the token may read, redacted where necessary. All rows must be from one table."""
         readable = map(_FILTER_BY_TYPE[type(rows[0])], repeat(self), rows) if rows else ()
         return [row for row in readable if row is not None]
 
-    # Per table: the row, perhaps redacted; None if the token may not read it
+    # One filter per table. Each returns the row, redacted if necessary, or None if the token may not read it.
 
     def node(self, node: Node) -> Node | None:
         return node if self.allows("node:read", node.node) else None
@@ -88,7 +92,10 @@ class AclFilter:
         return coordinate if self.allows("node:read", coordinate.node) else None
 
     def service(self, service: Service) -> Service | None:
-        """Checks only the service. Queries for instances look up the node too, which is filtered then."""
+        """Returns the service instance if the token may read its service, or else None.
+
+        The node is not checked here: queries for instances also look up the node, and that lookup is filtered too.
+        """
         return service if self.allows("service:read", service.service) else None
 
     def check(self, check: Check) -> Check | None:
@@ -99,7 +106,10 @@ class AclFilter:
         return session if self.allows("session:read", session.node) else None
 
     def prepared_query(self, query: PreparedQuery) -> PreparedQuery | None:
-        """Unnamed queries, whose ID is a secret, are listed only with ``acl:write``."""
+        """Returns the prepared query, redacted if necessary, or None if the token may not list it.
+
+        Listing an unnamed query requires ``acl:write``, because its ID is a secret.
+        """
         if self.access.allows("acl:write"):
             return query
         if query.resource is None:
@@ -112,7 +122,9 @@ class AclFilter:
         return entry if not permission or self.allows(permission, entry.name) else None
 
     def sources(self, intentions: ConfigEntry) -> list[dict[str, Any]]:
-        """The readable sources: all if the token may read the destination's intentions, else those it may read by
+        """Returns the sources of a service-intentions entry that the token may read.
+
+        Permission on the destination's intentions reveals all sources. Otherwise each source is checked by its own
         name.
         """
         sources: list[dict[str, Any]] = intentions.fields["Sources"]
@@ -160,7 +172,7 @@ class FilteredStore(Store):
         return self.acl_filter.filtered_by_acls
 
     def services_by_id(self, node: str) -> list[Service]:
-        """The services of a node, filtered by their ID instead of their name."""
+        """Returns a node's services, checking ``service:read`` against each service's ID instead of its name."""
         return self.acl_filter.only(
             self.unfiltered.catalog.services_of_node(node), "service:read", lambda service: service.id
         )
@@ -190,5 +202,5 @@ def redact_token(query: PreparedQuery) -> PreparedQuery:
 
 
 def acl_filtered(access: ResolvedToken, store: Store) -> Store:
-    """The store, filtered for this token."""
+    """Returns a view of the store that hides the records that the token may not read."""
     return store if access.authorizer is MANAGE_ALL else FilteredStore(store, AclFilter(access))

@@ -55,15 +55,16 @@ UI_IS_OFF = "The web UI is off. Start the agent with -ui, or set ui_config.enabl
 BLOCKED = "Endpoint is blocked by agent configuration"
 NO_COORDINATES = "Coordinate support disabled"
 DISCOVERY = (b"/v1/catalog/", b"/v1/health/")
+"""The path prefixes of the reads to which ``discovery_max_stale`` applies."""
 MODES = frozenset(("stale", "consistent", "leader", "max_stale"))
-"""``discovery_max_stale`` applies to reads of these paths that have none of these parameters."""
+"""The parameters that choose a consistency mode. ``discovery_max_stale`` applies only to reads without any of them."""
 RESTRICTED = "Access is restricted"
 ASTERISK, DOT = b"*."
 PATH_SAFE = "/$&+,:;=@~-._"
-"""What Go leaves unescaped in a path."""
+"""The characters that Go leaves unescaped in a URL path, besides letters and digits."""
 
 _is_unclean = re.compile(rb"/[/.]").search
-"""Whether a path may hold ``//``, ``.`` or ``..``. For a path without a dot, a search for ``//`` is cheaper."""
+"""Tests whether a path may contain ``//``, ``.`` or ``..``. If it has no dot, searching for ``//`` is cheaper."""
 
 Serve = Callable[[Endpoint, Caller, Request, bytes, Query], Answer]
 
@@ -73,14 +74,20 @@ def _serve_here(endpoint: Endpoint, caller: Caller, request: Request, argument: 
 
 
 class App:
-    """Shared by all connections of an agent. ``caller`` stands for its own clients."""
+    """The HTTP application, which routes the requests of all connections of an agent to their endpoints.
+
+    ``caller`` represents the agent's own HTTP clients, as opposed to other agents that forward requests.
+    """
 
     def __init__(self, api: Api, routes: Iterable[Route] = ROUTES) -> None:
         self.api = api
         self.caller = Caller(api, TimeSlices(api.clock), api.backend.node_name, is_local=True)
         self.cache = AgentCache(api, self._serve_for_cache)
         self.serve: Serve = _serve_here
-        """Passes a request to its endpoint. A server replaces it, to forward requests while it is sick."""
+        """The function that passes a request to its endpoint.
+
+        A server replaces it with one that forwards requests while the server is sick (unable to serve them in time).
+        """
         self.clock = api.clock
         self.encoder = ResponseEncoder(api.clock)
         self.measure = RequestMetrics(api.metrics).take
@@ -151,10 +158,10 @@ class App:
             return error_response(error)
 
     def handle_forwarded(self, request: Request, caller: Caller) -> Answer:
-        """Like ``handle``, for a request that another agent has received.
+        """Handles a request that another agent has received and forwarded to this server. Never raises.
 
-        That agent has applied its restrictions and its cache, and redirected an unclean path. Endpoints about this
-        agent are not served.
+        The other agent has already applied its access restrictions and its cache, and redirected paths that are not
+        normalized. Endpoints about the local agent respond with 404.
         """
         try:
             if self._meter.is_on and not isinstance(caller.time_slices, MeteredSlices):
@@ -180,15 +187,16 @@ class App:
             return error_response(error)
 
     def streams_body(self, request: Request) -> bool:
-        """Whether the endpoint reads the request body as a stream, without a size limit."""
+        """Returns whether the endpoint reads the request body as a stream, without a size limit."""
         found = self._router.find(request.target.partition(b"?")[0])
         endpoint = found[0].endpoints.get(request.method) if found is not None else None
         return endpoint is not None and endpoint.body is STREAM
 
     def _begin_metering(self, request: Request, caller: Caller) -> MeteredSlices:
+        """Counts a request in the load meter, and returns time slices that charge all further work to that request."""
         path, _, raw_query = request.target.partition(b"?")
         found, query = None, NO_QUERY
-        with suppress(CallerError, DecodeError):  # the request is rejected later
+        with suppress(CallerError, DecodeError):  # A malformed request is rejected later, when it is routed.
             found, query = self._router.find(_decoded(path)), self._query(request, raw_query)
         secret = caller.effective_token(token_of(query, request.headers))
         if found is None or (endpoint := found[0].endpoints.get(request.method)) is None:
@@ -203,7 +211,10 @@ class App:
         return Caller(own.api, request.time_slices or own.time_slices, own.node, own.settings, True)
 
     def _query(self, request: Request, raw: bytes) -> Query:
-        """Raises CallerError."""
+        """Parses a query string through the query cache, and applies ``?pretty`` to the request.
+
+        Raises CallerError if the query string is invalid.
+        """
         query = self._queries.find(raw)
         if query is None:
             try:
@@ -216,7 +227,7 @@ class App:
         return query
 
     def _serve(self, request: Request, path: bytes, endpoint: Endpoint, argument: bytes, query: Query) -> Answer:
-        """Applies the settings and the cache of the agent that received the request."""
+        """Serves a request after applying this agent's cache, ``disable_coordinates`` and ``discovery_max_stale``."""
         api, caller, config = self.api, self._caller_of(request), self.api.config
         if config.disable_coordinates and path.startswith(b"/v1/coordinate/"):
             return text_response(401, NO_COORDINATES)
@@ -248,7 +259,7 @@ class App:
         return self.serve(endpoint, caller, request, argument, query)
 
     def _serve_for_cache(self, request: Request, translated: bool) -> Answer:
-        """Handles a request of the cache, to which no restriction of HTTP clients applies."""
+        """Handles a request with which the agent cache fetches an entry. Restrictions on HTTP clients do not apply."""
         path, _, raw_query = request.target.partition(b"?")
         found = self._router.find(unescape(path))
         assert found is not None
@@ -260,8 +271,10 @@ class App:
     def _restricted(
         self, request: Request, path: bytes, route: Route, endpoint: Endpoint | None, argument: bytes, query: Query
     ) -> Answer:
-        """Serves the request unless blocked endpoints, allowed networks, the rate limit or cross-site rules forbid
-        it.
+        """Serves a request unless an access restriction rejects it.
+
+        The restrictions are the blocked endpoints, the networks that may write, the rate limit and the cross-site
+        rules.
         """
         if self._blocked and path.startswith(self._blocked):
             return text_response(403, BLOCKED)
@@ -302,14 +315,18 @@ class App:
     # Paths without a route
 
     def _normalize(self, request: Request, path: bytes) -> bytes | Response:
-        """The normalized path; or the response, such as a redirect, if the request is not to be routed."""
-        if request.target == b"*" and request.method == b"OPTIONS":  # a health check of load balancers
+        """Decodes and normalizes a URL path.
+
+        Returns a response instead of the path, such as a redirect, if the request must not be routed.
+        """
+        if request.target == b"*" and request.method == b"OPTIONS":  # Load balancers send this as a health check.
             request.style = self._style_unrouted
             return Response(200)
         path = _decoded(path)
         if _is_unprintable(path, self.caller):
             return Response(400)
-        if self._is_ui(path):  # before // is collapsed: keys may contain it, and paths of the UI contain keys
+        # Check for the UI before collapsing "//": paths of the UI contain KV keys, and keys may contain "//".
+        if self._is_ui(path):
             return self._unrouted(request, path)
         cleaned = _clean(path)
         if cleaned == path:
@@ -345,7 +362,10 @@ class App:
         return text_response(404, (NO_ENDPOINT if b"/v1/" in path else NO_API_PATH) + self._ui_remedy(path))
 
     def _ui_remedy(self, path: bytes) -> str:
-        """A further line for someone who looks for the web UI where it is not."""
+        """Returns a hint for a 404 response that says where the web UI is, or how to enable it.
+
+        The hint is empty unless the path looks like an attempt to open the UI.
+        """
         if not (path + b"/").startswith((b"/ui/", self.api.ui_path)) or path.startswith(b"/v1/"):
             return ""
         if not self._ui_enabled():
@@ -373,7 +393,10 @@ def _is_unprintable(path: bytes, caller: Caller) -> bool:
 
 
 def _path_of_absolute(target: bytes) -> bytes:
-    """The path of ``http://host/path``. Returns b"/*", which no route has, for anything else."""
+    """Returns the path of an absolute request target, such as ``http://host/path``.
+
+    For any other target it returns ``/*``, which matches no route.
+    """
     scheme, mark, rest = target.partition(b"://")
     if mark and scheme.isalpha():
         _, slash, path = rest.partition(b"/")
@@ -382,7 +405,10 @@ def _path_of_absolute(target: bytes) -> bytes:
 
 
 def _clean(path: bytes) -> bytes:
-    """The path without ``//``, ``.`` and ``..``. A trailing slash is kept."""
+    """Returns the path without ``//``, ``.`` and ``..``.
+
+    A trailing slash is kept.
+    """
     if _is_unclean(path) is None:
         return path
     cleaned = posixpath.normpath(path)

@@ -10,17 +10,23 @@ from pyconsul.codec.fields import Reader, Schema, properties
 from pyconsul.errors import CallerError, DecodeError
 
 REPEATED_NAME_MAX = 64 * 1024 * 1024
-"""The number of a registration's checks times the length of the name that each of them repeats."""
+"""The limit on the number of checks in a registration times the length of the node or service name in each check."""
 
 
 def limit_repeated_name(name: str, checks: int) -> None:
-    """Raises CallerError (413) for a registration whose checks would grow with the square of its size."""
+    """Rejects a registration whose checks would take too much memory by each repeating a long node or service name.
+
+    That memory would grow with the square of the request's size. Raises CallerError (413).
+    """
     if len(name) * checks > REPEATED_NAME_MAX:
         raise CallerError(f"Request too large: {checks} checks would repeat a name of {len(name)} characters", 413)
 
 
 def read_body(call: Call) -> bytes:
-    """The request body, for endpoints without a size limit of their own. Raises CallerError (413)."""
+    """Returns the request body, or raises CallerError (413) if it exceeds the default size limit.
+
+    Endpoints that have a size limit of their own do not use this function.
+    """
     if call.body is None or len(call.body) > call.api.other_body_max:
         size = f"({call.content_length} bytes)" if call.content_length is not None else ""
         raise CallerError(f"Request body{size} too large, max size: {call.api.other_body_max} bytes.", 413)
@@ -28,10 +34,10 @@ def read_body(call: Call) -> bytes:
 
 
 class Body:
-    """A JSON object with a known set of fields.
+    """The declaration and parser of a request body that is a JSON object with a known set of fields.
 
-    ``required``: the mandatory fields, for the OpenAPI description. ``error_prefix``: precedes decoding errors.
-    ``optional``: a request without Content-Length has no body.
+    ``required`` names the mandatory fields for the OpenAPI description. ``error_prefix`` is put before the message of a
+    parse error. If ``optional`` is set, a request without Content-Length counts as having no body.
     """
 
     def __init__(
@@ -46,7 +52,7 @@ class Body:
             self.schema["required"] = required.split()
 
     def read(self, call: Call) -> dict[str, Any]:
-        """The fields of the request, by attribute name. Raises CallerError."""
+        """Parses the request body, and returns its fields by attribute name. Raises CallerError if it is invalid."""
         if self._optional and not call.content_length:
             return {}
         try:

@@ -1,4 +1,7 @@
-"""The encoding of a body of records: JSON for HTTP. An RPC call may ask for another, so that no JSON is parsed."""
+"""Lets a handler encode the records in its response in the format that the caller needs.
+
+HTTP clients get JSON. An RPC call may ask for MessagePack, so that no JSON has to be parsed to build the RPC reply.
+"""
 
 from __future__ import annotations
 
@@ -14,16 +17,19 @@ from pyconsul.net.http.response import JSON_HEAD
 
 
 class Forms(NamedTuple):
-    """The converters from a record to its value in each format."""
+    """The functions that serialize one type of record, for JSON and for MessagePack."""
 
     json: Converter
     msgpack: Converter
 
 
 class BodyFormat(msgspec.Struct, frozen=True, eq=False):
-    """``head``: the header line with the content type. ``form``: selects the converter for a record.
+    """An encoding of response bodies, such as JSON.
 
-    ``join``: makes one list of encoded lists. ``from_json``: for a body that is put together as JSON.
+    - ``head`` is the Content-Type header line.
+    - ``form`` picks this format's serializer from a record type's ``Forms``.
+    - ``join`` concatenates several encoded lists into one.
+    - ``from_json`` converts a body that was assembled as JSON to this format.
     """
 
     head: bytes
@@ -34,7 +40,7 @@ class BodyFormat(msgspec.Struct, frozen=True, eq=False):
     from_json: Callable[[bytes], bytes]
 
     def whole(self, chunks: Sequence[bytes]) -> bytes:
-        """The body of these chunks: several lists, or one value of any type."""
+        """Joins encoded chunks into one body. The chunks are either several lists, or a single value of any type."""
         return chunks[0] if len(chunks) == 1 else self.join(chunks)
 
 

@@ -1,6 +1,6 @@
-"""One call of an endpoint: the only argument of its handler.
+"""Defines ``Call``, the request object that is the only argument of every handler.
 
-``Endpoint.serve`` builds it from an HTTP request, ``Endpoint.invoke`` from typed values, for RPC.
+``Endpoint.serve`` builds a call from an HTTP request. ``Endpoint.invoke`` builds one from typed values, for RPC.
 """
 
 from __future__ import annotations
@@ -30,63 +30,68 @@ from pyconsul.state.fsm.commands import Command, R
 T = TypeVar("T")
 
 Guard = Callable[["Call"], None]
-"""Raises CallerError if ``call.access`` does not allow the call."""
+"""A function that authorizes a call. It raises CallerError if ``call.access`` lacks a required permission."""
 
 EMPTY_MAP = cast(dict[Any, Any], MappingProxyType({}))
-"""Shared by all calls, so nobody may write to it."""
+"""A read-only empty dict, which all calls share as a default value."""
 UNCHECKED = ResolvedToken("", MANAGE_ALL)
 """The permissions of all calls while ACLs are disabled, and of calls to endpoints that need none."""
 
 
 class AccessRules:
-    """How an endpoint authorizes calls. The rules are applied again when a blocking query returns."""
+    """The rules by which an endpoint authorizes calls. They are applied again when a blocking query returns."""
 
     guard: Guard | None = None
-    """None: no permission is needed."""
+    """The function that authorizes a call, or None if the endpoint needs no permission."""
 
     skips_acl_filter = False
-    """The permission is not per node, service or session, so the results need no ACL filter."""
+    """Whether results bypass the ACL filter, because the permission is not granted per node, service or session."""
 
     error_info = NO_INFO
-    """For error responses."""
+    """The metadata, such as the index, for the headers of error responses."""
 
     bounds_staleness = False
-    """``max_stale`` is enforced; otherwise it just allows a stale read."""
+    """Whether the duration in ``?max_stale`` is enforced. If not, the parameter just allows a stale read."""
 
     keeps_permissions = False
-    """A blocking query is filtered with the permissions it had on arrival, as in Consul; by default, with current
-    ones.
+    """Whether a blocking query is filtered with the permissions that its token had on arrival, as in Consul.
+
+    By default, the token's permissions at the time of the response apply.
     """
 
     route = ""
     """The method and the declared path, such as ``GET /v1/kv/{key}``."""
 
     argument_kind = ""
-    """The ACL resource that the path argument names. Empty for all other arguments, some of which are secrets."""
+    """The kind of ACL resource that the path argument names: a key, a service or a node.
+
+    It is empty for all other arguments, which stay out of load reports because some of them are secrets.
+    """
 
     def label(self, protocol: str, address: str, node: str, secret: str, argument: bytes) -> RequestLabel:
         kind = self.argument_kind
         return RequestLabel(protocol, address, node, secret, self.route, kind, argument if kind else b"")
 
     def authorize(self, call: Call) -> None:
-        """Resolves the token and runs the guard. Raises CallerError."""
+        """Resolves the call's ACL token, and checks it with the endpoint's guard. Raises CallerError on a denial."""
         if self.guard is not None:
             call.access = call.resolve_token()
             self.guard(call)
 
 
 class Call(msgspec.Struct, eq=False):
-    """One read or write.
+    """One request to an endpoint, over HTTP or RPC, with everything that the handler needs.
 
     - ``caller``: this agent, or the one that has forwarded the request.
     - ``argument``: the path parameter, percent-decoded; may hold any bytes.
     - ``query``: the query parameters. Those common to all reads are parsed into ``options``.
-    - ``body``: None if it was too long to read. ``content_length``: None if the header was missing.
+    - ``body``: the request body, or None if it was too long to read. ``content_length``: None if the header was
+      missing.
     - ``stream``: the body, for endpoints that stream it.
-    - ``headers``: by name in lower case. ``peer``: the address of the client, empty for a Unix socket.
+    - ``headers``: the request headers, by lowercase name. ``peer``: the address of the client, empty for a Unix socket.
     - ``fields``: the decoded JSON body. ``record_filter``: the compiled ``filter``, if any. ``dispatch`` sets both.
     - ``access``: the resolved token, with its permissions.
-    - ``body_format``: for the response. Handlers that do not look at it respond with JSON.
+    - ``body_format``: the encoding of the response. Handlers that ignore it respond with JSON.
     """
 
     api: Api
@@ -101,21 +106,24 @@ class Call(msgspec.Struct, eq=False):
     peer: str = ""
     stream: AsyncIterator[bytes] | None = None
     secret: str | None = None
-    """Caches ``token``; None until it is first read."""
+    """The cached value of the ``token`` property; None until the property is first read."""
     fields: dict[str, Any] = EMPTY_MAP
     record_filter: RecordFilter[Any] | None = None
     access: ResolvedToken = UNCHECKED
     forwarded: bool = False
-    """Another server took part in the call, which changes the text of errors."""
+    """Whether the call involved an RPC to another agent. Error messages then get Consul's "rpc error" prefix."""
     body_format: BodyFormat = JSON
     precondition: Precondition | None = None
-    """Set during an optimistic attempt (optimistic.py). The handler must send it along with its write."""
+    """The condition that the leader must check if a follower has authorized this write without catching up.
+
+    The handler must send it along with its write. It is None outside of such an attempt. See optimistic.py.
+    """
 
     # The request
 
     @property
     def cache_key(self) -> tuple[Hashable, ...]:
-        """Equal for calls that select the same data, in the same format."""
+        """A key that is equal for calls that select the same data in the same body format."""
         return self.access_rules, self.argument, self.query.selectors, self.body_format
 
     @property
@@ -124,7 +132,7 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def datacenter(self) -> str:
-        """Empty for the local datacenter."""
+        """The datacenter that the query string names. An empty name means the local datacenter."""
         return self.query.datacenter
 
     @property
@@ -134,7 +142,7 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def near(self) -> str:
-        """The node from which distances are measured; ``_agent`` means the caller's node."""
+        """The node in ``?near``, by whose network distance results are sorted. ``_agent`` means the caller's node."""
         near = self.query.get("near")
         return self.caller.node if near == "_agent" else near
 
@@ -147,7 +155,7 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def effective_token(self) -> str:
-        """The secret that is resolved: the request's token, or else the agent's default token."""
+        """The secret of the ACL token that applies: the request's token, or else the agent's default token."""
         return self.caller.effective_token(self.token)
 
     @property
@@ -155,12 +163,12 @@ class Call(msgspec.Struct, eq=False):
         return self.access_rules.label(*self.caller.origin, self.effective_token, self.argument)
 
     def header(self, name: bytes) -> str:
-        """The value of a header (name in lower case); empty if it is missing."""
+        """Returns the value of a request header, or "" if it is missing. ``name`` must be in lower case."""
         value = self.headers.get(name)
         return to_text(value) if value is not None else ""
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """The body as a stream, for endpoints that declare one."""
+        """Yields the request body in chunks, for endpoints that declare a streamed body."""
         if self.stream is None:
             yield self.body or b""
             return
@@ -168,26 +176,29 @@ class Call(msgspec.Struct, eq=False):
             yield piece
 
     def apply_filter(self, records: Iterable[T]) -> Iterable[T]:
-        """The records that match ``filter``. Raises CallerError if the expression is too expensive."""
+        """Returns the records that match ``?filter``. Raises CallerError if the expression is too expensive."""
         return records if self.record_filter is None else self.record_filter.apply(records)
 
     def charged(self, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
-        """The coroutine, for a task whose CPU time is charged to this call."""
+        """Wraps a coroutine that will run as a task, so that its CPU time is charged to this call."""
         return self.caller.time_slices.charged(coroutine)
 
     # The replicated state
 
     async def read(self, mode: ReadMode | None = None) -> ReadMeta:
-        """Waits until ``api.consensus.store`` is fresh enough for this mode; by default, for that of the request."""
+        """Waits until the local state is fresh enough for a consistency mode, by default that of the request."""
         return await self.at_server(self.api.consensus.read(mode or self.options.mode))
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
-        """Replicates a command, and returns its result. ``by``: its author, for the key history."""
+        """Replicates a command through Raft, and returns its result. ``by`` names the author for the key history."""
         submit = self.api.consensus.submit
         return await self.at_server(result_of(lambda done: submit(command, done, by, self.precondition)))
 
     async def at_server(self, operation: Awaitable[T]) -> T:
-        """Awaits an operation of the consensus. Its errors pass through ``Caller.from_server``."""
+        """Awaits a Raft read or write, and marks its errors as forwarded if the caller is another agent.
+
+        See ``Caller.from_server``.
+        """
         try:
             return await operation
         except PyconsulError as error:
@@ -197,22 +208,22 @@ class Call(msgspec.Struct, eq=False):
     # Authorization
 
     def resolve_token(self) -> ResolvedToken:
-        """Resolves the effective token. Raises CallerError if it is unknown."""
+        """Looks up the permissions of the request's token or the default token. Raises CallerError if it is unknown."""
         return self.caller.resolve_token(self.token)
 
     def authorize(self) -> None:
-        """Raises CallerError if the token lacks the permission."""
+        """Checks the call's ACL token if ACLs are enabled. Raises CallerError if the token lacks a permission."""
         if self.api.resolver is not None:
             self.access_rules.authorize(self)
 
     def failed(self, error: PyconsulError) -> Response:
-        """The error response for this call."""
+        """Converts an exception to the error response for this call."""
         error.forwarded = error.forwarded or self.forwarded
         return error_response(error, info=self.access_rules.error_info)
 
 
 def token_of(query: Query, headers: Mapping[bytes, bytes]) -> str:
-    """The ACL token: from the query, the header X-Consul-Token, or a bearer authorization, in this order."""
+    """Returns a request's ACL token from ``?token``, ``X-Consul-Token`` or a bearer authorization, in this order."""
     if query is not NO_QUERY:
         token = query.get("token")
         if token:

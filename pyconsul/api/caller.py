@@ -1,4 +1,7 @@
-"""On whose behalf a call is served: this agent's own clients, or another agent that has forwarded it."""
+"""Describes where a call comes from: this agent's own HTTP clients, or another agent that has forwarded it.
+
+The origin decides which default token and settings apply, and how errors are worded.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +25,11 @@ E = TypeVar("E", bound=PyconsulError)
 
 
 class Caller(msgspec.Struct, eq=False):
-    """The agent that received the request. The defaults are those of a call in Consul's RPC.
+    """The agent that received a request from the client. The defaults describe a call over Consul's RPC protocol.
 
-    - ``time_slices``: of the HTTP client's or the other agent's connection.
-    - ``node``: its node, which ``_agent`` stands for and sessions default to; empty if the call names none.
-    - ``is_local``: it is this agent. Only then do this agent's default token and recovery token apply.
+    - ``time_slices``: the share of the event loop for the connection of the HTTP client or the forwarding agent.
+    - ``node``: the agent's node name, which ``_agent`` stands for and sessions default to; empty if the call has none.
+    - ``is_local``: whether the caller is this agent. Only then do this agent's default token and recovery token apply.
     """
 
     api: Api
@@ -37,18 +40,21 @@ class Caller(msgspec.Struct, eq=False):
 
     @property
     def origin(self) -> tuple[str, str, str]:
-        """Protocol, address and node for a ``RequestLabel``."""
+        """The caller's protocol, address and node name, by which the load meter labels its requests."""
         address = self.time_slices.address
         return (HTTP, address, "") if self.is_local else (RPC, address, self.node)
 
     # Tokens
 
     def effective_token(self, token: str) -> str:
-        """The secret that is resolved for a request with this token."""
+        """Returns the request's token, or this agent's default token if a local request has none."""
         return token or (self.api.tokens.default if self.is_local else "")
 
     def resolve_token(self, token: str) -> ResolvedToken:
-        """Resolves the effective token. Raises CallerError if it is unknown."""
+        """Looks up the permissions of a token, or of the default token if it is empty.
+
+        Raises CallerError for an unknown token.
+        """
         api = self.api
         if self.is_local:
             own = api.tokens.now
@@ -59,25 +65,30 @@ class Caller(msgspec.Struct, eq=False):
         return api.resolver.resolve(token)
 
     def has_only_own_permissions(self, token: str) -> bool:
-        """Whether the request has only the permissions of its own token, so a cross-site request gains nothing."""
+        """Returns whether a request gets all its permissions from a token that it carries itself.
+
+        If so, a forged cross-site request gains nothing. That is not the case if ACLs are disabled, or if the request
+        has no token and requests without a token have any permission.
+        """
         if self.api.resolver is None:
             return False
         return token not in ("", ANONYMOUS_SECRET) or not self._allows_anonymous()
 
     def _allows_anonymous(self) -> bool:
-        """Whether anything is allowed without a token."""
+        """Returns whether anything is allowed without a token."""
         if self.api.config.acl.policy_in_force == "allow" or self.effective_token(""):
             return True
         try:
             authorizer = self.resolve_token("").authorizer
-        except CallerError:  # a client agent that has not reached a server yet
+        except CallerError:  # This client agent has not reached a server yet, so assume the worst.
             return True
         return authorizer in (ALLOW_ALL, MANAGE_ALL) or bool(authorizer.rules)
 
     def prepare_token_resolution(self, token: str, mode: ReadMode | None) -> AsyncStep | None:
-        """The step to wait for before a token is resolved; None if there is none.
+        """Returns the asynchronous step that must finish before the token can be resolved, or None if there is none.
 
-        It fetches a remote token, or waits until the state is as fresh as ``mode`` requires.
+        The step fetches the token from a remote server, or waits until the local state is as fresh as ``mode``
+        requires.
         """
         api = self.api
         if mode is not None and api.is_primary_unknown:
@@ -99,28 +110,35 @@ class Caller(msgspec.Struct, eq=False):
 
         self.read_then(mode, caught_up)
 
-    # Errors. In Consul, those that have passed through RPC have a prefix (errors.py).
+    # Errors. Consul puts "rpc error" before the message of an error that was forwarded over RPC (see errors.py).
 
     def from_server(self, error: E) -> E:
-        """Marks an error of this server's consensus as forwarded, if the caller is another agent.
+        """Marks an error of a Raft read or write as forwarded over RPC if the caller is another agent.
 
-        NoLeaderError has no prefix then: client agents try another server after exactly this text.
+        The message of a forwarded error gets Consul's "rpc error" prefix. NoLeaderError is exempt, because client
+        agents try another server only if they see its exact text.
         """
         if not self.is_local:
             error.forwarded = not isinstance(error, NoLeaderError)
         return error
 
     def from_leader(self, error: E) -> E:
-        """Marks an error that Consul's leader would have found as forwarded, unless the caller is the leader."""
+        """Marks an error as forwarded over RPC, unless the client sent its request directly to the leader.
+
+        This is for errors that Consul detects on the leader, and that elsewhere have the "rpc error" prefix.
+        """
         error.forwarded = error.forwarded or not (self.is_local and self.api.consensus.is_leader)
         return error
 
     def is_forwarded(self, read: ReadMeta) -> bool:
-        """Whether the errors of this read count as forwarded."""
+        """Returns whether errors of this read count as forwarded over RPC, and so get the "rpc error" prefix."""
         return read.forwarded or not self.is_local
 
     def read_then(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
-        """``ConsensusApi.read_then``, with ``from_server``."""
+        """Calls ``done`` once the local state is fresh enough for ``mode``, or with the error that prevents that.
+
+        Unlike ``ConsensusApi.read_then``, it passes the error through ``from_server``.
+        """
         self.api.consensus.read_then(
             mode, lambda result: done(self.from_server(result) if isinstance(result, PyconsulError) else result)
         )

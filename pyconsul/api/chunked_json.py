@@ -1,8 +1,8 @@
 """Encodes responses with thousands of records in chunks, yielding to the event loop in between.
 
-A generator produces the JSON: lists to be concatenated, or one value of another type. It yields b"" after each step
-without output, and at the start if there is more than one step. The set of records is fixed at the start, but what is
-looked up for each of them may be newer.
+A ``Chunks`` generator yields either JSON lists, which are concatenated into one list, or a single value of another
+type. It yields b"" after each step of work that has no output. If there is more than one step, its first chunk is b"".
+The set of records is fixed at the start, but related data that is looked up for each record may be newer.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ Chunks = Iterator[bytes]
 
 
 def encode_rows(rows: Sequence[T], serialize: Callable[[T], Any], body_format: BodyFormat = JSON) -> Chunks:
-    """A list of the serialized rows."""
+    """Serializes the rows in batches, and yields each batch as an encoded list."""
     if len(rows) > BATCH_ROWS:
         yield b""
     for begin in range(0, len(rows) or 1, BATCH_ROWS):
@@ -39,7 +39,7 @@ def scan(store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Seq
 
 
 def encode_readable(store: Store, rows: Callable[[Store], Sequence[T]], serialize: Callable[[T], Any]) -> Chunks:
-    """A JSON list of the serialized rows that pass the ACL filter."""
+    """Serializes the rows that pass the ACL filter, and yields them in batches as JSON lists."""
     found: list[T] = []
     yield from scan(store, rows, found.extend)
     yield from encode_rows(found, serialize)
@@ -50,13 +50,15 @@ def chunked_response(chunks: Chunks, info: ResponseInfo, body_format: BodyFormat
     whole = next(chunks)
     if not whole:
         return StreamedResponse(pieces=_stream(chunks), head=body_format.head, info=info, is_json=body_format.is_json)
-    next(chunks, None)  # lets the generator finish, which may cache the body
+    next(chunks, None)  # Let the generator run to its end, where it may cache the body.
     return Response(200, whole, body_format.head, body_format.is_json, info)
 
 
 def chunked_object_response(frame: bytes, name: bytes, lists: Chunks, info: ResponseInfo) -> Response:
-    """Inserts a chunked list into ``frame``, an object whose field ``name`` is ``[]``. A long one ignores
-    ``?pretty``.
+    """Responds with a JSON object that has one potentially long list, which is given in chunks.
+
+    ``frame`` is the encoded object, with ``[]`` as the value of the field ``name``. A long response is streamed, and
+    then ignores ``?pretty``.
     """
     before, field, after = frame.partition(b'"%b":[' % name)
     first = next(lists)
@@ -76,6 +78,9 @@ def _framed(begin: bytes, lists: Chunks, after: bytes) -> Chunks:
 
 
 async def _stream(chunks: Chunks) -> AsyncGenerator[bytes, None]:
-    """The consumer waits for the next time slice after each chunk."""
+    """Wraps the chunks in an async generator.
+
+    It never awaits: the consumer yields to the event loop after each chunk.
+    """
     for piece in chunks:
         yield piece

@@ -1,4 +1,4 @@
-"""What all handlers share: the backend, the configuration, recent events."""
+"""Defines ``Api``, the context that all handlers share: the backend, the configuration, caches and recent events."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import BLOCKING_EVALUATED, BLOCKING_WOKEN
 
 AsyncStep = Callable[[Callable[[Any], None]], None]
-"""An asynchronous step. It calls its argument with the result, or with an error."""
+"""An asynchronous operation in callback style. It takes a callback, and calls it with the result or with an error."""
 
 
 CACHE_BYTES_MAX = 32 * 1024 * 1024
 
 
 class CachedBody(msgspec.Struct, frozen=True, gc=False):
-    """An encoded response body. ``filtered_by_acls``: the ACL filter removed results."""
+    """An encoded response body in the cache. ``filtered_by_acls`` says whether the ACL filter removed any results."""
 
     index: int
     body: bytes
@@ -49,7 +49,7 @@ class CachedBody(msgspec.Struct, frozen=True, gc=False):
 
 
 class AgentBackend(Backend, Protocol):
-    """The backend, together with the agent's own services and checks."""
+    """The API's interface to the agent: a ``Backend`` plus the local services, checks and leaf certificates."""
 
     @property
     def local(self) -> LocalServices: ...
@@ -88,23 +88,23 @@ class Api:
         self.woken = self.metrics.count(BLOCKING_WOKEN)
         self.evaluated = self.metrics.count(BLOCKING_EVALUATED)
         self.cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)
-        """Encoded lists, cached until their data changes."""
+        """The encoded bodies of list responses, cached until their data changes."""
         self.shared_results = SharedResults(clock)
         self.timeouts = Timeouts()
         self.seen_requests = SeenRequests()
         self.wildcard_warnings = WarnOnce("the wildcards of ingress gateways")
         self.service_warnings = WarnOnce("services that need unsupported features or share a check ID")
-        """Once, because agents send a service again with each change of its checks."""
+        """Logs each warning about a service only once, since agents send the service with every check update."""
         self.response_cache = ResponseCache(clock)
         self.request_limits = RequestLimits(clock, self.metrics, lambda: backend.consensus.is_leader)
         self.meter = LoadMeter()
         self.meter.buffers["response-cache"] = lambda: self.cache.size + self.shared_results.size
         self.measure_server: Callable[[str, str, TopOptions], Awaitable[TopReport]] | None = None
-        """Has the server at this address measure its load, for this token; None in a client agent."""
+        """Asks another server to measure its load, given its address and an ACL token; None in a client agent."""
         self.resolver: Resolver | None = None
         """Resolves ACL tokens; None while ACLs are disabled."""
         self.leader_resolver: Resolver | None = None
-        """At a server: resolves tokens at the leader, for the metrics while ``resolver`` is out of service."""
+        """Resolves tokens at the leader, so that a server that is out of service can still serve its metrics."""
         self.audit_headers: dict[tuple[ResolvedToken, str, str], bytes] = {}
         """Cache of encoded audit headers (keys/audit.py)."""
         self.history_queue = HistoryQueue()
@@ -117,27 +117,31 @@ class Api:
         self.remote_datacenters: RemoteDatacenters | None = None
         """Queries remote datacenters, for failover, the keyring and usage."""
         self.subscribe: Callable[..., Any] | None = None
-        """``Publisher.subscribe``; None in a client agent."""
+        """Subscribes to the change feed (``Publisher.subscribe``); None in a client agent."""
         self.ui_handler: Callable[[Request, bytes], Response] | None = None
         self.ui_path = b"/ui/"
 
     @property
     def primary(self) -> str:
-        """The primary datacenter, which owns ACLs and config entries; empty if it is this one."""
+        """The primary datacenter, which owns ACLs and config entries; empty if the local datacenter is the primary."""
         return primary_of(self.config, self.consensus.store)
 
     @property
     def is_primary_unknown(self) -> bool:
-        """Whether ``primary`` may change when this server has caught up with the leader."""
+        """Whether this server must catch up with the leader before it knows which datacenter is the primary."""
         return self.config.server and is_unconfirmed(self.config) and is_blank(self.consensus.store)
 
     @property
     def primary_of_tokens(self) -> str:
-        """Like ``primary``, but empty with token replication: then this datacenter has copies, and local tokens."""
+        """The datacenter to which requests about ACL tokens are forwarded; empty if this datacenter handles them.
+
+        A secondary datacenter handles them itself if token replication is enabled, because it then has copies of the
+        global tokens, and local tokens of its own.
+        """
         return "" if self.config.acl.enable_token_replication else self.primary
 
     def forward(self, call: Any, datacenter: str) -> Answer:
-        """Forwards the call to a remote datacenter. Raises CallerError (500) if that is unknown."""
+        """Forwards the call to a remote datacenter. Raises CallerError (500) if that datacenter is unknown."""
         if self.forward_dc is None:
             raise NoPathError
         return self.forward_dc(call, datacenter)

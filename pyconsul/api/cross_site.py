@@ -20,19 +20,26 @@ LOCAL_SUFFIXES = (
     ".localhost", ".local", ".internal", ".intranet", ".private", ".corp", ".home", ".lan", ".localdomain", ".test",
     ".home.arpa",
 )  # fmt: skip
-"""Nobody can register names below them. Most are from RFC 6762, appendix G."""
+"""Domain suffixes under which nobody can register a public name. Most are from RFC 6762, appendix G."""
 
 REMEDY = "To allow it, add the name to http_config.allow_pages_from"
 
 
 def allowed_hosts(config: RuntimeConfig) -> list[str]:
-    """The configured hosts, the node's name, and the agent's DNS domains, in which an attacker cannot own a name."""
+    """Returns the host names whose web pages may use the API.
+
+    They are the configured hosts, the node's name, and the agent's DNS domains, in which an attacker cannot own a name.
+    """
     domains = (domain.strip(".") for domain in (config.domain, config.dns.alt_domain))
     return [*config.http.allow_pages_from, config.node_name, *(f"*.{domain}" for domain in domains if domain)]
 
 
 class CrossSiteRules:
-    """``allowed``: hosts whose pages may do everything; ``*.example.com`` for all subdomains, ``*`` for all hosts."""
+    """The rules that reject a browser's request if it may be cross-site request forgery or DNS rebinding.
+
+    ``allowed`` lists the hosts whose pages are exempt. ``*.example.com`` stands for all subdomains, and ``*`` for all
+    hosts.
+    """
 
     def __init__(self, allowed: Iterable[str]) -> None:
         names = [host_of(entry.rpartition("://")[2]) for entry in allowed]
@@ -40,7 +47,7 @@ class CrossSiteRules:
         self._suffixes = tuple(name[1:] for name in names if name.startswith("*."))
 
     def refusal(self, method: bytes, headers: Mapping[bytes, bytes]) -> str:
-        """Why a browser's request is rejected; empty if it is allowed."""
+        """Returns the reason for rejecting a browser's request, or "" if the request is allowed."""
         site = headers.get(b"sec-fetch-site")
         host = headers.get(b"host", b"").decode("latin-1")
         name = host_of(host)
@@ -53,7 +60,8 @@ class CrossSiteRules:
         origin_host = (origin or b"").decode("latin-1").rpartition("://")[2]
         if self._allows(host_of(origin_host)):
             return ""
-        # A proxy sets X-Forwarded-Host. A page could only do so if http_config.response_headers permit it.
+        # X-Forwarded-Host can be trusted to come from a proxy: a page could set it only if CORS headers in
+        # http_config.response_headers permit that.
         if site is None and (
             _is_same_origin(origin_host, host) or origin_host == headers.get(b"x-forwarded-host", b"").decode("latin-1")
         ):
@@ -65,16 +73,16 @@ class CrossSiteRules:
 
 
 def host_of(host_port: str) -> str:
-    """The host in ``host:port``, in lower case."""
+    """Returns the host in ``host:port``, in lower case."""
     host_port = host_port.lower()
     return host_port[1:].partition("]")[0] if host_port.startswith("[") else host_port.partition(":")[0].rstrip("./")
 
 
 def _is_local(name: str) -> bool:
-    """Whether it is an IP address, or a name that no attacker can register."""
+    """Returns whether a host is an IP address, or a name that no attacker can register."""
     return "." not in name or name.rpartition(".")[2].isdigit() or name.endswith(LOCAL_SUFFIXES)
 
 
 def _is_same_origin(origin_host: str, host: str) -> bool:
-    """Whether the origin is this agent. Proxies may drop the port from ``Host``."""
+    """Returns whether ``Origin`` matches the ``Host`` header, from which a proxy may have dropped the port."""
     return origin_host == host or host_of(origin_host) == host

@@ -13,13 +13,13 @@ from pyconsul.errors import DecodeError, RateLimitError
 from pyconsul.model.top import NODE, SERVICE
 
 _KINDS = {names.NODE: NODE, names.SERVICE: SERVICE, names.CONNECT: SERVICE, names.INGRESS: SERVICE}
-"""A prepared query is not among them: its ID is a secret."""
+"""The kind of resource that each type of DNS lookup names. Prepared queries are left out, since an ID is a secret."""
 _OPERATIONS = {f"DNS {names.NODE}": "Catalog.NodeServices", f"DNS {names.QUERY}": "PreparedQuery.Execute"}
 _RCODE_MASK = 0x0F
 
 
 def subject_of_question(name: str, record_type: int, settings: DnsSettings) -> tuple[str, str, bytes]:
-    """Route, kind and name for a ``RequestLabel``."""
+    """Returns the route, the resource kind and the resource name under which the load meter counts a DNS question."""
     name = name.lower()
     domain = next((each for each in settings.domains if names.in_domain(name, each)), "")
     parsed = names.parse_name(name.removesuffix(f".{domain}"), record_type == wire.SRV) if domain else None
@@ -29,7 +29,7 @@ def subject_of_question(name: str, record_type: int, settings: DnsSettings) -> t
 
 
 class MeteredResponder:
-    """A ``DnsHandler``. A name that does not exist is no error."""
+    """A ``DnsHandler`` that counts the load of each DNS question. NXDOMAIN does not count as an error."""
 
     def __init__(self, responder: Responder, api: Api) -> None:
         self.stop = responder.stop
@@ -65,7 +65,7 @@ class MeteredResponder:
 
 
 class LimitedDnsBackend:
-    """A ``DnsBackend`` whose lookups count as reads."""
+    """A ``DnsBackend`` whose lookups count against the server's rate limit for reads."""
 
     def __init__(self, backend: DnsBackend, limits: RequestLimits) -> None:
         self.version_of_nodes = backend.version_of_nodes

@@ -1,7 +1,7 @@
-"""Endpoints: what they declare, and the checks that every call passes before its handler runs.
+"""Defines the classes with which endpoints are declared, and the checks that every call passes before its handler runs.
 
 A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and ACLs, so handlers need not
-(docs/reference/http/conventions.md, "Order of processing"). How to add an endpoint: CONTRIBUTING.md.
+(docs/reference/http/conventions.md, "Order of processing"). CONTRIBUTING.md explains how to add an endpoint.
 """
 
 from __future__ import annotations
@@ -41,14 +41,15 @@ AsyncHandler = Callable[[Call], Coroutine[Any, Any, Answer]]
 QueryHandler = Callable[[Call], StateQuery]
 AnyHandler = Union[Handler, AsyncHandler, QueryHandler]  # noqa: UP007
 Validator = Callable[[Call], None]
-"""Raises CallerError for an invalid query or a missing path argument. It may be skipped for a call that has an argument
-and no ``Query.selectors``.
+"""A function that raises CallerError if a call has an invalid query parameter or lacks its path argument.
+
+It may be skipped for a call that has a path argument and no ``Query.selectors``.
 """
 
 BAD_FILTER = "Failed to create boolean expression evaluator: "
 
 BYTES = "bytes"
-"""A raw body."""
+"""The value of ``Endpoint.body`` for a request body that the handler gets as raw bytes."""
 
 NAMESPACED = ("key:", "session:", "node:", "service:", "query:")
 """Permissions on resources that Consul Enterprise keeps in namespaces and partitions."""
@@ -58,11 +59,11 @@ DISCOVERY = ("node:", "service:", "query:", "intention:")
 ARGUMENT_KINDS = {"key": KEY, "service": SERVICE, "gateway": SERVICE, "node": NODE}
 
 STREAM = "stream"
-"""A streamed body of any length, read with ``Call.pieces``."""
+"""The value of ``Endpoint.body`` for a streamed request body of any length, which is read with ``Call.pieces``."""
 
 
 def require_argument(missing: str, status: int = 400) -> Validator:
-    """A validator that rejects calls without a path argument."""
+    """Returns a validator that rejects a call without a path argument, with the error message ``missing``."""
 
     def check(call: Call) -> None:
         if not call.argument:
@@ -72,57 +73,60 @@ def require_argument(missing: str, status: int = 400) -> Validator:
 
 
 class Endpoint(AccessRules):
-    """One method of a path.
+    """The handler for one HTTP method of a path, with the validation and authorization that precede it.
 
-    - ``permission``: the ACL permissions that a call needs, such as ``key:read``, separated by spaces. Empty: none.
+    - ``permission``: the ACL permissions that a call needs, such as ``key:read``, separated by spaces; may be empty.
     - ``resource``: names the resource that ``permission`` applies to. ``guard``: custom authorization (guards.py).
     - ``parameters``: the query parameters, separated by spaces.
     - ``response_schema``: the schema of the JSON response, None if it has no body.
     - ``statuses``: further status codes that are not errors of the client.
     - ``text``: the response may be plain text.
-    - ``filters``: the selectors that ``filter`` may use; None: the endpoint has no such parameter.
-    - ``namespaced``: rejects a namespace or partition, which others ignore. The default for permissions in NAMESPACED.
-    - ``forwarding``: replaces that of the class.
+    - ``filters``: the selectors that ``filter`` may use; None if the endpoint has no such parameter.
+    - ``namespaced``: whether to reject a call that names a namespace or partition, instead of ignoring that. It
+      defaults to true for the permissions in NAMESPACED.
+    - ``forwarding``: overrides the class's rules for forwarding requests.
     """
 
     PARAMETERS = ""
     """The parameters that all endpoints of the class take."""
 
     agent_local = False
-    """Every agent handles it locally, client agents too."""
+    """Whether every agent, even a client agent, handles the request itself."""
 
     forwarding = ORDINARY
     """Whether a request can be repeated, may wait long, needs a leader, or is exempt from limits."""
 
     forwarded_to_server = False
-    """A client agent forwards the request to a server."""
+    """Whether this is a client agent's endpoint that forwards its requests to a server."""
 
     from_cache: Callable[[Any, Call, Callable[[], Answer]], Answer] | None = None
-    """Serves a call from a client agent's cache even without ``?cached``. Its arguments: the ``AgentCache``, the call,
-    and the function that forwards the request instead.
+    """The function, if any, that serves a call from a client agent's cache even without ``?cached``.
+
+    It gets the ``AgentCache``, the call, and a function that forwards the request to a server instead.
     """
 
     consistency = False
-    """The read options are parsed: consistency mode, ``index`` and ``wait``."""
+    """Whether the endpoint parses the read options: the consistency mode, ``index`` and ``wait``."""
 
     media_type = "application/json"
-    """Of a successful response."""
+    """The content type of a successful response."""
 
     own_parameters: Mapping[str, tuple[Schema, str]] = EMPTY_MAP
+    """OpenAPI descriptions of query parameters, which take precedence over those in ``schemas.PARAMETERS``."""
     headers: Mapping[str, tuple[Schema, str]] = EMPTY_MAP
-    """For the OpenAPI description: parameters that mean something else than in ``schemas.PARAMETERS``, and headers."""
+    """OpenAPI descriptions of the request headers that the endpoint reads."""
 
     metric_labels = ("", "")
     """The method and the path, as labels of metrics."""
 
     is_abortable = False
-    """A long read that ends when its client half-closes, which is how a browser aborts a request."""
+    """Whether this long read is cancelled when the client half-closes its connection, as a browser does to abort."""
 
     request_limit = READ
     """Which rate of ``limits.request_limits`` applies. ``Route`` sets it."""
 
     authorizes_late = False
-    """The token is resolved when the response is built, against the same state."""
+    """Whether the token is resolved only when the response is built, so that both use the same state."""
 
     def __init__(
         self,
@@ -203,7 +207,10 @@ class Endpoint(AccessRules):
         more: Iterable[tuple[str, str]] = (),
         body_format: BodyFormat = JSON,
     ) -> Answer:
-        """Handles a call that does not come over HTTP. ``more``: further parameters. Never raises."""
+        """Handles a call that does not come over HTTP, such as an RPC call. Never raises.
+
+        ``more`` holds further query parameters.
+        """
         named = [pair for pair in (("dc", datacenter), ("filter", filter), ("near", near)) if pair[1]]
         pairs = [(name.encode(), value.encode("utf-8", "surrogateescape")) for name, value in (*named, *more)]
         query = NO_QUERY if not pairs and options is DEFAULT_OPTIONS else Query(pairs, options)
@@ -215,7 +222,10 @@ class Endpoint(AccessRules):
             return error_response(error)
 
     def dispatch(self, call: Call) -> Answer:
-        """Validates and authorizes a call, then runs the handler. May raise what ``error_response`` accepts."""
+        """Validates and authorizes a call, then runs the handler.
+
+        May raise any exception that ``error_response`` accepts.
+        """
         query, headers = call.query, call.headers
         if (
             query.selectors
@@ -239,7 +249,7 @@ class Endpoint(AccessRules):
         return self._prepare_and_authorize(call)
 
     def admit(self, call: Call, limit: str) -> None:
-        """Raises CallerError if the call exceeds this request limit."""
+        """Counts the call against the read or write rate ``limit``. Raises CallerError if that limit refuses it."""
         limits = call.api.request_limits
         try:
             limits.admit(limit, partial(limits.operation_of, call))
@@ -248,7 +258,10 @@ class Endpoint(AccessRules):
             raise
 
     def _validate_or_forward(self, call: Call) -> Answer | None:
-        """Rejects a malformed call, and forwards one for a remote datacenter. None: handle it here."""
+        """Parses and validates a call, and forwards it if it is meant for a remote datacenter.
+
+        Returns None if the call is to be handled here. A malformed call raises CallerError or gets an error response.
+        """
         if self.consistency:
             call.options = read_options(call)
         if self._check is not None:
@@ -272,7 +285,10 @@ class Endpoint(AccessRules):
         return None
 
     def _prepare_and_authorize(self, call: Call) -> Answer:
-        """Resolves the token against a state as fresh as the call, which a follower has to wait for."""
+        """Authorizes the call and runs the handler, once the state is fresh enough to resolve the call's token.
+
+        A follower has to wait for that, unless the write is optimistic, so that the leader checks it again.
+        """
         mode = self.mode(call)
         prepare = call.caller.prepare_token_resolution(call.token, mode)
         if prepare is None:
@@ -289,7 +305,7 @@ class Endpoint(AccessRules):
         return self.forwarding.optimistic
 
     def _respond_once_fetched(self, call: Call) -> Answer:
-        """Fetches the token first, so that it can be resolved at any later time without waiting."""
+        """Fetches the ACL token if necessary and then runs the handler, which can thus resolve it without waiting."""
         mode = self.mode(call) if call.api.is_primary_unknown else None
         prepare = call.caller.prepare_token_resolution(call.token, mode)
         return (
@@ -309,11 +325,11 @@ class Endpoint(AccessRules):
         return error_response(error if self.agent_local else call.caller.from_leader(error), info=self.error_info)
 
     def mode(self, call: Call) -> ReadMode | None:
-        """The consistency mode for resolving the token; None: the local state will do."""
+        """Returns the consistency mode for resolving the call's token, or None if the local state is sufficient."""
         return call.options.mode
 
     def datacenter(self, call: Call) -> str:
-        """The datacenter that the call names; empty for this one."""
+        """Returns the datacenter that the call names in its query string or body, or "" if it names none."""
         return call.datacenter or call.fields.get("datacenter", "")
 
 
@@ -321,7 +337,7 @@ class PrimaryEndpoint(Endpoint):
     """An endpoint whose data the primary datacenter owns: secondary datacenters forward calls to it."""
 
     def owner(self, call: Call) -> str:
-        """The datacenter that the call must be forwarded to; empty if ``dc`` decides as usual."""
+        """Returns the datacenter that the call must be forwarded to, or "" if ``?dc`` decides as usual."""
         return call.api.primary
 
     def datacenter(self, call: Call) -> str:
@@ -363,17 +379,17 @@ class AgentEndpoint(GlobalEndpoint):
 
 
 class Write(Endpoint):
-    """Changes the state of the cluster."""
+    """An endpoint that changes the state of the cluster."""
 
     PARAMETERS = "dc"
 
 
 class PrimaryWrite(PrimaryEndpoint, Write):
-    """Changes data that the primary datacenter owns."""
+    """An endpoint that changes data that the primary datacenter owns."""
 
 
 class KeyWrite(Write):
-    """A write that also validates the read options, as Consul does."""
+    """A write endpoint that also validates read options such as ``?stale`` and ``?wait``, as Consul does."""
 
     consistency = True
 
@@ -382,27 +398,27 @@ class KeyWrite(Write):
 
 
 class Read(Endpoint):
-    """Reads the state of the cluster, with a consistency mode."""
+    """An endpoint that reads the state of the cluster, with a consistency mode."""
 
     PARAMETERS = "dc stale consistent max_stale"
     consistency = True
 
 
 class LocalDatacenterRead(Read):
-    """Always reads the local datacenter; ``dc`` is ignored."""
+    """A read endpoint that ignores ``?dc``, and always reads the local datacenter."""
 
     def datacenter(self, call: Call) -> str:
         return ""
 
 
 class UiRead(Read):
-    """A read for the web UI."""
+    """A non-blocking read endpoint for the web UI."""
 
     error_info = FAILED_READ
 
 
 class BlockingRead(Read):
-    """A read that supports blocking queries. Its handler returns a ``StateQuery`` instead of a response."""
+    """An endpoint that supports blocking queries. Its handler returns a ``StateQuery`` instead of a response."""
 
     PARAMETERS = f"{Read.PARAMETERS} index wait"
     error_info = FAILED_READ
@@ -414,7 +430,7 @@ class BlockingRead(Read):
 
 
 class Route:
-    """A path with its methods, in the order of the ``Allow`` header.
+    """A URL path with the endpoint for each of its HTTP methods, in the order of the ``Allow`` header.
 
     In ``/v1/kv/{key}``, everything after the last slash is the argument ``key``; it may be empty. ``ending`` is a fixed
     suffix after the argument.
@@ -444,7 +460,7 @@ class Route:
         return self.path.decode() + (f"{{{self.argument}}}" if self.argument else "") + self.ending.decode()
 
     def without_endpoint(self, method: bytes) -> Response:
-        """The response to OPTIONS, and to methods that the path does not have."""
+        """Returns the response to OPTIONS, or a 405 for any other method that has no endpoint on this path."""
         allow = b"Allow: %b\r\n" % self.allow
         if method == b"OPTIONS":
             return Response(200, b"", allow)

@@ -1,4 +1,4 @@
-"""Maps exceptions to status codes and error texts. docs/reference/http/conventions.md, "Errors"."""
+"""Maps exceptions to status codes and error texts. See docs/reference/http/conventions.md, "Errors"."""
 
 from __future__ import annotations
 
@@ -25,8 +25,9 @@ log = logging.getLogger("agent.http")
 RAFT_PREFIX = "raft apply failed: "
 APPLY_PREFIX = "apply failed: "
 
-# 503 says what no Consul client can learn from a 500: nothing was done, because of overload, a full disk or an upgrade.
-# All other transient errors have Consul's 500, which clients retry.
+# The HTTP status for each type of error. Unlike a 500, a 503 tells the client that nothing was done, because of
+# overload, a full disk or an unfinished upgrade. All other transient errors get 500 as in Consul, and clients retry
+# those.
 STATUS: tuple[tuple[type[PyconsulError], int], ...] = (
     (ApplyError, 500),
     (NoLeaderError, 500),
@@ -39,7 +40,10 @@ STATUS: tuple[tuple[type[PyconsulError], int], ...] = (
 
 
 def error_response(error: BaseException, apply_prefix: str = "", info: ResponseInfo = NO_INFO) -> Response:
-    """The response for an exception. ``apply_prefix`` precedes errors from the state machine."""
+    """Converts an exception to an HTTP error response, and logs it if it is unexpected.
+
+    ``apply_prefix`` is put before the message of an error from the state machine.
+    """
     if isinstance(error, CallerError):
         return _response(error, error.status, str(error), info)
     for kind, status in STATUS:

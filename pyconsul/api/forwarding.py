@@ -1,4 +1,4 @@
-"""What an endpoint declares about forwarding its requests: to a server, to the leader, or to another datacenter."""
+"""Defines the rules by which an endpoint's requests are forwarded to a server, the leader or another datacenter."""
 
 from __future__ import annotations
 
@@ -6,28 +6,38 @@ import msgspec
 
 
 class Forwarding(msgspec.Struct, frozen=True, kw_only=True):
-    """The defaults suit an endpoint that reads or changes the cluster's state."""
+    """An endpoint's rules for forwarding, retrying and rate-limiting its requests.
+
+    The defaults suit an endpoint that reads or changes the cluster's state.
+    """
 
     repeatable: bool = False
-    """It may be sent again although a server may have executed it. GET and HEAD need not declare that."""
+    """Whether a request may be retried even if a server may have executed it. GET and HEAD need not declare this."""
 
     optimistic: bool = False
-    """A follower authorizes the request without catching up, and the leader checks its one write again (optimistic.py).
+    """Whether a follower may authorize a request without catching up, because the leader checks the write again.
 
-    The handler must make all its checks before it returns: a deferred response is taken for the result of the write.
+    The handler must make only one write, and finish all its checks before it returns, since a deferred response is
+    treated as the result of that write. See optimistic.py.
     """
 
     may_wait_long: bool = False
-    """It takes as long as the state is large, so it has no timeout. Blocking queries need not declare that."""
+    """Whether a request has no timeout, because its duration grows with the size of the state.
+
+    Blocking queries need not declare this.
+    """
 
     needs_leader: bool = True
-    """A sick server forwards or refuses it. False: every server answers it itself."""
+    """Whether an unhealthy server forwards or refuses a request. If False, every server answers it itself."""
 
     for_operators: bool = False
-    """It diagnoses or repairs servers: ``?stale`` gets even a sick server's own view, and a starved one serves it."""
+    """Whether the endpoint is used to diagnose or repair servers.
+
+    If so, ``?stale`` returns a server's own view even if it is unhealthy, and a CPU-starved server still responds.
+    """
 
     exempt_from_limits: bool = False
-    """``limits.request_limits`` does not apply."""
+    """Whether requests are exempt from the rate limits in ``limits.request_limits``."""
 
 
 ORDINARY = Forwarding()
@@ -35,4 +45,4 @@ OPTIMISTIC = Forwarding(optimistic=True)
 UNLIMITED = Forwarding(exempt_from_limits=True)
 ALWAYS_SERVED = Forwarding(needs_leader=False, exempt_from_limits=True)
 OPERATOR = Forwarding(for_operators=True, exempt_from_limits=True)
-"""An operator needs these most when the limits are exhausted."""
+"""The rules for operator endpoints, which have no rate limit because they are needed most during an overload."""

@@ -1,7 +1,7 @@
-"""ACL enforcement: a guard authorizes a call by its token.
+"""Defines guards, the functions that enforce ACLs by authorizing a call before its handler runs.
 
-An endpoint declares a permission and its ``resource``, or a guard of its own. Lists have the guard ``filtered``: the
-ACL filter removes what the token may not read.
+An endpoint declares either a permission and the ``resource`` that it applies to, or a guard of its own. Endpoints that
+return lists use the guard ``filtered``, and leave it to the ACL filter to remove what the token may not read.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pyconsul.acl.rules import UNNAMED
 from pyconsul.api.call import Call, Guard
 
 ResourceName = Callable[[Call], str | bytes | None]
-"""Returns the name of the resource to authorize; None: there is none, so the call is allowed."""
+"""A function that returns the name of the resource that a call needs permission on, or None to allow the call."""
 
 
 def argument(call: Call) -> bytes:
@@ -24,7 +24,7 @@ def own_node(call: Call) -> str:
 
 
 def body_field(field: str) -> ResourceName:
-    """The resource is named by a field of the body."""
+    """Returns a function that reads the name of the ACL resource from this field of the request body."""
 
     def name(call: Call) -> str:
         value: str = call.fields.get(field, "")
@@ -38,13 +38,14 @@ def filtered(call: Call) -> None:
 
 
 def by_handler(call: Call) -> None:
-    """The handler authorizes the call itself, once it knows the resources."""
+    """Allows every call, for endpoints whose handler checks the permissions itself once it knows the resources."""
 
 
 def guard_for(permission: str, resource: ResourceName | None, may_filter: bool) -> Guard | None:
-    """The guard for a permission; None if none is needed. ``may_filter``: without a resource, results are filtered.
+    """Builds the guard that enforces a permission, or returns None if the permission is empty.
 
-    Raises ValueError if the resource is not clear.
+    With ``may_filter`` and no ``resource``, calls are allowed and their results are filtered. Raises ValueError if it
+    is not clear which resource the permission applies to.
     """
     if not permission:
         return None

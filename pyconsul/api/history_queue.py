@@ -1,4 +1,4 @@
-"""The queue before the thread that searches the key history. Clients take turns."""
+"""Queues searches of the key history per client, so that clients take turns at the thread that runs them."""
 
 from __future__ import annotations
 
@@ -14,13 +14,18 @@ WAITING_MAX = 128
 
 
 class HistoryQueue:
+    """A queue that lets each client run one search of the key history at a time."""
+
     def __init__(self) -> None:
         self._locks: dict[Hashable, asyncio.Lock] = {}
         self._requests: Counter[Hashable] = Counter()
 
     @asynccontextmanager
     async def turn(self, client: Hashable) -> AsyncIterator[None]:
-        """Waits for the client's earlier requests. Raises CallerError (429) if there are too many."""
+        """Waits until the client's earlier searches have ended, and holds back its later ones during the block.
+
+        Raises CallerError (429) if too many of the client's searches are waiting.
+        """
         if self._requests[client] >= WAITING_MAX:
             limit_reached("history_searches", WAITING_MAX, "further searches of the client are refused")
             raise CallerError(f"{WAITING_MAX} searches of the history wait for this client: send fewer at once", 429)

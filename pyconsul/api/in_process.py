@@ -9,6 +9,6 @@ from pyconsul.net.http.response import Response
 
 
 async def read(app: App, target: str, token: str) -> Response:
-    """The response to a GET request, with its whole body."""
+    """Sends a GET request to this agent's own API, and returns the response with its whole body."""
     headers = {b"x-consul-token": token.encode("utf-8", "surrogateescape")} if token else {}
     return await buffered(await response_of(app.handle(Request(b"GET", target.encode(), headers))))

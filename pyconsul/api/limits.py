@@ -15,13 +15,13 @@ from pyconsul.codec.ip import parse_ip
 from pyconsul.config.sections import Limits
 
 OTHER_BODY_MAX = 2_097_152
-"""For JSON bodies of endpoints that have no limit of their own."""
+"""The size limit for the JSON bodies of endpoints that have no limit of their own."""
 
 UNREAD_BODY_MAX = 262_144
-"""A rejected body of up to this size is still read, so that the connection can be kept alive."""
+"""The size up to which a rejected request body is still read, so that the connection can be kept alive."""
 
 SEE_LIMIT = "See https://www.consul.io/docs/agent/config/config-files#"
-"""Followed by the name of a limit."""
+"""The link to Consul's documentation in error messages. The name of the exceeded limit is appended to it."""
 
 TXN_OPERATIONS_MAX = 128
 SESSION_TTL_MAX_NS = 24 * HOUR
@@ -31,7 +31,7 @@ Network = Union[ipaddress.IPv4Network, ipaddress.IPv6Network]  # noqa: UP007
 
 
 class HttpSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings that the servers of ``pyconsul.testing`` took in pyconsul 0.1.0, and still take.
+    """HTTP settings for the test servers of ``pyconsul.testing``, kept for compatibility with pyconsul 0.1.0.
 
     Sizes are in bytes. ``chunked_body_max`` and ``pipelined_max`` have no effect.
     """
@@ -68,12 +68,12 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def body_max(limits: Limits, other_body_max: int) -> int:
-    """The largest request body that is read into memory."""
+    """Returns the size of the largest request body that is read into memory."""
     return max(txn_body_max(limits), other_body_max, UNREAD_BODY_MAX)
 
 
 def txn_body_max(limits: Limits | RequestSettings) -> int:
-    """The largest body of a transaction: the larger one of its two limits."""
+    """Returns the size limit for a transaction's body: the larger of ``kv_max_value_size`` and ``txn_max_req_len``."""
     return max(limits.kv_max_value_size, limits.txn_max_req_len)
 
 
@@ -103,14 +103,21 @@ def parse_networks(texts: Iterable[str]) -> list[Network]:
 
 
 def blocked_paths(prefixes: Sequence[str]) -> tuple[bytes, ...]:
-    """``http_config.block_endpoints``. ``/v1/stream`` is blocked with any part of the reads whose data it has."""
+    """Returns the path prefixes to block, given those in ``http_config.block_endpoints``.
+
+    ``/v1/stream`` is added if any part of ``/v1/kv/`` or ``/v1/health/service/`` is blocked, because it serves the same
+    data.
+    """
     reads = ("/v1/kv/", "/v1/health/service/")
     blocks_stream = any(read.startswith(each) or each.startswith(read) for each in prefixes for read in reads)
     return tuple(each.encode() for each in (*prefixes, *(["/v1/stream"] if blocks_stream else [])))
 
 
 def may_write(networks: Sequence[Network], address: str) -> bool:
-    """Whether a client may send writes. Unix sockets always may; so may everybody if no network is configured."""
+    """Returns whether a client's address is in one of the networks that may send writes.
+
+    Clients on a Unix socket, whose address is empty, may always write. So may everybody if no network is configured.
+    """
     if not networks or not address:
         return True
     ip = parse_ip(address.partition("%")[0])

@@ -1,4 +1,7 @@
-"""Counts what requests cost, while somebody looks. Otherwise each entry point only tests ``LoadMeter.is_on``."""
+"""Counts the requests, bytes, errors and CPU time that clients cause, for ``/v1/operator/top``.
+
+Counting happens only during a measurement. At other times, each entry point only tests ``LoadMeter.is_on``.
+"""
 
 from __future__ import annotations
 
@@ -17,15 +20,19 @@ T = TypeVar("T")
 
 HTTP, DNS, RPC = "http", "dns", "rpc"
 UNKNOWN_ROUTE = "unknown"
-"""The client's own words are not shown: they might hold a secret."""
+"""The route label for requests that match no endpoint. The real path is not shown, since it might hold a secret."""
 
 READERS_MAX = 8
 PENDING_MAX = 32
-"""The loads of this many labels are summed up before the readers get them."""
+"""The number of labels for which load is accumulated before it is passed to the running measurements."""
 
 
 class RequestLabel(NamedTuple):
-    """Who asks for what. ``node``: of the client agent, if it names it. ``kind``: of ``name``; empty if it has none."""
+    """The key under which a request's load is counted: who sent the request, and what it asks for.
+
+    ``node`` is the name of the forwarding client agent, if the request gives it. ``kind`` says whether ``name`` is a
+    key, a service or a node, and is empty if the request names no such resource.
+    """
 
     protocol: str
     address: str
@@ -47,7 +54,11 @@ LoadReader = Callable[[dict[RequestLabel, Load]], None]
 
 
 class LoadMeter:
-    """One for each agent. ``buffers``: by name, the current size in bytes of what is not part of the state."""
+    """An agent's counter of load by request label, active only while a measurement is running.
+
+    ``buffers`` maps the name of each cache or buffer outside the state store to a function that returns its current
+    size in bytes.
+    """
 
     def __init__(self) -> None:
         self.is_on = False
@@ -60,7 +71,10 @@ class LoadMeter:
 
     @contextmanager
     def reading(self, reader: LoadReader) -> Iterator[None]:
-        """Passes all load within the block to the reader. Raises OverloadedError."""
+        """Turns the meter on for the duration of the block, and passes all counted load to the ``reader`` callback.
+
+        Raises OverloadedError if too many measurements are running.
+        """
         if len(self._readers) >= READERS_MAX:
             limit_reached("top.measurements", READERS_MAX, "further measurements are refused")
             raise OverloadedError(f"{READERS_MAX} measurements are running at this server: end one of them")
@@ -75,7 +89,7 @@ class LoadMeter:
             self.is_on = bool(self._readers)
 
     def load_of(self, label: RequestLabel) -> Load:
-        """The counters of the label. Add to them at once."""
+        """Returns the mutable counters for a label. Update them immediately, because the next call may flush them."""
         load = self._pending.get(label)
         if load is None:
             if len(self._pending) >= PENDING_MAX:
@@ -109,7 +123,7 @@ class LoadMeter:
 
 
 class MeteredSlices(TimeSlices):
-    """The time slices of one request. All work that passes through them counts for its label."""
+    """One request's share of the event loop, which charges all work that it runs to the request's label."""
 
     __slots__ = ("label", "meter")
 

@@ -29,7 +29,7 @@ ERRORS = {
 
 
 def route(groups: Groups) -> Route:
-    """The endpoint that serves the description, which includes itself."""
+    """Returns the route that serves the OpenAPI description of all routes, including this route itself."""
 
     @lru_cache(maxsize=1)
     def encoded() -> bytes:
@@ -42,11 +42,11 @@ def route(groups: Groups) -> Route:
 
 
 IN_OPERATION_ID = ("id", "accessor", "method")
-"""Path arguments whose path also exists without them. They become part of the ``operationId``."""
+"""The path arguments that become part of the ``operationId``, because their path also exists without the argument."""
 
 
 def description(groups: Groups) -> dict[str, Any]:
-    """The whole OpenAPI document."""
+    """Builds the whole OpenAPI document."""
     return {
         "openapi": "3.1.0",
         "info": {
@@ -104,7 +104,10 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
 
 
 def _responses(endpoint: Endpoint) -> dict[str, Any]:
-    """The possible responses of an endpoint. Error messages are plain text."""
+    """Describes the possible responses of an endpoint.
+
+    Error messages are plain text.
+    """
     responses: dict[str, Any] = {"200": {"description": "Done"}}
     if endpoint.response_schema is not None:
         responses["200"]["content"] = {endpoint.media_type: {"schema": endpoint.response_schema}}

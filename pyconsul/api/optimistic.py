@@ -1,6 +1,7 @@
-"""The follower's half of an optimistic write: it authorizes the write by the state that it has, without catching up.
+"""Lets a follower authorize a write from its possibly stale state, without first catching up with the leader.
 
-That saves a round trip. precondition.py is the leader's half. docs/design/clients.md, "Writes at a follower".
+Such an optimistic write saves a round trip. The leader checks that the authorization still holds (precondition.py). See
+docs/design/clients.md, "Writes at a follower".
 """
 
 from __future__ import annotations
@@ -24,7 +25,9 @@ def write_optimistically(
     done: Callable[[T], None],
     fall_back: Callable[[], None],
 ) -> None:
-    """Attempts a write under the precondition, and then calls either ``done`` with its result or ``fall_back``.
+    """Authorizes a write from a follower's possibly stale state, and submits it for the leader to check again.
+
+    Afterwards it calls either ``done`` with the write's result, or ``fall_back``.
 
     ``authorize`` checks the token against this server's state. ``submit`` starts the write, and passes the result to
     its callback. Both refuse by raising PyconsulError, before anything is sent.
@@ -45,14 +48,15 @@ def write_optimistically(
             submit(precondition, attempted)
             return
     except PyconsulError:
-        pass  # the refusal may be outdated; if it is not, the fallback reports it
+        pass  # The refusal may be due to stale state. If it is not, the fallback reports it again.
     fall_back()
 
 
 class OptimisticAnswer(Deferred):
-    """The response to a call of an optimistic endpoint: runs its guard and handler through ``write_optimistically``.
+    """The deferred response to a write that a follower authorizes without first catching up with the leader.
 
-    ``fallback()`` catches up, and runs both again.
+    It runs the endpoint's guard and handler through ``write_optimistically``. If that attempt is refused, ``fallback``
+    catches up with the leader and runs both again.
     """
 
     __slots__ = ("_call", "_fallback", "_handler")
@@ -72,7 +76,8 @@ class OptimisticAnswer(Deferred):
         self._call.precondition = precondition
         answer = self._handler(self._call)
         if isinstance(answer, Response):
-            raise NotAppliedError  # the handler has started no write, so no leader would confirm its response
+            # The handler has started no write, so the leader cannot confirm a response that may rest on stale state.
+            raise NotAppliedError
         self._followed = answer
         answer.then(lambda response: done(NotAppliedError() if response.error is NotAppliedError else response))
 

@@ -1,6 +1,6 @@
-"""The parameters that all reads share.
+"""Parses the query parameters that all reads share, such as the consistency mode and those of blocking queries.
 
-docs/reference/http/conventions.md, "Parameters of reads".
+See docs/reference/http/conventions.md, "Parameters of reads".
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TENANTS = (
     ("ns", "X-Consul-Namespace", b"x-consul-namespace", "Namespaces"),
     ("partition", "X-Consul-Partition", b"x-consul-partition", "Partitions"),
 )
-"""Consul Enterprise's tenancy: query parameter, header, header in lower case, name of the feature."""
+"""Consul Enterprise's tenancy features, each as query parameter, header, lowercase header and feature name."""
 TENANT_NAMES = frozenset(parameter for parameter, *_ in TENANTS)
 TENANT_HEADERS = frozenset(lower_header for _, _, lower_header, _ in TENANTS)
 STALE_AND_CONSISTENT = "Cannot specify ?stale with ?consistent, conflicting semantics."
@@ -50,7 +50,10 @@ def read_options(call: Call) -> ReadOptions:
 
 
 def consistency(call: Call) -> ReadMode:
-    """The consistency mode chosen by ``stale``, ``consistent`` or ``max_stale``. Raises CallerError."""
+    """Returns the consistency mode chosen by ``?stale``, ``?consistent`` or ``?max_stale``.
+
+    Raises CallerError for invalid or conflicting parameters.
+    """
     query = call.query
     stale, consistent = "stale" in query, "consistent" in query
     max_stale = query.get("max_stale")
@@ -69,7 +72,10 @@ def consistency(call: Call) -> ReadMode:
 
 
 def _is_too_stale(call: Call, max_stale_ns: int) -> bool:
-    """Whether the leader must respond instead of this server. As in Consul, keys and sessions have no such bound."""
+    """Returns whether this server's last contact with the leader is too old for ``?max_stale``.
+
+    If so, the read uses the default consistency mode. As in Consul, reads of keys and sessions have no such bound.
+    """
     api = call.api
     if not call.access_rules.bounds_staleness or call.datacenter not in ("", api.backend.datacenter):
         return False
@@ -78,7 +84,10 @@ def _is_too_stale(call: Call, max_stale_ns: int) -> bool:
 
 
 def blocking_options(query: Query) -> tuple[int, int]:
-    """Parses ``index`` and ``wait`` (in ns). Raises CallerError; errors in ``wait`` come first."""
+    """Parses ``?index`` and ``?wait``, and returns the index and the wait time in nanoseconds.
+
+    Raises CallerError for an invalid value. If both are invalid, the error is about ``wait``.
+    """
     wait_ns, index = parse_wait(query), query.get("index")
     try:
         return (numbers.parse_uint(index) if index else 0), wait_ns
@@ -96,7 +105,7 @@ def parse_wait(query: Query) -> int:
 
 
 def reject_tenancy(call: Call) -> None:
-    """Raises CallerError when a namespace or a partition is named at all."""
+    """Rejects a call that names any namespace or partition, which only Consul Enterprise has, with CallerError."""
     headers, query = call.headers, call.query
     if TENANT_NAMES.isdisjoint(query.names) and TENANT_HEADERS.isdisjoint(headers):
         return
@@ -108,15 +117,18 @@ def reject_tenancy(call: Call) -> None:
 
 
 def agent_cache_key(call: Call) -> Hashable:
-    """The cache key for ``?cached``. It ignores ``passing``. Client agents do not share entries."""
+    """Returns the key by which a server recognizes a repeated ``?cached`` request.
+
+    The key ignores ``?passing``. It includes the caller's node, so client agents do not share cache entries.
+    """
     selectors = frozenset(pair for pair in call.query.selectors if pair[0] != b"passing")
     return call.caller.node, call.access_rules, call.argument, selectors
 
 
 def set_cached_mode(call: Call, *, hit: bool) -> None:
-    """Sets the mode of a read with ``?cached``, or of one that fills another agent's cache.
+    """Sets the consistency mode of a ``?cached`` read, or of a read that fills another agent's cache.
 
-    A miss sees all earlier writes while there is a leader, and works without one.
+    A cache hit is a stale read. By default, a miss sees all earlier writes; without a leader, it is a stale read too.
     """
     is_stale = hit or not call.api.consensus.leader_address()
     mode = ReadMode.STALE if is_stale else ReadMode.DEFAULT if FILLS_CACHE in call.headers else call.options.mode

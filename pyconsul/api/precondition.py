@@ -1,7 +1,8 @@
-"""The leader's half of an optimistic write: would the follower have decided alike, had it caught up first?
+"""Lets the leader check a write that a follower has authorized from possibly stale state (an optimistic write).
 
-The follower has run guard and handler. Their verdict stands if the token's permissions are unchanged, and if whatever
-else they have read of the state still allows the write. docs/design/clients.md, "Writes at a follower".
+The follower has already run the endpoint's guard and handler. Their decision stands if the token's permissions are
+unchanged, and if the rest of the state that they read still allows the write. See docs/design/clients.md, "Writes at a
+follower".
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from pyconsul.state.txn import is_plain
 def precondition_holds(
     consensus: ConsensusApi, resolver: Resolver, secret: str, index: int, command: c.Command[Any]
 ) -> bool:
-    """Whether a command that a follower has authorized by its state at ``index`` is still allowed.
+    """Returns whether a command that a follower has authorized by its state at ``index`` is still allowed.
 
     This server's state must have all acknowledged writes.
     """
@@ -33,14 +34,15 @@ def precondition_holds(
         if access.index is None or access.index > index or store.first_index > index:
             return False
         return type(command) in DECIDED_BY_TOKEN or _state_allows(store, access, command)
-    except PyconsulError:  # the follower finds it too, and reports it
+    except PyconsulError:  # The follower gets the same error after catching up, and reports it to the client.
         return False
 
 
 def _state_allows(store: Store, access: ResolvedToken, command: c.Command[Any]) -> bool:
-    """Repeats the checks of the state that the command's guard and handler make. May raise their refusal.
+    """Repeats those checks of a command's guard and handler that depend on the state store.
 
-    A command that is not listed is never allowed, so the follower catches up before it writes it.
+    Returns whether they pass, or raises the error of a failed check. A command type that is not listed here never
+    passes, so the follower catches up with the leader and then writes it again.
     """
     match command:
         case c.KVLock():

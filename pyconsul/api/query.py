@@ -1,7 +1,4 @@
-"""Query strings, parsed.
-
-docs/reference/http/conventions.md, "Query strings".
-"""
+"""Parses and caches the query strings of URLs. See docs/reference/http/conventions.md, "Query strings"."""
 
 from __future__ import annotations
 
@@ -29,7 +26,10 @@ _WAIT = re.compile(rb"((?:^|&)wait=)([^&]*)")
 
 
 class ReadOptions(msgspec.Struct, frozen=True, gc=False):
-    """``index`` 0: do not wait. ``wait_ns`` 0 or less: use the default time."""
+    """The consistency mode and the blocking parameters of a read.
+
+    If ``index`` is 0, the read does not block. If ``wait_ns`` is 0 or less, the default wait time applies.
+    """
 
     mode: ReadMode = ReadMode.DEFAULT
     index: int = 0
@@ -47,20 +47,24 @@ class Query:
     def __init__(self, pairs: list[tuple[bytes, bytes]], options: ReadOptions | None = None) -> None:
         self.pairs = pairs
         self.options = options
-        """Caches the result of ``read_options``, if it depends on the query alone."""
+        """The cached result of ``read_options``, set only if that result depends on the query string alone."""
         self.selectors = tuple([pair for pair in pairs if pair[0] not in OPTION_PARAMETERS])
         """The parameters that select the data. They are part of cache keys."""
         self._first: dict[str, bytes] = {}
         for name, value in pairs:
-            self._first.setdefault(name.decode("utf-8", "replace"), value)  # names that are looked up are ASCII
+            # Lossy decoding is harmless, because handlers look up only ASCII names.
+            self._first.setdefault(name.decode("utf-8", "replace"), value)
         self.datacenter = self.get("datacenter") or self.get("dc")
-        """Empty for the local datacenter."""
+        """The requested datacenter. An empty name means the local datacenter."""
         self.pretty = "pretty" in self._first
         self.cached = "cached" in self._first
 
     @classmethod
     def parse(cls, raw: bytes) -> Query:
-        """Raises DecodeError for a semicolon or an invalid escape, CallerError for too many parameters."""
+        """Parses a raw query string.
+
+        Raises DecodeError for a semicolon or an invalid escape, and CallerError for too many parameters.
+        """
         if raw.find(b";") >= 0 or is_malformed(raw):
             raise DecodeError("invalid query")
         if raw.count(b"&") >= PARAMETERS_MAX:
@@ -83,21 +87,21 @@ class Query:
         return bool(self.pairs)
 
     def raw(self, name: str) -> bytes:
-        """The value as bytes; empty if the parameter is missing."""
+        """Returns a parameter's value as bytes, or b"" if the parameter is missing."""
         return self._first.get(name, b"")
 
     def get(self, name: str) -> str:
-        """The value as text; empty if the parameter is missing."""
+        """Returns a parameter's value as text, or "" if the parameter is missing."""
         value = self._first.get(name)
         return to_text(value) if value else ""
 
     def all(self, name: str) -> list[str]:
-        """All values of a repeated parameter."""
+        """Returns all values of a repeated parameter."""
         encoded_name = name.encode()
         return [to_text(value) for key, value in self.pairs if key == encoded_name]
 
     def encoded(self) -> str:
-        """The query as a string again: sorted by name, form-encoded."""
+        """Returns the parameters as a form-encoded query string, sorted by name."""
         ordered = sorted(self.pairs, key=lambda pair: pair[0])
         return "&".join(f"{quote_plus(name)}={quote_plus(value)}" for name, value in ordered)
 
@@ -106,7 +110,7 @@ NO_QUERY = Query([])
 
 
 def wait_of(target: bytes) -> float:
-    """The ``wait`` in a request's target, in seconds. 0 if there is none, or the server is going to reject it."""
+    """Returns the ``wait`` parameter of a request target in seconds, or 0 if it is missing or invalid."""
     found = _WAIT.search(target.partition(b"?")[2])
     try:
         return max(0.0, parse_duration(to_text(unescape(found[2]))) / SECOND) if found else 0.0
@@ -115,7 +119,10 @@ def wait_of(target: bytes) -> float:
 
 
 def with_less_wait(target: bytes, seconds: float) -> bytes:
-    """The target of a blocking query that is repeated after so long: it still ends when its client expects."""
+    """Returns the request target with its ``wait`` parameter reduced by ``seconds``.
+
+    A blocking query that is retried after that time then still ends when its client expects.
+    """
     wait = wait_of(target)
     if not wait:
         return target
@@ -124,24 +131,25 @@ def with_less_wait(target: bytes, seconds: float) -> bytes:
 
 
 class QueryCache:
-    """Caches the parsed queries that many requests have.
+    """A cache of parsed query strings that many requests have in common.
 
-    Those without values, such as ``recurse`` or ``raw&consistent``: there are few different ones. And the newest ones
-    with ``index``: all clients that one change wakes send the same next. A query with a token is never cached.
+    It keeps two kinds. Query strings without values, such as ``recurse`` or ``raw&consistent``, are few. The most
+    recent ones with ``index`` repeat because all clients that one change wakes send the same next request. A query
+    string with a token is never cached.
     """
 
     ENTRIES_MAX = 64
-    """Of each of the two kinds."""
+    """The maximum number of cached query strings with ``index``, and likewise of those without values."""
     QUERY_BYTES_MAX = 256
 
     def __init__(self) -> None:
         self._cache: dict[bytes, Query] = {}
         self._blocking: deque[bytes] = deque()
         self.find = self._cache.get
-        """The cached query for these bytes, or None."""
+        """Returns the cached query for a raw query string, or None."""
 
     def keep(self, raw: bytes, query: Query) -> None:
-        """``raw`` must not be cached yet."""
+        """Caches a parsed query string if it is likely to be repeated. ``raw`` must not be in the cache yet."""
         if not query or len(raw) > self.QUERY_BYTES_MAX or "token" in query:
             return
         if "index" in query:

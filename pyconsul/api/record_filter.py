@@ -1,6 +1,7 @@
 """Applies the expression in ``?filter`` to records, within a budget of CPU time.
 
-An expression has up to thousands of comparisons, and there may be tens of thousands of records.
+The budget is needed because an expression may have thousands of comparisons, and there may be tens of thousands of
+records.
 """
 
 from __future__ import annotations
@@ -16,11 +17,14 @@ T = TypeVar("T")
 
 SECONDS_MAX = 0.04
 SECONDS_PER_RECORD = 2e-6
-"""Extra budget per record, so that ordinary expressions pass for any number of records."""
+"""The extra CPU budget for each record, so that ordinary expressions stay within budget for any number of records."""
 
 
 class RecordFilter(Generic[T]):
-    """The filter of one request, which may be applied to several batches. ``matches``: the compiled expression."""
+    """One request's ``?filter``, with a CPU budget that covers all the batches of records that it is applied to.
+
+    ``matches`` is the compiled expression.
+    """
 
     __slots__ = ("_batch_size", "_matches", "_seen", "_spent")
 
@@ -31,7 +35,10 @@ class RecordFilter(Generic[T]):
         self._spent = 0.0
 
     def apply(self, records: Iterable[T]) -> list[T]:
-        """The matching records. Raises CallerError when the budget, shared by all batches, is used up."""
+        """Returns the matching records.
+
+        Raises CallerError when the budget, shared by all batches, is used up.
+        """
         found: list[T] = []
         source = iter(records)
         while batch := list(islice(source, self._batch_size)):
@@ -47,7 +54,6 @@ class RecordFilter(Generic[T]):
                 why = f"the filter is too expensive, given up after {self._seen} records: use a shorter expression"
                 raise CallerError(why)
             safe = int(left / (self._spent / self._seen + 1e-9))
-            self._batch_size = max(
-                1, min(2 * self._batch_size, 1024, safe)
-            )  # the next batch must not overshoot by much
+            # The next batch must be small enough not to exceed the CPU budget by much.
+            self._batch_size = max(1, min(2 * self._batch_size, 1024, safe))
         return found

@@ -1,4 +1,4 @@
-"""``limits.request_limits``: how many reads and writes per second a server takes from all its clients together."""
+"""Enforces ``limits.request_limits``, the reads and writes per second that a server accepts from all its clients."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ RESERVE_READS, RESERVE_SECONDS = 1024, 60.0
 
 
 class ReadReserve:
-    """Reads beside ``read_rate``, for each agent and token. It is refilled regularly, and when the data has changed."""
+    """An allowance of reads on top of ``read_rate``, for each pair of agent address and ACL token.
+
+    It is refilled every ``RESERVE_SECONDS``, and whenever the data being read changes.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -30,7 +33,10 @@ class ReadReserve:
         self._index, self._refill_at = 0, 0.0
 
     def take(self, address: str, accessor_id: str, index: int) -> bool:
-        """``index``: of the data. Returns False if nothing is left."""
+        """Takes one read from the allowance of an agent and token, and returns False if none is left.
+
+        ``index`` is the current index of the data being read. A different index refills all allowances.
+        """
         now = self._clock.monotonic()
         if index != self._index or now >= self._refill_at:
             self._taken.clear()
@@ -40,12 +46,15 @@ class ReadReserve:
 
 
 class RequestLimits:
-    """One token bucket for reads and one for writes."""
+    """A server's global rate limiter, with one token bucket for reads and one for writes."""
 
     def __init__(self, clock: Clock, metrics: Metrics, is_leader: Callable[[], bool]) -> None:
         self.is_on = False
         self.operation_of: Callable[[Any], str] = lambda call: call.access_rules.route
-        """Names a ``Call`` in the metric. A server replaces it by one that knows Consul's RPC methods."""
+        """Returns the operation label of a ``Call`` for the metric of exceeded rate limits.
+
+        A server replaces this function with one that uses the names of Consul's RPC methods.
+        """
         self.intentions_reserve = ReadReserve(clock)
         self._clock = clock
         self._metrics = metrics
@@ -54,7 +63,7 @@ class RequestLimits:
         self._buckets: dict[str, RateLimit] = {}
 
     def configure(self, limits: Limits) -> None:
-        """A bucket whose rate is unchanged keeps its level."""
+        """Applies new rate limits. A token bucket whose rate is unchanged keeps its remaining tokens."""
         self._mode = limits.request_mode
         for kind, rate in ((READ, limits.read_rate), (WRITE, limits.write_rate)):
             if self._mode == DISABLED or math.isinf(rate):
@@ -65,9 +74,10 @@ class RequestLimits:
         self.is_on = bool(self._buckets)
 
     def admit(self, kind: str, operation: str | Callable[[], str]) -> None:
-        """Counts a request. Raises RateLimitError or LeaderRateLimitError if it is refused.
+        """Counts a request against the rate limit for reads or for writes.
 
-        ``operation``: its label in the metric, from a fixed set.
+        Raises RateLimitError or LeaderRateLimitError if the request is refused. ``operation`` is the request's label in
+        the metric of exceeded limits, and must come from a fixed set.
         """
         bucket = self._buckets.get(kind)
         if bucket is None or bucket.take(self._clock.monotonic()):

@@ -13,7 +13,10 @@ from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC, RPC_QUERY
 
 
 class RequestMetrics:
-    """``take`` gets the requests whose responses were flushed, with their arrival times."""
+    """A recorder of the latency and the number of HTTP requests, per endpoint.
+
+    ``take`` is called with the requests whose responses were just flushed, and their arrival times.
+    """
 
     __slots__ = ("_measured", "_metrics")
 
@@ -45,7 +48,7 @@ class RequestMetrics:
             count.total += times
 
     def _metrics_of(self, endpoint: Endpoint) -> tuple[Sample, list[Count]]:
-        """The latency sample of an endpoint, and the counters that its requests increment."""
+        """Returns the latency sample of an endpoint, and the counters that its requests increment."""
         counts = []
         if isinstance(endpoint, Read):
             counts.append(self._metrics.count(RPC_QUERY))

@@ -1,4 +1,7 @@
-"""The settings that apply at the agent that receives a request. A client agent sends them with each forwarded one."""
+"""Defines the settings that are taken from the agent that receives a request, even if a server handles it.
+
+A client agent sends them along with each request that it forwards.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +15,20 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import DecodeError
 
 SETTINGS_HEADER = b"Settings"
-"""Format 4; older servers ignore it. The names of an HTTP client's headers are in lower case, so none can send it."""
+"""The header in which a client agent sends its settings. It is part of data format 4; older servers ignore it.
+
+No HTTP client can send it, because the header names of HTTP requests are converted to lower case.
+"""
 
 SETTINGS_MAX = 64
 """Size of the cache of decoded settings."""
 
 
 class RequestSettings(msgspec.Struct, array_like=True, frozen=True):
-    """New fields go at the end, with a default."""
+    """The settings of the receiving agent that affect how a request is handled.
+
+    They are encoded as an array, so a new field must go at the end and have a default.
+    """
 
     translate_wan_addrs: bool
     use_cache: bool
@@ -40,7 +49,10 @@ class RequestSettings(msgspec.Struct, array_like=True, frozen=True):
     @staticmethod
     @lru_cache(SETTINGS_MAX)
     def decode(header: bytes) -> RequestSettings:
-        """No limit in the result exceeds what the log can take. Raises DecodeError."""
+        """Decodes the settings that a client agent has sent, and caps their size limits at what fits the Raft log.
+
+        Raises DecodeError if the header is malformed.
+        """
         try:
             given = msgspec.msgpack.decode(header, type=RequestSettings)
         except msgspec.MsgspecError as error:
@@ -56,4 +68,4 @@ class RequestSettings(msgspec.Struct, array_like=True, frozen=True):
 
 
 ALREADY_APPLIED = RequestSettings(False, False, True, CHANGE_BYTES_MAX, CHANGE_BYTES_MAX)
-"""For calls in Consul's RPC: the agent that received the request applies its settings itself."""
+"""Neutral settings for calls over Consul's RPC, where the agent that received the request applies its own."""

@@ -7,11 +7,14 @@ from collections.abc import Iterable
 from pyconsul.api.endpoint import Route
 
 PREFIX_SLASHES_MAX = 7
-"""More slashes than in the longest prefix; what follows them belongs to the argument."""
+"""An upper bound on the slashes in a route's prefix. Any further slashes in a path belong to the path argument."""
 
 
 class Router:
-    """Finds routes by exact path, else by the longest matching prefix. Routes with the same prefix differ by suffix."""
+    """A routing table that matches a path exactly, or else by its longest prefix.
+
+    Routes with the same prefix are told apart by a suffix, such as ``/execute``.
+    """
 
     def __init__(self, routes: Iterable[Route]) -> None:
         self._exact: dict[bytes, Route] = {}
@@ -25,7 +28,7 @@ class Router:
         self._kv = self._prefixes.get(b"/v1/kv/")
 
     def find(self, path: bytes) -> tuple[Route, bytes] | None:
-        """The route and its argument."""
+        """Returns the route that matches a path, with the path argument, or None if no route matches."""
         if self._kv is not None and (key := path.removeprefix(b"/v1/kv/")) != path:
             return self._kv, key
         route = self._exact.get(path)

@@ -15,7 +15,7 @@ from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED
 
 
 def ref(name: str) -> Schema:
-    """A reference to one of SCHEMAS."""
+    """Returns a JSON Schema ``$ref`` to the named entry of ``SCHEMAS``."""
     return {"$ref": f"#/components/schemas/{name}"}
 
 

@@ -1,4 +1,4 @@
-"""The results that blocking queries share: a change that wakes thousands of them is evaluated and encoded once.
+"""Lets identical blocking queries share a result, which is computed once even if a change wakes thousands of them.
 
 A result is valid until the next log entry is applied or a snapshot is restored. It contains nothing about who asked:
 tokens are checked, and headers are added, for each request (state_query.py).
@@ -19,17 +19,21 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import TimeSlices
 
 BYTES_MAX = 16 * 1024 * 1024
-"""For all results together. Above it, all are dropped."""
+"""The size limit for all shared results together. When it would be exceeded, all results are dropped."""
 COLLECTED_BYTES_MAX = 4 * 1024 * 1024
-"""A longer stream is not shared: each request gets its own, as fast as its client reads."""
+"""The size up to which a streamed response is buffered for sharing.
+
+Above it, each request gets its own stream, which advances as fast as the client reads.
+"""
 COLLECTING_MAX = 8
-"""How many streams are collected at a time."""
+"""The maximum number of streamed responses that are being buffered for sharing at one time."""
 
 
 class SharedResult:
-    """``response``: without ``info``. Nobody may change it.
+    """The result of a query, shared by identical blocking queries.
 
-    It is None while ``collecting`` runs, and afterwards if the stream failed or was too long.
+    ``response`` lacks the per-request ``info``, and must not be modified. It is None while the task ``collecting``
+    buffers a streamed response, and stays None if that stream fails or is too long.
     """
 
     __slots__ = ("collecting", "filtered_by_acls", "index", "response")
@@ -42,7 +46,7 @@ class SharedResult:
 
 
 class SharedResults:
-    """The results for the current state, by request and permissions."""
+    """A cache of the results of blocking queries, by request and permissions, valid until the state changes."""
 
     __slots__ = ("_applied_index", "_collecting", "_epoch", "_results", "_time_slices", "size")
 
@@ -52,7 +56,7 @@ class SharedResults:
         self._epoch: object = None
         self._collecting: set[asyncio.Task[None]] = set()
         self._time_slices = TimeSlices(clock)
-        """Not those of a connection: a client that does not read must not delay the others."""
+        """A share of the event loop that belongs to no connection, so that a stalled client cannot delay the others."""
 
     def find(self, store: Store, key: Hashable) -> SharedResult | None:
         if store.applied_index != self._applied_index or store.epoch is not self._epoch:
@@ -61,7 +65,7 @@ class SharedResults:
         return self._results.get(key)
 
     def put(self, key: Hashable, result: SharedResult) -> None:
-        """Call it right after ``find`` has missed, before the state can change."""
+        """Stores a result. Call it right after a miss in ``find``, before the state can change."""
         self._count(ENTRY_BYTES + len(repr(key)) + (len(result.response.body) if result.response else 0))
         self._results[key] = result
 
@@ -72,13 +76,16 @@ class SharedResults:
     def collect(
         self, index: int, stream: StreamedResponse, body_format: BodyFormat, is_filtered: Callable[[], bool]
     ) -> SharedResult:
-        """The result of a stream, which is read in the background. ``is_filtered``: known at its end."""
+        """Starts buffering a streamed response in the background, and returns the result that will hold it.
+
+        ``is_filtered`` is called at the end of the stream, to learn whether the ACL filter removed anything.
+        """
         result = SharedResult(index, None)
 
         async def run() -> None:
             try:
                 chunks = await self._chunks_of(stream.pieces)
-            except PyconsulError:  # each request runs into it again, and reports it
+            except PyconsulError:  # Each request then runs the query itself, and reports the error.
                 return
             finally:
                 result.collecting = None
@@ -93,7 +100,7 @@ class SharedResults:
         return result
 
     async def _chunks_of(self, pieces: AsyncGenerator[bytes, None]) -> list[bytes]:
-        """Empty if they are too long."""
+        """Reads all chunks of a streamed body. Returns an empty list if they exceed ``COLLECTED_BYTES_MAX``."""
         chunks, size = [], 0
         async with aclosing(pieces):
             await self._time_slices.next()

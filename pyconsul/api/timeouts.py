@@ -1,4 +1,7 @@
-"""Long timeouts share their timers: to start and cancel one of the event loop costs as much as a small response."""
+"""Lets long timeouts share the event loop's timers.
+
+Starting and cancelling a timer of the event loop costs as much as serving a small response.
+"""
 
 from __future__ import annotations
 
@@ -8,14 +11,14 @@ from collections.abc import Callable
 from pyconsul.system.failures import call_each
 
 STEP_SECONDS = 0.125
-"""A shared timeout expires up to this much later."""
+"""The granularity of shared timers, and so the most by which a shared timeout is extended."""
 SHARED_FROM_SECONDS = 4.0
 
 Expired = Callable[[], None]
 
 
 class Timeouts:
-    """One timer for each step of time in which a timeout expires."""
+    """A set of timeouts in which the long ones that expire within the same ``STEP_SECONDS`` share one timer."""
 
     __slots__ = ("_timers",)
 
@@ -23,7 +26,7 @@ class Timeouts:
         self._timers: dict[float, tuple[asyncio.TimerHandle, dict[Expired, None]]] = {}
 
     def start(self, seconds: float, expired: Expired) -> float:
-        """Calls ``expired`` after that time. Returns when that is, for ``cancel``."""
+        """Schedules a call of ``expired`` after ``seconds``, and returns the deadline, which ``cancel`` needs."""
         loop = asyncio.get_running_loop()
         due = loop.time() + seconds
         if seconds >= SHARED_FROM_SECONDS:
@@ -35,7 +38,7 @@ class Timeouts:
         return due
 
     def cancel(self, due: float, expired: Expired) -> None:
-        """Does nothing if it has expired, or was cancelled before."""
+        """Cancels a timeout. Does nothing if the timeout has already expired or been cancelled."""
         timer = self._timers.get(due)
         if timer is not None:
             handle, waiting = timer

@@ -16,12 +16,15 @@ SUBJECTS_MAX = 1024
 
 
 class WarnOnce:
-    """Logs one warning for each subject, and for at most SUBJECTS_MAX of them. ``about``: what they have in common."""
+    """A logger that warns only once about each subject, and about at most ``SUBJECTS_MAX`` subjects.
+
+    ``about`` describes the subjects in the message that is logged when this limit is reached.
+    """
 
     def __init__(self, about: str) -> None:
         self._about = about
         self._seen: set[int] = set()
-        """Hashes, because clients choose how long a name is."""
+        """The subjects already warned about. Only hashes are stored, because clients can send very long names."""
 
     def warn(self, subject: Hashable, text: str) -> None:
         if len(self._seen) < SUBJECTS_MAX and hash(subject) not in self._seen:
@@ -31,21 +34,21 @@ class WarnOnce:
                 log.warning(f"Further warnings about {self._about} are not logged: there were {SUBJECTS_MAX}")
 
     def report(self, response: Response, warnings: Sequence[str]) -> Response:
-        """Like ``warned``, and logs the warnings that are new."""
+        """Adds warnings to a successful response, and logs those that were not logged before."""
         for warning in warnings if response.status == 200 else ():
             self.warn(warning, warning)
         return warned(response, warnings)
 
 
 def warned(response: Response, warnings: Sequence[str]) -> Response:
-    """The response with the warnings, unless it is an error."""
+    """Returns the response with the warnings added, or unchanged if its status is not 200."""
     if not warnings or response.status != 200:
         return response
     return replace(response, info=with_warnings(response.info, warnings))
 
 
 def logged_warnings(about: str, warnings: Sequence[str]) -> ResponseInfo:
-    """Logs all warnings, prefixed with ``about``, and returns them for the response."""
+    """Logs all warnings, prefixed with ``about``, and returns them as response metadata."""
     for warning in warnings:
         log.warning(f"{about}: {warning}")
     return with_warnings(NO_INFO, warnings)
