@@ -25,7 +25,10 @@ LOOPBACK = "127.0.0.1"
 
 
 def run(context: Context) -> int:
-    """Raises CommandError."""
+    """Restores a snapshot into a temporary server, and prints how many records were saved and restored.
+
+    Raises CommandError if the snapshot cannot be read or restored, or if KV keys are missing afterwards.
+    """
     with tempfile.TemporaryDirectory(prefix="pyconsul-drill-") as folder, temporary_file() as file:
         name = _fetch(context, file)
         file.seek(0)
@@ -50,7 +53,7 @@ def _count(contents: SnapshotStats, kind: str) -> int:
 
 
 def _fetch(context: Context, file: BinaryIO) -> str:
-    """Copies the snapshot into the file and returns its name."""
+    """Copies the snapshot given as an argument, or else the newest stored one, into ``file``; returns its name."""
     if context.args:
         [path, *more] = context.args
         if more:
@@ -66,7 +69,10 @@ def _fetch(context: Context, file: BinaryIO) -> str:
 
 
 def _restored(folder: Path, file: BinaryIO, progress: ProgressLine) -> SnapshotStats:
-    """The contents of a snapshot saved after the restore. The server's HTTP API is a Unix socket in ``folder``."""
+    """Restores ``file`` into a temporary server, takes a new snapshot there, and returns that snapshot's statistics.
+
+    The server keeps its data in ``folder``, and serves its HTTP API on a Unix socket there.
+    """
     address = f"unix://{folder}/http.sock"
     with ExitStack() as stack:
         free = [stack.enter_context(socket.create_server((LOOPBACK, 0))) for _ in range(2)]

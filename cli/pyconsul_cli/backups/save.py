@@ -1,7 +1,8 @@
 """Takes a snapshot, stores it, verifies it, and deletes old ones.
 
-Every snapshot in the storage counts as a backup, also for other processes. So an upload that may have arrived is looked
-for before another is sent, and one that fails its verification is deleted or marked.
+Every snapshot in the storage counts as a backup, also for other processes. So after an upload error, the writer checks
+whether the file arrived anyway before it uploads another. A snapshot that fails verification is deleted or marked as
+failed.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from pyconsul_cli.temporary_file import temporary_file
 
 @dataclass(slots=True)
 class SavedBackup:
-    """``index``: the last Raft index in it."""
+    """A snapshot that was uploaded to the storage. ``index`` is the last Raft index that it contains."""
 
     name: str
     index: int
@@ -34,7 +35,11 @@ class SavedBackup:
 
 
 class BackupWriter:
-    """``failed_uploads``: how many were stored in vain since the last backup. ``log`` takes a level and a text."""
+    """A writer that saves snapshots to a storage, verifies them, and keeps the newest ``retain``.
+
+    ``failed_uploads`` counts the uploads that failed verification since the last good backup. ``log`` is called with a
+    level and a message.
+    """
 
     def __init__(self, storage: Storage, interval_seconds: float, retain: int, log: Callable[[str, str], None]) -> None:
         self.failed_uploads = 0
@@ -46,10 +51,14 @@ class BackupWriter:
         self._unconfirmed: SavedBackup | None = None
         """An upload that ended with an error, and may have arrived nevertheless."""
         self._unmarked: list[str] = []
-        """Failed snapshots whose markers are still to be written."""
+        """The snapshots that failed verification, and whose failure marker files are still to be written."""
 
     def save(self, client: Client, progress: ProgressLine) -> SavedBackup:
-        """Raises CommandError."""
+        """Takes, uploads and verifies a snapshot, then deletes old snapshots.
+
+        If a recent upload has arrived despite an error, that upload is used instead of a new snapshot. Raises
+        CommandError if no backup was saved.
+        """
         self._write_markers()
         if self._unconfirmed and not wait_seconds([self._unconfirmed.name], self._interval_seconds, time.time()):
             self._unconfirmed = None
@@ -59,7 +68,7 @@ class BackupWriter:
         self._log("INFO", f"Saved snapshot: name={backup.name} index={backup.index} size={format_size(backup.size)}")
         try:
             self._rotate(backup.name)
-        except CommandError as error:  # the new one is saved
+        except CommandError as error:  # The new snapshot is saved, so a failed cleanup is only logged.
             self._log("ERROR", f"Old snapshots stay: {error}")
         return backup
 
@@ -83,7 +92,7 @@ class BackupWriter:
         return backup
 
     def _find_unconfirmed(self) -> SavedBackup | None:
-        """The unconfirmed upload, if it has arrived."""
+        """Returns the backup whose upload ended with an error if it is in the storage nevertheless, otherwise None."""
         backup = self._unconfirmed
         if backup and backup.name not in self._storage.names():
             backup = None
@@ -107,7 +116,11 @@ class BackupWriter:
             raise CommandError(f"{name} was damaged when it was read again from {self._storage.name}") from error
 
     def _reject(self, name: str, is_damaged: bool) -> None:
-        """Deletes all failed snapshots. One that is only unread may be the best there is, and stays until the next."""
+        """Marks a snapshot as having failed verification, and deletes the failed snapshots.
+
+        A snapshot that could not be read back but is not known to be damaged may be the best one available, so it is
+        kept until the next upload.
+        """
         self.failed_uploads += 1
         self._unmarked.append(name)
         self._write_markers()
@@ -128,7 +141,8 @@ class BackupWriter:
         names = self._storage.names()
         marked = [*names, *map(marker_of, self._unmarked)]
         self._delete("old", beyond_retention(marked, self._retain, newest, self._misdated))
-        # If an attempt failed in the same second, its marker must go, and the snapshot stay.
+        # An attempt that failed in the same second had the same name as the new snapshot. Delete that attempt's failure
+        # marker, but keep the snapshot.
         self._delete_failed([name for name in names if name != newest])
 
     def _delete_failed(self, names: list[str], spared: str = "") -> None:

@@ -25,29 +25,29 @@ from pyconsul_cli.lazy_modules import OF_DAEMONS
 from pyconsul_cli.progress import ProgressLine, format_size
 
 RETRY = RetryPolicy(60.0)
-"""The retry delay after a failure, unless the interval is shorter. Each further failed upload doubles it."""
+"""The delay before a retry, capped at the snapshot interval. Each further upload that fails verification doubles it."""
 SLACK_SECONDS = 60
 SHUTDOWN_SECONDS = 2.0
-"""The timeout of each request at shutdown. The agent may have been stopped first."""
+"""The timeout of each cleanup request at shutdown, when the local agent may already be gone."""
 
 
 class SnapshotAgent:
-    """``interval_seconds``: the time between two snapshots."""
+    """A daemon that takes a snapshot every ``interval_seconds`` while it holds the snapshot agents' lock."""
 
     def __init__(self, context: Context, interval_seconds: float) -> None:
-        """Raises CommandError."""
+        """Reads the flags and checks that the storage can be listed. Raises CommandError for wrong settings."""
         flags = context.flags
         self._context = context
         self._interval_seconds = interval_seconds
         self._lock_key = flags.string("lock-key")
         self._deregister_after = flags.string("deregister-after")
         self._storage: Storage = storage_from_flags(context)
-        self._storage.names()  # fail early on wrong settings
+        self._storage.names()  # Listing the storage reveals wrong settings at start-up.
         self._writer = BackupWriter(self._storage, interval_seconds, flags.integer("retain"), self._log)
         self._blocking = context.client()
 
     def take(self) -> SavedBackup:
-        """Raises CommandError."""
+        """Takes, stores and verifies one snapshot. Raises CommandError on failure."""
         with ProgressLine(self._context.io.stderr) as progress:
             return self._writer.save(self._blocking, progress)
 
@@ -57,7 +57,7 @@ class SnapshotAgent:
         working = asyncio.ensure_future(self._work())
         loop, stop = asyncio.get_running_loop(), asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
-            if IS_WINDOWS:  # whose event loop has no signal handlers
+            if IS_WINDOWS:  # The event loop on Windows does not support signal handlers.
                 signal.signal(number, lambda *_: loop.call_soon_threadsafe(stop.set))
             else:
                 loop.add_signal_handler(number, stop.set)
@@ -95,7 +95,8 @@ class SnapshotAgent:
                     taken = await asyncio.to_thread(self.take)
                     about = f", index {taken.index}, {format_size(taken.size)}"
                     await self._report(client, taken.name, about if taken.is_verified else f"{about}, unverified")
-                    age_seconds = max(0.0, begun - (taken_at(taken.name) or begun))  # of an earlier attempt's upload
+                    # If an earlier attempt uploaded this snapshot, its age shortens the wait for the next one.
+                    age_seconds = max(0.0, begun - (taken_at(taken.name) or begun))
                     good_at, pause_seconds = time.time(), self._interval_seconds - age_seconds
                 except CommandError as error:
                     retry = RETRY._replace(max_seconds=self._interval_seconds)
@@ -103,13 +104,16 @@ class SnapshotAgent:
                     self._log("ERROR", f"{error}; next attempt in {pause_seconds:.0f}s")
                     status = "critical" if is_overdue(good_at, self._interval_seconds, time.time()) else "warning"
                     await client.services.report(SNAPSHOT_SERVICE, status, str(error))
-        except asyncio.CancelledError:  # on any other exit, the check must turn critical
+        except asyncio.CancelledError:  # Deregister only at shutdown: otherwise the check must turn critical.
             if not lost.is_set():
                 await client.services.deregister(SNAPSHOT_SERVICE)
             raise
 
     async def _report(self, client: AsyncClient, name: str, about: str) -> None:
-        """Reports the newest good snapshot. The TTL check turns critical when reports stop, for whatever reason."""
+        """Registers the snapshot agent's service, and reports the newest good snapshot in the service's TTL check.
+
+        The check turns critical when the reports stop, for whatever reason.
+        """
         at = taken_at(name)
         text = "" if at is None else format_time(int(at) * SECOND)
         check: dict[str, Any] = {

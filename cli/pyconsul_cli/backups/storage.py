@@ -24,7 +24,7 @@ T = TypeVar("T")
 ABANDONED_SECONDS = 3600
 """A temporary file that is unchanged for this long counts as abandoned."""
 _DENIED = ("403", "AccessDenied")
-"""Error codes of S3. The response to HEAD has no body, so its code is the status."""
+"""S3's error codes for denied access. A response to HEAD has no body, so its error code is the HTTP status."""
 
 
 class ReadDeniedError(CommandError):
@@ -32,7 +32,10 @@ class ReadDeniedError(CommandError):
 
 
 class Storage(Protocol):
-    """All methods raise CommandError. ``name``: for messages."""
+    """A place where snapshots are stored as named files.
+
+    ``name`` describes the place in messages. All methods raise CommandError on failure.
+    """
 
     name: str
 
@@ -42,13 +45,13 @@ class Storage(Protocol):
         """Copies the file from its start, atomically: the name appears only when the upload is complete."""
 
     def read(self, name: str, file: BinaryIO) -> None:
-        """Raises ReadDeniedError for lack of permission."""
+        """Copies the stored file ``name`` into ``file``. Raises ReadDeniedError if permissions forbid reading."""
 
     def delete(self, name: str) -> None: ...
 
 
 def storage_from_flags(context: Context) -> Storage:
-    """The storage that the flags select."""
+    """Returns the S3 bucket or the local folder that the command's flags select."""
     flags = context.flags
     if not flags.string("aws-s3-bucket"):
         return Folder(flags.string("local-path"), context.err)
@@ -62,7 +65,7 @@ def storage_from_flags(context: Context) -> Storage:
 
 
 class Folder:
-    """``warn`` prints a line."""
+    """Snapshot storage in a local directory. ``warn`` is called with each warning to print."""
 
     def __init__(self, path: str, warn: Callable[[str], None]) -> None:
         self.name = os.path.abspath(path)
@@ -107,7 +110,7 @@ class Folder:
                 if time.time() - os.stat(unfinished).st_mtime > ABANDONED_SECONDS:
                     os.unlink(unfinished)
             except FileNotFoundError:
-                pass  # it was completed and renamed
+                pass  # The file's writer has finished and renamed it in the meantime.
             except OSError as error:
                 raise _failed("remove", unfinished, error) from error
 
@@ -124,10 +127,14 @@ def _failed(verb: str, path: str, error: OSError) -> CommandError:
 
 
 class Bucket:
-    """Credentials come from environment variables, ``~/.aws`` or the machine's role. ``warn`` prints a line."""
+    """Snapshot storage in a bucket of an S3-compatible object store.
+
+    Credentials come from environment variables, ``~/.aws`` or the machine's role. ``warn`` is called with each warning
+    to print.
+    """
 
     def __init__(self, bucket: str, prefix: str, region: str, endpoint: str, warn: Callable[[str], None]) -> None:
-        """Raises CommandError."""
+        """Creates the S3 client. Raises CommandError if boto3 is missing or the settings are invalid."""
         try:
             import boto3  # noqa: F401
         except ImportError as error:
@@ -165,15 +172,17 @@ class Bucket:
         self._request(lambda client: client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
 
     def _connect(self) -> tuple[AwsSession, Any]:
-        """The session and its client."""
+        """Returns a new AWS session and an S3 client that uses it."""
         from pyconsul.net.outbound.aws import AwsSession
         from pyconsul.net.proxy import with_both_no_proxy_lists
 
-        aws = AwsSession(with_both_no_proxy_lists())  # tools of AWS prefer no_proxy, those in Go NO_PROXY
+        # AWS tools prefer no_proxy and Go programs prefer NO_PROXY, so both variables are honoured.
+        aws = AwsSession(with_both_no_proxy_lists())
         try:
             session = aws.open(self._region)
             client = session.client("s3", endpoint_url=self._endpoint)
-            if not _is_amazon(client.meta.endpoint_url):  # variables and profiles can set the endpoint, too
+            # Ask the client for its endpoint, since environment variables and AWS profiles can set it too.
+            if not _is_amazon(client.meta.endpoint_url):
                 client = session.client("s3", endpoint_url=self._endpoint, config=_without_checksums())
         except Exception as error:
             raise CommandError(aws.explain(f"Error in the settings for {self.name}: {error}")) from error
@@ -185,9 +194,9 @@ class Bucket:
         aws, client = self._connection = self._connection or self._connect()
         try:
             return request(client)
-        except Exception as error:  # boto3 and its sources of credentials have no common class of errors
+        except Exception as error:  # boto3 and its credential providers have no common exception class.
             aws.close()
-            self._connection = None  # a source of credentials that was skipped may work by the next time
+            self._connection = None  # Reconnect next time: a skipped credential provider may work by then.
             raise CommandError(aws.explain(f"Error asking {self.name}: {error}")) from error
 
 
@@ -196,10 +205,13 @@ def _is_amazon(endpoint: str) -> bool:
 
 
 def _without_checksums() -> Any:
-    """Many stores reject the trailing checksums that boto3 sends from 1.36 on."""
+    """Returns a botocore configuration that turns optional checksums off, or None if boto3 is too old to need it.
+
+    Many object stores reject the trailing checksums that boto3 sends from version 1.36 on.
+    """
     from botocore.config import Config
 
     try:
         return Config(request_checksum_calculation="when_required", response_checksum_validation="when_required")
-    except TypeError:  # an older boto3, which sends none
+    except TypeError:  # An older boto3 lacks these options, and sends no trailing checksums.
         return None
