@@ -1,3 +1,4 @@
-"""One module per command, or per group of related commands. Each exports ``COMMANDS``, which ``registry.load``
-reads.
+"""The implementations of the commands, with one module per command or group of related commands.
+
+Each module exports ``COMMANDS``, which ``registry.load`` reads.
 """

@@ -1,4 +1,4 @@
-"""``pyconsul acl auth-method …``."""
+"""The ``pyconsul acl auth-method`` commands, which create, read, update, delete and list ACL auth methods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``pyconsul acl binding-rule …``."""
+"""The ``pyconsul acl binding-rule`` commands, which create, read, update, delete and list ACL binding rules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``pyconsul acl bootstrap`` and ``set-agent-token``."""
+"""The commands that set up ACL tokens: ``pyconsul acl bootstrap`` and ``pyconsul acl set-agent-token``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``pyconsul acl policy …``."""
+"""The ``pyconsul acl policy`` commands, which create, read, update, delete and list ACL policies."""
 
 from __future__ import annotations
 

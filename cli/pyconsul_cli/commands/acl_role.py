@@ -1,4 +1,4 @@
-"""``pyconsul acl role …``."""
+"""The ``pyconsul acl role`` commands, which create, read, update, delete and list ACL roles."""
 
 from __future__ import annotations
 

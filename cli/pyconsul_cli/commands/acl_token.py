@@ -1,4 +1,4 @@
-"""``pyconsul acl token …``."""
+"""The ``pyconsul acl token`` commands, which create, read, update, clone, delete and list ACL tokens."""
 
 from __future__ import annotations
 
@@ -119,7 +119,11 @@ def list_all(context: Context) -> int:
 
 
 def _accessor(context: Context, client: Client, use_accessor: str, missing: str) -> str:
-    """The accessor ID from -accessor-id or the deprecated -id; a prefix, or ``anonymous``, is expanded."""
+    """Returns the token's full accessor ID, from -accessor-id or the deprecated -id.
+
+    An ID prefix or the word ``anonymous`` is expanded. ``use_accessor`` is the warning to print for -id, and
+    ``missing`` is the error message if neither flag is given.
+    """
     given = context.flags.string("accessor-id")
     if not given and context.flags.string("id"):
         context.err(use_accessor)
@@ -157,7 +161,7 @@ def _merge_deprecation(what: str) -> str:
 
 
 def _expanded(token: dict[str, Any]) -> str:
-    """The token with the rules of all its policies, the default policy and the down policy."""
+    """Formats a token with the rules of all its policies, followed by the agent's default policy and down policy."""
     policies = {policy["ID"]: policy for policy in token.get("ExpandedPolicies") or ()}
     roles = {role["ID"]: role for role in token.get("ExpandedRoles") or ()}
     lines = [TOKENS.text({name: value for name, value in token.items() if name not in ("Policies", "Roles")})]

@@ -1,4 +1,4 @@
-"""``pyconsul agent``: only calls ``pyconsul.agent``."""
+"""The ``pyconsul agent`` command: a thin wrapper that runs the agent in ``pyconsul.agent``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ REPEAT = "==> error parsing flags: {}"
 
 
 def run(context: Context) -> int:
-    gc.disable()  # imports create no garbage; the agent enables collection again
+    gc.disable()  # The imports create no garbage to collect. The agent turns the collector on again.
     from pyconsul.agent.main import run as run_agent
 
     try:

@@ -1,4 +1,4 @@
-"""``pyconsul operator autopilot …``."""
+"""The ``pyconsul operator autopilot`` commands, which show autopilot's state and read or change its configuration."""
 
 from __future__ import annotations
 
@@ -170,7 +170,7 @@ def _state_lines(found: dict[str, Any]) -> list[str]:
         lines += [
             f"      {'Problem:':<17}{each['Reason']} (since {each['Since']})" for each in server.get("Problems") or []
         ]
-        if server.get("DataFormat"):  # a leader before 0.2.0 does not report it
+        if server.get("DataFormat"):  # Leaders older than version 0.2.0 do not report the data format.
             lines.append(f"      {'Data Format:':<17}{server['DataFormat']}")
             lines.append(f"      {'Pyconsul:':<17}{server.get('PyconsulVersion', '')}")
         meta = server.get("Meta") or {}

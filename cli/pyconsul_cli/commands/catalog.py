@@ -1,4 +1,4 @@
-"""``pyconsul catalog …``."""
+"""The ``pyconsul catalog`` commands, which list datacenters, nodes and services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""``pyconsul cluster up``: agents as child processes of this one, on 127.0.0.1, .2, .3 … with Consul's own ports."""
+"""The ``pyconsul cluster up`` command, which runs a cluster of servers on one host.
+
+The servers are child processes. Each has its own loopback address (127.0.0.1, 127.0.0.2 and so on), so all can use
+Consul's default ports.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ PORTS = {"server RPC": 8300, "LAN gossip": 8301, "WAN gossip": 8302, "HTTP": 850
 SECURED = "secured"
 """The subfolder for the output of ``pyconsul secure``."""
 KEYRINGS = "node*/serf/local.keyring"
-"""Only agents of a secured cluster have these files."""
+"""The glob pattern for the agents' gossip keyrings, which exist only if the cluster is secured."""
 POLL_SECONDS = 0.1
 STOP_SECONDS = 15.0
 """How long an agent may take to stop after SIGTERM before SIGKILL."""
@@ -38,11 +42,14 @@ LAST_LINES = 15
 
 
 class ClusterStopped(Exception):
-    """A signal stops the cluster: SIGINT, SIGTERM or SIGHUP."""
+    """The exception that shuts the cluster down after SIGINT, SIGTERM or SIGHUP."""
 
 
 class StopSignal:
-    """Turns signals into Stopped, but only once ``armed``: a process that is being spawned must not be leaked."""
+    """A signal handler that raises ClusterStopped, but only after ``arm`` has been called.
+
+    Until then it only records the signal, because an exception while an agent is being spawned would leak that process.
+    """
 
     def __init__(self) -> None:
         self.armed = False
@@ -54,7 +61,7 @@ class StopSignal:
             raise ClusterStopped
 
     def arm(self) -> None:
-        """Raises Stopped when a signal came in the meantime."""
+        """Lets signals raise ClusterStopped from here on, and raises it at once if a signal has already arrived."""
         self.armed = True
         if self.pending:
             raise ClusterStopped
@@ -95,13 +102,13 @@ class ClusterAgent:
         return flags if first is self else [*flags, f"-retry-join={first.address}", "-retry-interval=1s"]
 
     def start(self, expect: int, first: ClusterAgent, datacenter: str) -> None:
-        """Raises CommandError when the log file or the process cannot be created."""
+        """Starts the agent as a child process. Raises CommandError if the process or its log cannot be created."""
         words = [*own_program(), "agent", f"-data-dir={self.data_dir}"]
         words += self._flags(expect, first, datacenter)
         try:
             with open(self.log_path, "wb") as log:
-                # In their own session, the agents do not get the terminal's Ctrl-C: this program stops them. They also
-                # die when it is killed.
+                # A new process session keeps the terminal's Ctrl-C from reaching the agents, so this program stops them
+                # itself. die_with_parent ends them if this program is killed.
                 self.process = subprocess.Popen(
                     words,
                     stdin=subprocess.DEVNULL,
@@ -144,7 +151,7 @@ def run(context: Context) -> int:
         _secure(context, nodes, directory)
     stop = StopSignal()
     numbers = [signal.SIGINT, signal.SIGTERM]
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # Under nohup, SIGHUP must stay ignored.
         numbers.append(signal.SIGHUP)
     before = {number: signal.signal(number, stop) for number in numbers}
     try:
@@ -160,7 +167,10 @@ def run(context: Context) -> int:
 
 
 def _is_secure(context: Context, nodes: list[ClusterAgent], directory: str) -> bool:
-    """True with -secure, and ever after in the same directory. Raises CommandError rather than drop the security."""
+    """Returns whether to run with TLS and ACLs: if -secure is given, or was given earlier for this directory.
+
+    Raises CommandError rather than start a secured cluster without its security.
+    """
     from pathlib import Path
 
     from pyconsul_cli.secured import CLUSTER, SecuredFolder
@@ -182,7 +192,10 @@ def _is_secure(context: Context, nodes: list[ClusterAgent], directory: str) -> b
 
 
 def _secure(context: Context, nodes: list[ClusterAgent], directory: str) -> None:
-    """Generates the files that are missing from an earlier start. Raises CommandError."""
+    """Sets the agents up with certificates, keys and tokens, reusing the files of an earlier start.
+
+    Missing files are generated. Raises CommandError if the files cannot be read or written.
+    """
     from pathlib import Path
 
     from pyconsul_cli.commands.secure import token_text
@@ -266,7 +279,7 @@ def _alive(node: ClusterAgent) -> int:
 
 
 def _wait(context: Context, nodes: list[ClusterAgent], what: str, deadline: float, done: Callable[[], bool]) -> None:
-    """Raises CommandError when an agent exits or the deadline passes."""
+    """Polls until ``done`` returns true. Raises CommandError if an agent exits or the deadline passes."""
     show = context.io.stdout.isatty()
     began = time.monotonic()
     if not show:

@@ -1,4 +1,4 @@
-"""``pyconsul config …``: config entries."""
+"""The ``pyconsul config`` commands, which write, read, list and delete config entries."""
 
 from __future__ import annotations
 
@@ -86,7 +86,10 @@ def _cas(context: Context) -> list[tuple[str, str]]:
 
 
 def _entry(context: Context, file: str) -> tuple[dict[str, Any], str]:
-    """The entry in a file of HCL or JSON, or on the standard input, and its kind and name. Raises CommandError."""
+    """Parses a config entry from an HCL or JSON file, or from stdin if ``file`` is "-".
+
+    Returns the entry and its "kind/name". Raises CommandError if the input is unreadable or invalid.
+    """
     from pyconsul.codec.hcl import parse_hcl, repair_comments
     from pyconsul.codec.json_text import parse_json, require_object
     from pyconsul.config.schema import plain

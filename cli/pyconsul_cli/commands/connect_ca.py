@@ -1,4 +1,4 @@
-"""``pyconsul connect ca …``: the service mesh's CA."""
+"""The ``pyconsul connect ca`` commands, which read and replace the configuration of the service mesh's CA."""
 
 from __future__ import annotations
 

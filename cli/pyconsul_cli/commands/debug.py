@@ -1,4 +1,4 @@
-"""``pyconsul debug`` and ``pyconsul debug wal``."""
+"""Troubleshooting commands: ``pyconsul debug`` captures an agent's state, and ``debug wal`` inspects its Raft log."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ DURATION_MIN_NS = 10 * SECOND
 INTERVAL_MIN_NS = 5 * SECOND
 
 STATIC_PATHS = {"agent": "/v1/agent/self", "host": "/v1/agent/host", "members": "/v1/agent/members"}
-"""Captured once."""
+"""The API paths, by capture target, that are fetched once instead of at every interval."""
 PROFILES = {"heap.prof": "/debug/pprof/heap", "goroutine.prof": "/debug/pprof/goroutine"}
 TARGETS = ("metrics", "logs", "pprof", "host", "agent", "members")
 OLD_NAMES = {"cluster": "members"}
 DEFAULT_TARGETS = [target for target in TARGETS if target != "pprof"]
-"""Agents serve profiles with ``enable_debug`` only."""
+"""The targets to capture by default. Profiles are left out, since agents serve them only with ``enable_debug``."""
 
 
 def run(context: Context) -> int:
@@ -76,7 +76,7 @@ def _check(client: Client, duration_ns: int, interval_ns: int, targets: list[str
     if duration_ns < DURATION_MIN_NS:
         raise refuse(f"duration must be longer than {format_duration(DURATION_MIN_NS)}")
     if interval_ns < INTERVAL_MIN_NS:
-        # Consul names the limit of the duration here.
+        # Like Consul's, this message states the minimum duration instead of the minimum interval.
         raise refuse(f"interval must be longer than {format_duration(DURATION_MIN_NS)}")
     if duration_ns < interval_ns:
         texts = format_duration(duration_ns), format_duration(interval_ns)
@@ -123,7 +123,7 @@ def _capture_intervals(
 
 
 def _capture(context: Context, client: Client, path: str, file: str) -> None:
-    """Best effort: an error is printed, and the capture continues."""
+    """Saves the response to a GET of ``path`` in ``file``. If the request fails, prints the error and returns."""
     try:
         response = client.get(path)
         body = response.body

@@ -45,7 +45,10 @@ def run(context: Context) -> int:
 
 
 def _find(context: Context, client: Client, root: str) -> list[Damage]:
-    """If a scan finds damage, waits and scans again, to rule out transient states."""
+    """Returns the inconsistencies in Docker's network records below the KV prefix ``root``.
+
+    If the first scan finds any, waits and scans again, to rule out operations that are still in progress.
+    """
     from pyconsul.docker.rules import find_damages
 
     before = _scan(client, root)
@@ -68,7 +71,7 @@ def _scan(client: Client, root: str) -> Scan:
 
 
 def _repair(client: Client, root: str, damages: list[Damage]) -> int:
-    """Repairs the damage that is unchanged since it was printed. Returns the number of repairs."""
+    """Repairs each of ``damages`` that a new scan still finds unchanged, and returns the number of repairs."""
     from msgspec import json
 
     from pyconsul.docker.rules import find_damages
@@ -96,7 +99,7 @@ def _print(context: Context, damages: list[Damage]) -> None:
 
 
 def _lines(change: RepairWrite) -> list[str]:
-    """The key's deletion, or a diff of its value."""
+    """Describes one write of a repair: as the deletion of a key, or as a diff of the key's value."""
     from difflib import unified_diff
 
     if change.after is None:

@@ -1,4 +1,4 @@
-"""``pyconsul docker-network``."""
+"""The ``pyconsul docker-network`` command, which runs the Docker plugin for overlay networks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``pyconsul docker-network install`` and ``uninstall``."""
+"""``pyconsul docker-network install`` and ``uninstall``, which add and remove the plugin's systemd service."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ def install(context: Context) -> int:
 
     context.no_arguments()
     given = sorted(context.flags.given - {flag.name for flag in _COMMON} - {"token"})
-    token = "" if context.flags.string("token-file") else context.flags.string("token")  # the file wins
+    # -token-file takes precedence over -token.
+    token = "" if context.flags.string("token-file") else context.flags.string("token")
     program = [*own_program(), "docker-network"]
     program += [f"-{name}={_text(name, context.flags.optional(name))}" for name in given]
     root = context.flags.string("root")
@@ -51,7 +52,7 @@ def install(context: Context) -> int:
         context.err("Warning: the plugin loses its ACL token. To keep it, repeat -token or -token-file")
     commands = [["enable", SERVICE]]
     undo: _Undo = [], []
-    if is_here:  # a restart applies new flags, and loses no packets
+    if is_here:  # Restarting the plugin applies the new flags, and loses no packets.
         commands = [["daemon-reload"], *commands, ["restart", SERVICE]]
         is_new = any(change.path.name == f"{SERVICE}.service" and change.before is None for change in changes)
         undo = (
@@ -68,7 +69,7 @@ def install(context: Context) -> int:
 
 
 def _check_host(engine: str) -> None:
-    """Raises CommandError if the service cannot run on this host."""
+    """Checks for root, Docker and systemd, which the plugin's service needs. Raises CommandError if one is missing."""
     import shutil
 
     if os.geteuid() != 0:
@@ -82,17 +83,18 @@ def _check_host(engine: str) -> None:
 
 
 def _check_with_docker(change: FileChange) -> None:
-    """Raises CommandError if the engine could not start with this file."""
+    """Has dockerd validate a changed daemon.json. Raises CommandError if Docker could not start with the file."""
     if change.path.name != "daemon.json" or change.after is None:
         return
     reason = _validation_error(change.after)
-    # Older engines cannot validate, and some find their components only with the flags of their service.
+    # Trust the error only if dockerd accepts an empty configuration. Older engines cannot validate at all, and some
+    # find their components only with the flags in their systemd unit.
     if reason and not _validation_error(b"{}"):
         raise CommandError(f"Docker would not start with {change.path}: {reason}")
 
 
 def _validation_error(config: bytes) -> str:
-    """The error of ``dockerd --validate`` for this file; "" if it is valid."""
+    """Returns the error of ``dockerd --validate`` for a configuration, or "" if it is valid or dockerd is missing."""
     import shutil
     import subprocess
     from tempfile import NamedTemporaryFile
@@ -110,14 +112,20 @@ def _validation_error(config: bytes) -> str:
 
 
 def _text(name: str, value: object) -> str:
-    """A flag's value for the unit file. Paths become absolute, since the service starts in another directory."""
+    """Formats a flag's value for the systemd unit file.
+
+    Paths are made absolute, since the service starts in another directory.
+    """
     if isinstance(value, bool):
         return str(value).lower()
     return os.path.abspath(str(value)) if value and name in _PATHS else str(value)
 
 
 def uninstall(context: Context) -> int:
-    """Works without the plugin's dependencies, whose absence may be the reason to uninstall."""
+    """Removes the plugin's systemd service, Docker settings and networks from this host.
+
+    This works without the plugin's dependencies, whose absence may be the reason to uninstall.
+    """
     import asyncio
     from pathlib import Path
 
@@ -173,10 +181,13 @@ def _apply(
     after: Sequence[list[str]],
     undo: _Undo | None = None,
 ) -> bool:
-    """Prints all changes, asks for confirmation, and applies them. False: nothing to do, or declined.
+    """Prints the planned file changes and systemctl commands, asks for confirmation, and carries them out.
 
-    ``undo``: if a command fails, the files are rolled back, between these two lists of commands. None: the files stay
-    changed, and the failure is printed.
+    ``before`` and ``after`` are the commands to run before and after the files are changed. Returns False if there is
+    nothing to change or the user declines.
+
+    ``undo`` is a pair of command lists. If a command fails, the first list is run, the files are rolled back, and the
+    second list is run. If ``undo`` is None, a failed command is only reported, and the files stay changed.
     """
     if not changes:
         context.out("Nothing has to be changed")

@@ -1,4 +1,4 @@
-"""``pyconsul docker-network status`` and ``forget``."""
+"""``pyconsul docker-network status``, which diagnoses overlay networks, and ``forget``, which removes a dead host."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def status(context: Context) -> int:
     try:
         view = _read(context.client())
     except CommandError:
-        for problem in _plugin_report(context).problems:  # it may know why
+        for problem in _plugin_report(context).problems:  # The plugin may know why the agent cannot be queried.
             context.err(f"- {problem}.")
         raise
     hosts = [["Host", "Address", "Alive", "Reaches"]]
@@ -45,7 +45,7 @@ def status(context: Context) -> int:
 
 
 def _network_table(view: View) -> list[list[str]]:
-    """The headings, and a row for each network with the settings that are in force."""
+    """Returns a table with a header and a row for each network, showing the settings that are in force."""
     from pyconsul.docker_network.overlay.options import chosen_mtu, is_encrypted
 
     rows = [["Network", "Subnet", "Containers", "Encrypted", "Internal", "MTU"]]
@@ -54,7 +54,7 @@ def _network_table(view: View) -> list[list[str]]:
         subnets = " ".join(filter(None, (network.subnet, network.subnet6)))
         if network.name:
             settings = [_yes_no(is_encrypted(network)), _yes_no(network.internal), chosen_mtu(network) or "auto"]
-        else:  # the settings are stored together with the name
+        else:  # A network without a name has no settings yet: both are stored in one step.
             settings = ["-", "-", "-"]
         rows.append([network.name or "(being made)", subnets, str(count), *settings])
     return rows
@@ -65,7 +65,7 @@ def _yes_no(value: bool) -> str:
 
 
 def _local_report(context: Context, view: View) -> Report:
-    """What other hosts cannot see of this one."""
+    """Collects the problems that only this host can see: those of its plugin, its installation and its containers."""
     from pathlib import Path
 
     from pyconsul.docker_network.installation import DAEMON, UNIT, has_token_in_unit, is_dns_configured
@@ -79,7 +79,8 @@ def _local_report(context: Context, view: View) -> Report:
             f"Containers of this host do not find those of others by name: /{DAEMON} does not say where to ask. "
             "Run pyconsul docker-network install"
         )
-    _add_containers(context, view, report, probes_dns=has_dns and os.geteuid() == 0)  # it enters their namespaces
+    # Probing DNS needs root, because the probe enters the containers' network namespaces.
+    _add_containers(context, view, report, probes_dns=has_dns and os.geteuid() == 0)
     return report
 
 
@@ -114,7 +115,7 @@ def _add_containers(context: Context, view: View, report: Report, probes_dns: bo
                 from pyconsul.docker_network.dns_probe import find_dns_problems, list_sandboxes
             report.problems += find_dns_problems(*asyncio.run(list_sandboxes(engine)))
     except EngineUnreachableError:
-        return  # no engine, no containers
+        return  # Without a running Docker engine, there are no containers to diagnose.
     except PyconsulError as error:
         report.problems.append(f"It cannot be tried whether containers find names: {error}")
 
@@ -136,7 +137,7 @@ def forget(context: Context) -> int:
             response = client.request(
                 "PUT", "/v1/txn", body=json.encode([change.operation() for change in transaction])
             )
-            if response.status != 409:  # 409: a concurrent change; retry
+            if response.status != 409:  # 409 means that the records changed concurrently, so the loop retries.
                 response.expect_ok()
                 context.out(f"{context.args[0]} is forgotten, and the addresses of its containers are free")
                 return 0

@@ -1,4 +1,4 @@
-"""``pyconsul event``."""
+"""The ``pyconsul event`` command, which fires a user event."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FILTER_FLAGS = (
 
 
 def read_filters(context: Context) -> list[tuple[str, str]]:
-    """The three filters that are not empty, checked. Raises CommandError."""
+    """Returns the given -node, -service and -tag filters as query parameters. Raises CommandError if one is invalid."""
     filters = [(name, context.flags.string(name)) for name in ("node", "service", "tag")]
     for name, pattern in filters:
         if name == "tag" and pattern and not filters[1][1]:

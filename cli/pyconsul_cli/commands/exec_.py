@@ -1,4 +1,8 @@
-"""``pyconsul exec``: a command on many nodes, by way of a session, keys below ``_rexec/`` and an event."""
+"""The ``pyconsul exec`` command, which runs a command on many nodes.
+
+It stores the job in the KV store below ``_rexec/``, tied to a session, and announces it with a user event. The nodes
+write their results next to the job.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,10 @@ class RemoteExecution:
         self._renewed_at = time.monotonic()
 
     def collect(self, wait_seconds: float) -> bool:
-        """Waits for new results and prints them; False on timeout. Raises CommandError."""
+        """Waits for new results from the nodes and prints them.
+
+        Returns False if none arrived within ``wait_seconds``. Raises CommandError if a request fails.
+        """
         deadline = time.monotonic() + wait_seconds
         index = 0
         with failing("Failed to read results"):
@@ -54,9 +61,10 @@ class RemoteExecution:
                 names = response.expect_ok().json_strings() if response.status != 404 else []
                 new = [name for name in names if name not in self._seen]
                 self._seen.update(new)
-                for name in sorted(new, key=lambda name: name.endswith("/exit")):  # after the output
+                for name in sorted(new, key=lambda name: name.endswith("/exit")):  # Print exit codes after the output.
                     self._print_result(name)
-                if new or left_ms <= 0:  # read once more at the deadline: this process may have stalled
+                # Give up only after a read that began past the deadline, since this process may have stalled.
+                if new or left_ms <= 0:
                     return bool(new)
                 index = response.index
 
@@ -151,7 +159,7 @@ def _run_job(
             raise CommandError("Failed to create job file: the key is held by another session")
     if verbose:
         context.out("Uploaded remote execution spec")
-    # The event may overtake the replication of the job to the servers of other nodes.
+    # Give the job time to replicate, or a node may get the event before the server that it asks has the job.
     time.sleep(flags.integer("wait-repl") / SECOND)
     with failing("Failed to fire event"):
         payload = to_bytes(to_json({"Prefix": prefix, "Session": session}, indent=None))
@@ -172,7 +180,7 @@ def _run_job(
 
 
 def _clean_up(client: Client, prefix: str, session: str) -> None:
-    """Best effort: the session's TTL cleans up the rest."""
+    """Destroys the job's session and deletes its keys. Ignores errors, since the session's TTL cleans up the rest."""
     try:
         client.put(f"/v1/session/destroy/{session}")
         client.delete(f"/v1/kv/{prefix}/{session}", [("recurse", "")])

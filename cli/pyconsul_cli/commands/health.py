@@ -1,4 +1,4 @@
-"""``pyconsul health``: the affected services and the failing health checks of a datacenter."""
+"""The ``pyconsul health`` command, which lists a datacenter's failing checks and the services that they affect."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
 FAILING = 2
 ALIVE = 1
 CRITICAL, WARNING, MAINTENANCE = STATES = ("critical", "warning", "maintenance")
-"""The worst first."""
+"""The states of a check that is not passing, from most to least severe."""
 HEADER = ("Status", "Service", "Node", "Check", "Output")
 OUTPUT_MAX = 160
-"""Characters of a check's output in the table."""
+"""The maximum number of characters of a check's output that the table shows."""
 SCREEN_ROWS = 20
-"""A longer table pushes the first lines off a terminal."""
+"""The number of table rows beyond which the summary above the table is assumed to have scrolled off the screen."""
 
 
 def run(context: Context) -> int:
@@ -62,7 +62,7 @@ def run(context: Context) -> int:
     if effects and not as_json:
         if is_terminal:
             context.lines([*effects, ""])
-        else:  # scripts take each line after the header for a check
+        else:  # The summary goes to stderr, since scripts take each stdout line after the header for a check.
             context.err("\n".join(map(one_line, effects)))
     if as_json:
         from pyconsul_cli.output import to_json
@@ -82,10 +82,12 @@ def run(context: Context) -> int:
 
 
 def _read(client: Client, service: str, node: str) -> tuple[list[Check], str]:
-    """The checks, and the note if ACLs hide some. Raises ClientError, and CommandError if there is nothing to judge:
-    a mistyped name or a missing token must not pass for good health.
+    """Returns the checks of a service or node, or else all failing checks, and a warning if ACLs hide some.
+
+    Raises CommandError if no such instance or node is visible, because a mistyped name or a missing token must not look
+    like good health. Raises ClientError if a request fails.
     """
-    if service:  # an instance also fails by the checks of its node
+    if service:  # This endpoint includes node checks, which can also make an instance unhealthy.
         response = client.get(f"/v1/health/service/{service}")
         instances = [each for each in response.json_objects() if node.lower() in ("", each["Node"]["Node"].lower())]
         _require(bool(instances), f"instance of {service}" + (f" on {node}" if node else ""), client, response)
@@ -102,7 +104,10 @@ def _read(client: Client, service: str, node: str) -> tuple[list[Check], str]:
 
 
 def _warn_of_sync(context: Context, client: Client) -> None:
-    """The catalog does not show what an agent cannot get into it. This agent tells why, and the others gossip a tag."""
+    """Warns if agents fail to sync their services and checks, which leaves the catalog incomplete or outdated.
+
+    The queried agent gives its reason in a response's warnings. Other agents announce the failure by a gossip tag.
+    """
     service, node, datacenter = map(context.flags.string, ("service", "node", "datacenter"))
     try:
         if not node:
@@ -111,7 +116,7 @@ def _warn_of_sync(context: Context, client: Client) -> None:
                 context.warn(own)
         members = client.get("/v1/agent/members", [("filter", f'"{SYNC_REFUSED_TAG}" in Tags')]).json_objects()
     except StatusError:
-        return  # this agent cannot tell, or not to this token
+        return  # The agent does not support these queries, or the token may not make them.
     except ClientError as error:
         context.hint(f"Whether agents can sync cannot be read: {error}")
         return
@@ -130,7 +135,10 @@ def _warn_of_sync(context: Context, client: Client) -> None:
 
 
 def _add_times(checks: list[Check], timed: list[Check]) -> None:
-    """Adds ``Since`` where it is known. The times were read later, so a check may have another status in them."""
+    """Copies ``Since``, the time of the last status change, from the checks in ``timed`` to those in ``checks``.
+
+    ``timed`` was read later, so a check whose status differs there gets no time.
+    """
     times = {(each["Node"], each["CheckID"], each["Status"]): each["Since"] for each in timed}
     for check in checks:
         if time := times.get((check["Node"], check["CheckID"], check.get("Status"))):
@@ -147,20 +155,23 @@ def _require(is_found: bool, what: str, client: Client, response: Answer) -> Non
 
 
 def _state(check: Check) -> str:
-    """A status that Consul does not define counts as critical."""
+    """Classifies a failing check as maintenance, warning or critical. An unknown status counts as critical."""
     if check["CheckID"] == NODE_CHECK or check["CheckID"].startswith(SERVICE_CHECK):
         return MAINTENANCE
     return WARNING if check.get("Status") == WARNING else CRITICAL
 
 
 def _names(check: Check) -> tuple[str, str, str]:
-    """Service, node and check. Checks of nodes sort first: they are often the cause of the others."""
+    """Returns a check's service name, node name and own name, for display and sorting.
+
+    Node checks have no service name and so sort first. They are often the cause of the other failures.
+    """
     name, instance = check.get("ServiceName") or "", check.get("ServiceID") or ""
     return name if instance == name else f"{name} ({instance})", check["Node"], check.get("Name") or check["CheckID"]
 
 
 def _output(check: Check) -> str:
-    """For maintenance, its reason."""
+    """Returns a check's output, or for a maintenance check the reason for the maintenance."""
     return str(check.get("Notes" if _state(check) == MAINTENANCE else "Output") or "").strip()
 
 

@@ -1,4 +1,4 @@
-"""``pyconsul info``."""
+"""The ``pyconsul info`` command, which prints an agent's runtime statistics."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``pyconsul intention …``: which service may connect to which."""
+"""The ``pyconsul intention`` commands, which manage the rules that allow or deny connections between services."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def create(context: Context) -> int:
         with failing(f'Error creating intention "{shown}"'):
             body = to_bytes(to_json(rule | ({"Meta": meta} if (meta := flags.pairs("meta")) else {}), indent=None))
             if flags.boolean("replace") and _replaced(context, rule, body):
-                continue  # silently, as in Consul
+                continue  # Like Consul, print nothing for a replaced intention.
             context.client().request("POST", PATH, (), body).expect_ok()
         context.out(f"Created: {shown}")
     return 0
@@ -45,7 +45,7 @@ def _from_file(context: Context, file: str) -> dict[str, Any]:
 
 
 _FIELDS = ("SourceName", "DestinationName", "Action", "Permissions", "Meta")
-"""The fields that this command reads. They are case-insensitive in a file."""
+"""The fields of an intention that ``intention create`` reads. In a JSON file, their names are case-insensitive."""
 
 
 def _replaced(context: Context, rule: dict[str, Any], body: bytes) -> bool:
@@ -136,7 +136,7 @@ def _action(rule: dict[str, Any]) -> str:
 
 
 def _one(context: Context) -> tuple[str, list[tuple[str, str]], str]:
-    """Path and query of the intention that the arguments name, and the message if it does not exist."""
+    """Returns the API path and query for the intention that the arguments name, and its "not found" message."""
     if len(context.args) == 1:
         return f"{PATH}/{context.args[0]}", [], f'Intention not found with ID "{context.args[0]}"'
     if len(context.args) != 2:

@@ -1,4 +1,4 @@
-"""``pyconsul join``."""
+"""The ``pyconsul join`` command, which makes an agent join a LAN or WAN gossip pool."""
 
 from __future__ import annotations
 

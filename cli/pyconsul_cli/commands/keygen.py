@@ -1,4 +1,4 @@
-"""``pyconsul keygen``."""
+"""The ``pyconsul keygen`` command, which prints a new gossip encryption key."""
 
 from __future__ import annotations
 

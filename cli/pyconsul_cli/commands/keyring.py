@@ -1,4 +1,4 @@
-"""``pyconsul keyring``."""
+"""The ``pyconsul keyring`` command, which lists and changes the gossip encryption keys of all agents."""
 
 from __future__ import annotations
 
@@ -73,11 +73,10 @@ def _change(client: Client, change: str, key: str, query: Sequence[tuple[str, st
 
 
 def replace_keys(clients: Sequence[Client], new: str, installed: Callable[[], None]) -> None:
-    """Rotates the gossip key: installs the new one, makes it primary, and removes all others. ``installed`` is called
-    as soon as all agents have it.
+    """Rotates the gossip key: installs ``new``, makes it the primary key, and removes all others.
 
-    ``clients``: one for each datacenter. Raises ClientError; then the agents may have several keys, and can still
-    communicate.
+    ``clients`` has one client for each datacenter. ``installed`` is called as soon as all agents have the new key.
+    Raises ClientError if a step fails; the agents may then have several keys, but can still communicate.
     """
     old = [
         {key for pool in client.get(PATH).json_objects() for key in pool.get("Keys") or () if key != new}

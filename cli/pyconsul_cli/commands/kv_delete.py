@@ -1,4 +1,4 @@
-"""``pyconsul kv delete``."""
+"""The ``pyconsul kv delete`` command, which deletes a key or all keys with a prefix."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def run(context: Context) -> int:
     query = [("recurse", "")] if recurse else [("cas", str(index))] if cas else []
     client = context.client()
     forget = flags.boolean("forget")
-    if forget and not key:  # no undo would bring them back, so scripts are asked, too
+    if forget and not key:  # Erasing all keys and their history cannot be undone, so even scripts must confirm.
         if not context.confirm("This deletes all keys, and forgets all their values."):
             raise CommandError("Nothing was deleted.")
     elif not key and context.io.stdin.isatty() and context.io.stdout.isatty():
@@ -52,7 +52,10 @@ def run(context: Context) -> int:
 
 
 def _confirm_delete_all(context: Context, client: Client) -> None:
-    """An empty prefix may come from an unset variable. Raises CommandError unless the user confirms."""
+    """Asks the user before all keys are deleted, and raises CommandError unless the user confirms.
+
+    An empty prefix may be an accident, such as an unset shell variable.
+    """
     response = read_keys(client, "", [("keys", "")])
     with failing("Error querying Consul agent"):
         count = len(response.json_strings()) if response is not None else 0

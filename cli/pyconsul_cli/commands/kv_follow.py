@@ -1,4 +1,4 @@
-"""``pyconsul kv follow``."""
+"""The ``pyconsul kv follow`` command, which prints the keys with a prefix and then streams their changes."""
 
 from __future__ import annotations
 
@@ -46,11 +46,15 @@ def follow(context: Context) -> int:
 
 
 def _on_closed_pipe(descriptor: int, callback: Callable[[], None]) -> None:
-    """A write would notice it only at the next change, so ``kv follow | grep -m1 ready`` would hang until then."""
+    """Calls ``callback`` from a background thread when the reader of the pipe ``descriptor`` closes its end.
+
+    Otherwise the closed pipe would be noticed only when the next KV change is printed, and
+    ``kv follow | grep -m1 ready`` would hang until then. Does nothing if the descriptor is not a pipe.
+    """
 
     def wait() -> None:
         poller = select.poll()
-        poller.register(descriptor, select.POLLHUP)  # without any event, macOS would not watch the pipe
+        poller.register(descriptor, select.POLLHUP)  # With an empty event mask, macOS would not watch the pipe.
         poller.poll()
         callback()
 
@@ -81,7 +85,10 @@ def _text_lines(kind: str, data: dict[str, Any]) -> list[str]:
 
 
 def _field(text: str) -> str:
-    """It is quoted exactly if it begins with a quote."""
+    """Formats a key or value for a line of output, quoting it unless it is plain text.
+
+    Text that begins with a quote is quoted too, so a parser can recognise a quoted field by its first character.
+    """
     return quote(text) if text.startswith('"') else visible(text)
 
 

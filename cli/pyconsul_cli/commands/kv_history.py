@@ -1,4 +1,4 @@
-"""``pyconsul kv history`` and ``pyconsul kv undo``."""
+"""``pyconsul kv history`` and ``pyconsul kv undo``, which show and revert past changes of keys."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MOMENT = "an index, a duration ago (2h, 3d) or a time (2026-12-23, 2026-12-23T14
 
 
 def _key_and_query(context: Context) -> tuple[str, list[tuple[str, str]]]:
-    """A key that ends with a slash is a prefix."""
+    """Returns the key argument and its query parameters: ``recurse`` if -recurse is given or the key ends with "/"."""
     key = one_key_argument(context)
     recurse = context.flags.boolean("recurse")
     if not key and not recurse:
@@ -37,7 +37,10 @@ def _key_and_query(context: Context) -> tuple[str, list[tuple[str, str]]]:
 
 @contextmanager
 def _failing(prefix: str, key: str) -> Iterator[None]:
-    """Like ``failing``, and explains the empty 400 response to a key with an unprintable character."""
+    """Turns errors in the ``with`` block into a CommandError whose message starts with ``prefix``.
+
+    Unlike ``failing``, it explains the empty 400 response that agents send if ``key`` has an unprintable character.
+    """
     with failing(prefix):
         try:
             yield
@@ -110,7 +113,7 @@ def _forget(context: Context, key: str, query: list[tuple[str, str]]) -> int:
     what = one_line(f"all keys below {key}" if query and key else "all keys" if query else key)
     path, failed = f"/v1/history/{key}", f"Error! Did not forget {what}"
     with failing(failed):
-        require_clean(path)  # before the question
+        require_clean(path)  # Reject an invalid path before asking the user for confirmation.
     if not context.flags.boolean("yes") and not context.confirm(f"This forgets all former values of {what}."):
         raise CommandError("Nothing was forgotten.")
     with _failing(failed, key):
@@ -121,7 +124,7 @@ def _forget(context: Context, key: str, query: list[tuple[str, str]]) -> int:
 
 
 def _time(change: dict[str, Any]) -> str:
-    """To the second."""
+    """Formats the time of a change as "YYYY-MM-DD HH:MM:SS"."""
     return str(change["Time"][:19].replace("T", " "))
 
 
@@ -158,7 +161,7 @@ def _with_diff(change: dict[str, Any]) -> bytes:
 
 
 def _diff(before: dict[str, Any] | None, after: dict[str, Any] | None) -> Iterator[bytes]:
-    """A unified diff of the values."""
+    """Yields a unified diff of a key's old and new value, or a note if a value is binary or was not kept."""
     from difflib import unified_diff
 
     values = []
@@ -183,7 +186,8 @@ def undo(context: Context) -> int:
     if to := context.flags.string("to"):
         query = [*query, ("to", to)]
     with failing("Error! Did not undo"):
-        require_clean(f"/v1/undo/{key}")  # the plan is a read, and would be that of another key
+        # Reject a non-canonical path at once: the GET for the preview would be redirected to another key.
+        require_clean(f"/v1/undo/{key}")
     client = context.client()
     with _failing(FAILED, key):
         plan = client.get(f"/v1/undo/{key}", [*query, ("facts", "")]).json_object()

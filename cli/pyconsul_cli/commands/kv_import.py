@@ -1,4 +1,4 @@
-"""``pyconsul kv import``."""
+"""The ``pyconsul kv import`` command, which writes the JSON output of ``kv export`` into the KV store."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ if TYPE_CHECKING:
 
 UINT64_MAX = (1 << 64) - 1
 TYPED_BYTES_MAX = 18
-"""The longest decoded value that is checked for being plain text instead of base64: 24 characters in the export."""
+"""The size up to which a decoded value is checked for having been plain text instead of base64.
+
+This corresponds to 24 characters in the export.
+"""
 TYPED = "([A-Z]?[a-z]*|[A-Z]*)[0-9]*|[0-9]+[a-z]*"
 _FIELDS = ("key", "flags", "value", "namespace", "partition")
 _SCOPES = {"namespace": "ns", "partition": "partition"}
-"""Fields of Consul Enterprise, with their query parameters, which the agent rejects."""
+"""The export fields of Consul Enterprise, mapped to their query parameters, which pyconsul's agents reject."""
 EXPECTED = '\tan export is a list of objects, with values in base64: [{"key": "a", "flags": 0, "value": "eA=="}]'
 
 
@@ -59,7 +62,10 @@ def import_(context: Context) -> int:
 
 
 def _entries(document: str) -> list[ImportedKey]:
-    """Parses all entries before any is written. Raises CommandError with Go's messages for malformed data."""
+    """Parses a whole export, so that malformed data is found before any key is written.
+
+    Raises CommandError for malformed data, worded like the errors of Go's JSON decoder.
+    """
     from pyconsul.codec.json_text import parse_json
 
     try:
@@ -81,7 +87,10 @@ def _unmarshal_error(reason: str) -> CommandError:
 
 
 def _entry(item: object, number: int) -> ImportedKey:
-    """Raises CommandError. ``number``: counted from 1."""
+    """Parses one entry of an export. Raises CommandError if it is malformed.
+
+    ``number`` is the entry's position, counted from 1, for error messages.
+    """
     if not isinstance(item, dict):
         raise _unmarshal_error(f"json: cannot unmarshal {_kind(item)} into Go value of type impexp.Entry\n{EXPECTED}")
     fields = {name.lower(): value for name, value in item.items()}
@@ -102,7 +111,7 @@ def _entry(item: object, number: int) -> ImportedKey:
 
 
 def _flags(value: object) -> int:
-    """Raises CommandError."""
+    """Returns an entry's ``flags``, or 0 if there are none. Raises CommandError unless the value is a uint64."""
     if value is None:
         return 0
     if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= UINT64_MAX:
@@ -112,7 +121,7 @@ def _flags(value: object) -> int:
 
 
 def _overwritten(entries: list[ImportedKey]) -> list[str]:
-    """Keys that occur again with a different value. Each namespace and partition has its own keys."""
+    """Returns the keys that occur more than once, with different contents, in the same namespace and partition."""
     found: dict[tuple[object, ...], ImportedKey] = {}
     lost = {}
     for entry in entries:
@@ -122,7 +131,10 @@ def _overwritten(entries: list[ImportedKey]) -> list[str]:
 
 
 def _plain_texts(entries: list[ImportedKey]) -> Iterator[tuple[str, str]]:
-    """Keys whose values look like plain text, such as 8080 or user1234, and decode from base64 to binary data."""
+    """Yields the key and the original text of each entry whose value was probably not meant as base64.
+
+    Such a text looks typed by hand, like 8080 or user1234, and decodes to binary data.
+    """
     import re
     from base64 import b64encode
 

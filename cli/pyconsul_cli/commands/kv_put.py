@@ -1,4 +1,4 @@
-"""``pyconsul kv put``."""
+"""The ``pyconsul kv put`` command, which writes a key, optionally with check-and-set or a lock operation."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def _arguments(context: Context) -> tuple[str, bytes]:
     from pyconsul.codec.base64 import decode_base64
 
     encoded = read_text(context, text, "Error! Failed to read file")
-    # Consul prints the same error, but writes the part that it could decode.
+    # Invalid base64 writes nothing. Consul prints the same error, but writes the part that it could decode.
     with failing("Error! Cannot base 64 decode data"):
         return context.args[0], decode_base64("".join(encoded.split()))
 

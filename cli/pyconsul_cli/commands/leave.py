@@ -1,4 +1,4 @@
-"""``pyconsul leave`` and ``pyconsul force-leave``."""
+"""``pyconsul leave`` and ``pyconsul force-leave``, which take a running or a failed agent out of the cluster."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ def leave(context: Context) -> int:
     if context.args:
         from pyconsul_cli.help import command_help
 
-        # Consul prints the error on one stream and the help on the other.
+        # As in Consul, the error goes to stderr and the help to stdout.
         context.err(f"Error found unexpected args: [{' '.join(context.args)}]")
         context.out(command_help(context.command))
         return 1

@@ -37,11 +37,14 @@ NOT_ACQUIRED = "Shutdown triggered or timeout during lock acquisition"
 
 
 class Interrupted(BaseException):
-    """Interrupts the wait for the lock."""
+    """The exception by which a signal handler interrupts the wait for the lock."""
 
 
 class Signals:
-    """Queues SIGINT and SIGTERM as events. The first one while ``waiting`` also interrupts the wait for the lock."""
+    """A handler that puts SIGINT and SIGTERM into the event queue.
+
+    The first signal that arrives while ``waiting`` is true also raises Interrupted, to end the wait for the lock.
+    """
 
     def __init__(self, events: Events) -> None:
         self._events = events
@@ -105,7 +108,10 @@ def _set_up(context: Context, limit: int, events: Events) -> Lock:
 
 
 def _no_node_advice(agent: dict[str, Any], datacenter: str) -> str:
-    """What to add when the catalog lacks the session's node. ``agent``: ``Config`` of ``/v1/agent/self``."""
+    """Returns advice for the error that the session's node is not in the catalog of the requested datacenter.
+
+    The advice is empty for the agent's own datacenter. ``agent`` is the ``Config`` object of ``/v1/agent/self``.
+    """
     if datacenter in ("", agent.get("Datacenter")):
         return ""
     return (
@@ -128,7 +134,7 @@ def _acquire(lock: Lock, timeout_seconds: float | None, signals: Signals, events
         advice = no_node_advice if error_texts.NO_NODE.matches(error) else ""
         raise CommandError(f"Lock acquisition failed: {step}{error}{advice}") from error
     if not held:
-        with contextlib.suppress(ClientError):  # the session's TTL will expire
+        with contextlib.suppress(ClientError):  # If the release fails, the session ends when its TTL expires.
             lock.release()
     return held
 
@@ -139,7 +145,10 @@ def _verbose(context: Context, text: str) -> None:
 
 
 def _run_child(context: Context, events: Events) -> bool:
-    """True when the child failed or could not be started."""
+    """Runs the user's command, and terminates it if the lock is lost or a signal arrives.
+
+    Returns True if the command failed or could not be started.
+    """
     _verbose(context, "Starting handler")
     environ = {**context.environ, "CONSUL_LOCK_HELD": "true"}
     stdin = context.io.stdin if context.flags.boolean("pass-stdin") else subprocess.DEVNULL
@@ -170,7 +179,7 @@ def _next_event(events: Events) -> tuple[str, int]:
 
 
 def _release(context: Context, lock: Lock) -> None:
-    """Raises CommandError when the lock cannot be released."""
+    """Releases the lock, and deletes its key unless the lock is in use. Raises CommandError if either step fails."""
     try:
         lock.release()
     except ClientError as error:

@@ -1,4 +1,4 @@
-"""``pyconsul login`` and ``logout``: exchanges a bearer token for an ACL token, through an auth method."""
+"""``pyconsul login`` exchanges a bearer token for an ACL token by an auth method; ``logout`` revokes the ACL token."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def logout(context: Context) -> int:
 
 
 def _write_secret(path: str, secret: str) -> None:
-    """The file has mode 0600 from its creation."""
+    """Writes a token's secret ID atomically, to a file that has mode 0600 from the moment it is created."""
     import os
 
     temporary = f"{path}.tmp"

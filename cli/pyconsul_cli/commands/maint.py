@@ -1,4 +1,4 @@
-"""``pyconsul maint``."""
+"""The ``pyconsul maint`` command, which shows or switches the maintenance mode of a node or service instance."""
 
 from __future__ import annotations
 

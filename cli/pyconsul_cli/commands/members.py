@@ -1,4 +1,4 @@
-"""``pyconsul members``."""
+"""The ``pyconsul members`` command, which lists the members of a gossip pool."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DETAILED_HEADER = ("Node", "Address", "Status", "Tags")
 
 
 class MemberRow:
-    """A member as the table shows it."""
+    """A gossip member, prepared for display as a row of the ``members`` table."""
 
     __slots__ = ("address", "name", "partition", "segment", "server", "status", "tags")
 
@@ -39,7 +39,7 @@ class MemberRow:
         self.segment = "<all>" if self.server and all_segments else segment or "<default>"
 
     def order(self) -> tuple[bool, bool, str, str, bytes]:
-        """Servers, then the default partition, then by segment, partition and name."""
+        """Returns the sort key: servers first, then the default partition, then by segment, partition and name."""
         others = self.partition != "default"
         servers_last = self.segment != "<all>"
         return servers_last, others, self.segment, self.partition, self.name.encode("utf-8", "surrogateescape")

@@ -58,7 +58,10 @@ def run(context: Context) -> int:
 
 
 def _follow_replaced_tokens(context: Context, source: Settings, target: Settings) -> None:
-    """An earlier run has replaced the target's tokens by the source's, if it knows only that one."""
+    """Uses the source's ACL token for the target if the target knows that token but not the one given for it.
+
+    This happens when an earlier migration has replaced the target's tokens with the source's.
+    """
     from pyconsul.client.http.client import Client
 
     def is_unknown() -> bool:
@@ -90,7 +93,10 @@ def _print_history_note(context: Context, target: Settings) -> None:
 
 
 def _remote(context: Context, address: str) -> Settings:
-    """The remote cluster's settings. The CONSUL_… variables apply only to the local agent."""
+    """Returns the connection settings for the remote cluster, from the -remote-* flags.
+
+    The CONSUL_* environment variables are ignored here, because they apply only to the local agent.
+    """
     from pyconsul.client.http.environment import resolve
 
     texts = {flag.name: context.flags.string(f"remote-{flag.name}") for flag in REMOTE}

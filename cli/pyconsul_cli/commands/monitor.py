@@ -1,4 +1,4 @@
-"""``pyconsul monitor``."""
+"""The ``pyconsul monitor`` command, which streams an agent's log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``pyconsul operator raft …``."""
+"""The ``pyconsul operator raft`` commands: ``list-peers``, ``remove-peer``, ``transfer-leader`` and ``verify``."""
 
 from __future__ import annotations
 
@@ -43,7 +43,11 @@ def _index(server: dict[str, Any]) -> int:
 
 
 def _row(server: dict[str, Any], leader_index: int) -> tuple[str, ...]:
-    """``leader_index`` is 0 if it is unknown: without a leader, or with ``-stale`` at a follower."""
+    """Returns a server's row in the table of ``list-peers``.
+
+    ``leader_index`` is the leader's last log index. It is 0 if unknown: when there is no leader, or when a follower
+    answered a ``-stale`` read.
+    """
     index = _index(server)
     behind = leader_index - index
     trails = "-" if server.get("Leader") or not leader_index else f"{behind} {'commit' if behind == 1 else 'commits'}"
@@ -75,7 +79,8 @@ def remove_peer(context: Context) -> int:
 def transfer_leader(context: Context) -> int:
     identity = context.flags.string("id")
     client = context.client()
-    with failing("Error transfering leadership: Failed to transfer leadership", separator=" "):  # spelt as in Consul
+    # The misspelling "transfering" matches Consul's message.
+    with failing("Error transfering leadership: Failed to transfer leadership", separator=" "):
         client.request("POST", "/v1/operator/raft/transfer-leader", [("id", identity)] if identity else []).expect_ok()
     context.out("Success")
     return 0
@@ -104,7 +109,11 @@ def verify(context: Context) -> int:
 
 
 def _await_verification(context: Context) -> Answer:
-    """Waits without a timeout, since hashing takes as long as the state is large. A terminal shows the seconds."""
+    """Asks the servers to compare their state, and returns the response.
+
+    There is no timeout, since the time for hashing grows with the size of the state. On a terminal, a progress line
+    shows the elapsed seconds.
+    """
     import threading
 
     from pyconsul_cli.progress import ProgressLine

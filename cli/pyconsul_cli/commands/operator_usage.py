@@ -1,4 +1,4 @@
-"""``pyconsul operator usage instances``."""
+"""The ``pyconsul operator usage instances`` command, which counts nodes, services and service instances."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     Usage = Mapping[str, Mapping[str, Any]]
-    """By datacenter."""
+    """The usage counts of each datacenter, by its name."""
 
 
 def run(context: Context) -> int:
@@ -61,7 +61,10 @@ def _connect(usage: Usage, everywhere: bool) -> str:
 
 
 def _table(header: Sequence[str], rows: Sequence[Sequence[Any]], by_datacenter: bool) -> str:
-    """Rows begin with their datacenter. With ``by_datacenter``, that column and the totals are printed."""
+    """Formats a table of counts from rows whose first cell is the datacenter.
+
+    The datacenter column and a row of totals are shown only with ``by_datacenter``.
+    """
     if not by_datacenter:
         return tabs([header, *(_texts(row[1:]) for row in rows)])
     columns = list(zip(*rows, strict=True))[1:]

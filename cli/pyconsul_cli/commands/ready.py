@@ -1,4 +1,7 @@
-"""``pyconsul ready``. It runs as a probe every few seconds, so it imports little."""
+"""The ``pyconsul ready`` command, which checks whether an agent can serve reads and writes.
+
+Readiness probes run it every few seconds, so this module imports little.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
 
 TIMEOUT_SECONDS = 2.0
-"""Per request. An agent that runs answers within a second."""
+"""The timeout of each request. A running agent answers within a second."""
 PAUSE_SECONDS = 0.1
 NO_ENDPOINT = "The agent has no /v1/status/ready: it is Consul, or a pyconsul before 0.3.0."
 

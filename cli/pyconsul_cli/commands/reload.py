@@ -1,4 +1,4 @@
-"""``pyconsul reload``."""
+"""The ``pyconsul reload`` command, which makes an agent reload its configuration files."""
 
 from __future__ import annotations
 

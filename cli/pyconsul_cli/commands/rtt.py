@@ -1,4 +1,4 @@
-"""``pyconsul rtt``: the distance of two network coordinates."""
+"""The ``pyconsul rtt`` command, which estimates the round-trip time between two nodes from network coordinates."""
 
 from __future__ import annotations
 
@@ -61,8 +61,10 @@ def _wan_coordinates(client: Client) -> dict[str, dict[str, Any]]:
 
 
 def distance_seconds(one: dict[str, Any], other: dict[str, Any]) -> float:
-    """Serf's estimate of the round-trip time in seconds: Euclidean distance, heights, then the adjustments unless they
-    would make it negative."""
+    """Estimates the round-trip time between two network coordinates in seconds, as Serf does.
+
+    The estimate is the Euclidean distance plus both heights. Both adjustments are added if the result stays positive.
+    """
     pairs = zip(one.get("Vec") or [], other.get("Vec") or [], strict=False)
     euclidean = math.hypot(*(float(a) - float(b) for a, b in pairs))
     plain = euclidean + float(one.get("Height", 0)) + float(other.get("Height", 0))

@@ -59,6 +59,7 @@ def run(context: Context) -> int:
 
 
 def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients: dict[str, str]) -> int:
+    """Adds servers and client agents to an existing cluster's folder, saves removals, and prints the next steps."""
     cluster = folder.cluster
     part = _datacenter(context, folder, hosts, clients)
     for flag, group, new in (("host", part.hosts, hosts), ("client", part.clients, clients)):
@@ -75,7 +76,8 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
         return 0
     folder.write(_tokens(context, folder, missing))
     for name, former in folder.removed.items():
-        at = folder.url(next(iter(former.hosts)))  # the shell may still have the removed host's address
+        # Name a remaining server explicitly: CONSUL_HTTP_ADDR may still point at the removed host.
+        at = folder.url(next(iter(former.hosts)))
         context.out(
             f"Removed {name} from {folder.path}. Its certificate and tokens stay valid, and the files of other hosts "
             f"may name it in retry_join.\nDisable its old agent, and run: pyconsul force-leave -http-addr={at} -prune "
@@ -93,9 +95,10 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
 def _datacenter(
     context: Context, folder: SecuredFolder, hosts: Mapping[str, str], clients: Mapping[str, str]
 ) -> SecuredDatacenter:
-    """The datacenter of the new hosts: by default that of the removed ones, or else the primary.
+    """Returns the datacenter to add the new hosts to: -datacenter, else the removed hosts', else the primary.
 
-    If it is new, too, they bootstrap it. Raises CommandError.
+    An unknown datacenter is added to the cluster, and the new servers will bootstrap it. Raises CommandError if it
+    would have no servers, or if the default is ambiguous because the removed hosts are in several datacenters.
     """
     from pyconsul_cli.secured import SecuredDatacenter
 
@@ -115,8 +118,10 @@ def _datacenter(
 
 
 def _tokens(context: Context, folder: SecuredFolder, names: Iterable[str]) -> dict[str, str]:
-    """Creates tokens in the running cluster: agent tokens for client agents, and replication tokens for the servers of
-    secondary datacenters. Raises CommandError.
+    """Creates the ACL tokens that the named hosts need, and returns the secret IDs by host name.
+
+    Client agents get agent tokens, and servers of secondary datacenters get replication tokens. Raises CommandError if
+    the running cluster cannot create them.
     """
     from pyconsul_cli.acl_flags import json_body
 
@@ -143,13 +148,16 @@ def _tokens(context: Context, folder: SecuredFolder, names: Iterable[str]) -> di
 
 
 def is_host_name(name: str) -> bool:
-    """Whether ``-host`` and ``-client`` accept it. Such a name needs no quoting in a shell."""
+    """Returns whether ``name`` is a valid node name for -host and -client. Such a name needs no quoting in a shell."""
     letters = name.replace("-", "")
     return letters.isascii() and letters.isalnum() and len(name) <= NAME_MAX and name[0] != "-"
 
 
 def _hosts(flags: ParsedFlags, flag: str) -> dict[str, str]:
-    """Addresses by name. Raises CommandError for those that cannot be used."""
+    """Parses a repeated NAME=ADDRESS flag into addresses by name.
+
+    Raises CommandError for invalid or conflicting values.
+    """
     from ipaddress import ip_address
 
     hosts: dict[str, str] = {}
@@ -168,7 +176,10 @@ def _hosts(flags: ParsedFlags, flag: str) -> dict[str, str]:
 
 
 def _check_free(flag: str, name: str, address: str, hosts: Mapping[str, str], remedy: str = "") -> None:
-    """Raises CommandError if the name or the address is another host's, whose name is put into ``remedy``."""
+    """Checks that a new host's name and address do not conflict with ``hosts``, and raises CommandError if they do.
+
+    ``remedy`` is appended to the message, with the conflicting host's name in place of ``{}``.
+    """
     other = next((other for other, its in hosts.items() if its == address and other != name), "")
     if other:
         raise CommandError(f"-{flag} {name}={address}: {other} has this address{remedy.format(other)}")
@@ -194,6 +205,7 @@ def _renew(context: Context, folder: SecuredFolder) -> int:
 
 
 def _rotate(context: Context, folder: SecuredFolder) -> int:
+    """Rotates the gossip key in all datacenters, unless an agent is down and would be locked out by the new key."""
     from contextlib import ExitStack
 
     from pyconsul.client.http.errors import ClientError
@@ -227,8 +239,9 @@ def _rotate(context: Context, folder: SecuredFolder) -> int:
 
 
 def lost_hosts(members: Iterable[Mapping[str, Any]], hosts: Iterable[str]) -> list[str]:
-    """The nodes that may come back: failed members, and all ``hosts`` that are not alive, even if gossip has reaped
-    them.
+    """Returns the names of the nodes that are down but may come back.
+
+    These are the failed gossip members, and all ``hosts`` that are not alive, even if gossip has reaped them.
     """
     from pyconsul.gossip.member import ALIVE, FAILED
 
@@ -238,7 +251,10 @@ def lost_hosts(members: Iterable[Mapping[str, Any]], hosts: Iterable[str]) -> li
 
 
 def _agent(context: Context, folder: SecuredFolder, part: SecuredDatacenter | None = None) -> Client:
-    """A client for the first reachable server, by default of the primary datacenter. Raises CommandError."""
+    """Returns a client for the first reachable server of the datacenter ``part``, by default the primary.
+
+    Raises CommandError if no server answers.
+    """
     from pyconsul.client.http.client import Client
     from pyconsul.client.http.environment import resolve
     from pyconsul.client.http.errors import ClientError
@@ -273,7 +289,11 @@ def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
 
 
 def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str]) -> None:
-    """Who may read former values: at the servers among ``made``, and at those that an older version has set up."""
+    """Tells the user which tokens may read the KV history, that is, the former values of keys.
+
+    The notes cover the servers among the new hosts in ``made``, and servers that an older version configured without
+    ``key_history.require_write``.
+    """
     from pyconsul_cli.secured_files import CONFIG_FOLDER, REQUIRE_WRITE
 
     if any(name in folder.cluster.datacenter_of(name).hosts for name in made):
@@ -306,7 +326,10 @@ def _print_copy_steps(context: Context, folder: SecuredFolder, names: Iterable[s
 
 
 def _copies(folder: SecuredFolder, names: Iterable[str], *paths: str) -> str:
-    """The scp commands that copy ``paths`` to each host. Only pyconsul's own: scp gives a folder the source's mode."""
+    """Returns the scp commands that copy ``paths`` to each named host.
+
+    Pass only paths that belong to pyconsul, since scp gives the destination folder the mode of the source folder.
+    """
     from itertools import product
 
     lines = []

@@ -1,4 +1,4 @@
-"""``pyconsul services …``: from flags, or from agent configuration files."""
+"""``pyconsul services register`` and ``deregister``, which take services from flags or agent configuration files."""
 
 from __future__ import annotations
 
@@ -28,7 +28,8 @@ def register(context: Context) -> int:
         services = [_from_flags(context)]
     elif context.args:
         definitions = _from_files(context, "-name")
-        if len(definitions) > 1:  # the agent validates each only when it is registered
+        # The agent validates one service per request, so an invalid one would leave the earlier ones registered.
+        if len(definitions) > 1:
             _check(definitions)
         services = [api_form(definition) for definition in definitions]
     else:
@@ -83,7 +84,7 @@ def _from_flags(context: Context) -> dict[str, Any]:
 
 
 def _tagged_address(text: str) -> tuple[str, int]:
-    """Raises CommandError."""
+    """Splits the HOST:PORT of a -tagged-address. Raises CommandError if the port is missing or not a number."""
     host, port = partition_address(text)
     if port is None:
         raise CommandError(f"Invalid Tagged Address: address {text}: missing port in address")
@@ -94,8 +95,10 @@ def _tagged_address(text: str) -> tuple[str, int]:
 
 
 def _from_files(context: Context, flag: str) -> list[Mapping[str, Any]]:
-    """The services that the files define; warnings go to stderr. ``flag``: names a service without a file. Raises
-    CommandError.
+    """Returns the service definitions in the files that the arguments name, and prints warnings on stderr.
+
+    Raises CommandError if a file is unreadable or invalid. For a missing file, the error's hint suggests ``flag``, the
+    flag that names a service directly.
     """
     from pyconsul.config.sources import from_files
 
@@ -116,7 +119,7 @@ def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
     from pyconsul.agent.definitions import given_service
     from pyconsul.api.agent.service_definitions import service_definitions
 
-    any_port = range(1, 65536)  # the agent has the range
+    any_port = range(1, 65536)  # Only the agent knows its range of sidecar ports.
     for definition in definitions:
         with failing(f'Error: service "{definition.get("name", "")}"'):
             service_definitions("", given_service(definition), scripts_enabled=True, ports=dict, sidecar_ports=any_port)
@@ -128,9 +131,11 @@ def api_form(definition: Mapping[str, Any]) -> dict[str, Any]:
     from pyconsul.model.catalog import AGENT_SERVICE
 
     found = _renamed(AGENT_SERVICE, definition)
-    if found.get("Kind") not in PROXIES:  # other kinds exist only in the HTTP API
+    # Files support only proxy and gateway kinds; other kinds exist only in the HTTP API.
+    if found.get("Kind") not in PROXIES:
         found.pop("Kind", None)
-    if "Check" in found:  # last in a file, but the HTTP API would put it first
+    # In a file, the single `check` is ordered after `checks`, but the HTTP API would put it first.
+    if "Check" in found:
         found["Checks"] = [*found.get("Checks", []), found.pop("Check")]
     if "Weights" in found:
         found["Weights"] = {"Passing": 1, "Warning": 1, **found["Weights"]}
@@ -162,7 +167,10 @@ def _value(field: Field, value: Any) -> Any:
 
 
 def _check_form(given: Mapping[str, Any]) -> dict[str, Any]:
-    """A service's check: its ID is ``id`` in files and ``CheckID`` over HTTP, which knows no token or service there."""
+    """Converts a service's check from the field names of configuration files to those of the HTTP API.
+
+    ``id`` becomes ``CheckID``. The token and the service ID are dropped: the API has no such fields in a nested check.
+    """
     from pyconsul.model.catalog import CHECK_OF_SERVICE
 
     names = {"id": "CheckID"} | {field.in_files: field.name for field in CHECK_OF_SERVICE if field.attribute}

@@ -1,4 +1,4 @@
-"""``pyconsul systemd``."""
+"""The ``pyconsul systemd`` command, which prints a systemd unit for this installation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def run(context: Context) -> int:
 
     name = "consul" if context.flags.boolean("consul") else "pyconsul"
     unit = Path(__file__).parents[1].joinpath(f"{name}.service").read_text(encoding="utf-8")
-    placeholder = f"/usr/bin/{name}"  # for the absolute path of the running program
+    placeholder = f"/usr/bin/{name}"  # This path in the template is replaced by the running program's.
     program = own_program()
     private = next((path for path in (program[0], os.path.realpath(program[0])) if path.startswith(HOMES)), "")
     is_file = len(program) == 1
@@ -35,7 +35,8 @@ def run(context: Context) -> int:
             f"Warning: this unit does not read {CONSUL_CONFIGURATION}. That of `pyconsul systemd -consul` does."
         )
     unit = unit.replace(placeholder, command_line(program))
-    if is_file:  # root unpacks it for the service's user
+    # The single-file executable unpacks itself when it runs, so root runs it first on behalf of the service's user.
+    if is_file:
         unit = unit.replace("ExecStart=", f"ExecStartPre=+{command_line(program)} version\nExecStart=", 1)
     context.out(unit)
     return 0

@@ -1,4 +1,4 @@
-"""``pyconsul tls ca create``."""
+"""The ``pyconsul tls ca create`` command, which creates a CA for the agents' TLS certificates."""
 
 from __future__ import annotations
 

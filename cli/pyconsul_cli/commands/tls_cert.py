@@ -1,4 +1,4 @@
-"""``pyconsul tls cert create``."""
+"""The ``pyconsul tls cert create`` command, which issues a certificate for a server, a client agent or the CLI."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``pyconsul top``: who loads the servers, and what takes their memory."""
+"""The ``pyconsul top`` command, which shows which clients cause the servers' load and which data fills their memory."""
 
 from __future__ import annotations
 
@@ -64,7 +64,10 @@ def _repeat(context: Context, client: Client) -> int:
 
 
 def _measure(context: Context, client: Client) -> Row:
-    """Always a stale read: an overloaded cluster may have no leader."""
+    """Requests a load report from the servers.
+
+    The read is always stale, since an overloaded cluster may have no leader.
+    """
     query = [(name, value) for name in ("duration", "prefix", "server") if (value := context.flags.string(name))]
     with failing("Error measuring the load"):
         response = client.request("GET", "/v1/operator/top", [*query, ("stale", "")])
@@ -135,7 +138,7 @@ def _client(client: Row) -> str:
 
 
 def _token(token: Row) -> str:
-    """``acl token read`` takes the beginning of an accessor ID."""
+    """Formats a token as its short accessor ID, which is enough for ``acl token read``, and its description."""
     return f"{token['AccessorID'][:8]} {token['Description'][:30]}" if token["AccessorID"] else "(unknown)"
 
 
@@ -147,7 +150,7 @@ _SUBJECTS: dict[str, Callable[[Any], str]] = {"Client": _client, "Token": _token
 
 
 def _prefixes(report: Row, prefix: str) -> Iterable[tuple[str, ...]]:
-    """The largest and the fastest growing."""
+    """Yields the table rows for the largest and the fastest-growing KV prefixes."""
     rows = report["Prefixes"]
     growing = sorted((row for row in rows if row["Growth"] > 0), key=lambda row: -row["Growth"])[:SIZES_SHOWN]
     for row in rows[:SIZES_SHOWN] + [each for each in rows[SIZES_SHOWN:] if each in growing]:

@@ -1,4 +1,4 @@
-"""``pyconsul validate``."""
+"""The ``pyconsul validate`` command, which checks configuration files without starting an agent."""
 
 from __future__ import annotations
 

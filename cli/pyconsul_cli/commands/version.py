@@ -1,4 +1,4 @@
-"""``pyconsul version``: the Consul release whose interfaces are served, our own version, and the format of our data."""
+"""The ``pyconsul version`` command, which prints the compatible Consul release, our version and our data format."""
 
 from __future__ import annotations
 
