@@ -1,5 +1,5 @@
 """The programs that only the container image has (docs/reference/container.md)."""
 
 IN_MEMORY = "/dev/shm"
-"""It can be written when the root cannot."""
+"""An in-memory directory that is writable even if the container's root file system is read-only."""
 READY = "/v1/status/ready"

@@ -1,6 +1,7 @@
-"""``adduser``, ``addgroup``, ``deluser`` and ``delgroup`` as in BusyBox, which Debian builds without them.
+"""BusyBox-compatible ``adduser``, ``addgroup``, ``deluser`` and ``delgroup`` for the container image.
 
-Debian's own commands of these names take other options, and need Perl. No account has a password.
+Debian builds its BusyBox without these commands. Debian's own versions of them take other options, and need Perl. No
+account gets a password.
 """
 
 from __future__ import annotations
@@ -18,12 +19,15 @@ from pyconsul_cli.command import CommandError
 
 SYSTEM_IDS, ORDINARY_IDS = range(100, 1000), range(1000, 60000)
 ID, GID, HOME = 2, 3, 5
-"""Columns of /etc/passwd. /etc/group has its ID in the same one."""
+"""The column indexes of UID, GID and home in /etc/passwd. ``ID`` is also the column of the GID in /etc/group."""
 MEMBERS = 3
 
 
 class AccountFile:
-    """/etc/passwd or /etc/group: the columns of each line. All methods raise CommandError for invalid input."""
+    """An editable copy of /etc/passwd or /etc/group, with each line split into columns.
+
+    All methods raise CommandError for invalid input.
+    """
 
     def __init__(self, path: Path, kind: str, columns: int) -> None:
         self._path, self._kind, self._columns = path, kind, columns
@@ -31,7 +35,7 @@ class AccountFile:
 
     @property
     def rows(self) -> dict[str, list[str]]:
-        """By name, without lines of another shape, such as comments."""
+        """The entries by user or group name. Lines with another number of columns, such as comments, are left out."""
         return {line[0]: line for line in self._lines if len(line) == self._columns}
 
     def find(self, name: str) -> list[str]:
@@ -64,7 +68,10 @@ def main(words: Sequence[str]) -> int:
 
 
 def run(command: str, words: Sequence[str], etc: Path) -> int:
-    """Writes the two files only if the whole command is valid."""
+    """Runs an account command, such as ``adduser``, on the files in ``etc``, and returns the exit code.
+
+    The files ``passwd`` and ``group`` are written only if the whole command is valid.
+    """
     options = _parse(command, words)
     lock = os.open(etc, os.O_RDONLY)
     try:
@@ -108,7 +115,7 @@ def _parse(command: str, words: Sequence[str]) -> argparse.Namespace:
 
 
 def _choose_id(options: argparse.Namespace, *tables: AccountFile) -> str:
-    """The one that was asked for, else the first that none of the tables has."""
+    """Returns the user or group ID from the command line, or else the first ID that is free in all ``tables``."""
     if options.id is not None:
         if not 0 <= options.id < 2**32 - 1:
             raise CommandError(f"the ID {options.id} is not between 0 and {2**32 - 2}")
@@ -145,7 +152,11 @@ def _add_user(options: argparse.Namespace, users: AccountFile, groups: AccountFi
 
 
 def _make_home(home: Path, skeleton: Path, uid: int, gid: int) -> None:
-    """An existing folder is given to the user, but not what is in it. A home such as /dev/null stays as it is."""
+    """Creates a home directory with the files of ``skeleton``, and makes the user its owner.
+
+    If the directory exists, only its own owner changes, not that of its contents. A home such as /dev/null or / is left
+    alone.
+    """
     if not home.exists():
         home.mkdir(parents=True)
         if skeleton.is_dir():
@@ -167,7 +178,7 @@ def _delete_group(options: argparse.Namespace, users: AccountFile, groups: Accou
 
 
 def _delete_user(options: argparse.Namespace, users: AccountFile, groups: AccountFile) -> None:
-    """The group of the same name goes too, unless it is another user's primary one."""
+    """Deletes a user, and the group of the same name unless that is another user's primary group."""
     home = Path(users.find(options.name)[HOME])
     users.remove(options.name)
     for name, group in groups.rows.items():

@@ -1,6 +1,6 @@
-"""``apk``, for Dockerfiles that were written for Consul's image, which is based on Alpine.
+"""A stand-in for Alpine's ``apk``, so that Dockerfiles written for Consul's Alpine-based image still build.
 
-It installs and removes nothing. ``apk add`` succeeds if the image has the programs of all the packages.
+It installs and removes nothing. ``apk add`` succeeds if the image already has the programs of all requested packages.
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ PRESENT = {
     "wget": ("wget", "bin/wget"),
     **{name: ("busybox", f"bin/{name}") for name in ("bzip2", "gzip", "tar", "unzip")},
 }
-"""By Alpine's name of a package: the Debian package that takes its place, if any, and a file that must be there."""
+"""The Alpine packages whose programs the image has.
+
+Each maps to the Debian package that takes its place, if any, and to a file that must exist in the image.
+"""
 IN_PART = (
     "bind-tools",
     "coreutils",
@@ -54,7 +57,10 @@ IN_PART = (
     "sed",
     "util-linux",
 )
-"""Alpine has BusyBox, too. So whoever asks for these needs more than its programs and options."""
+"""The Alpine packages of which the image has only some programs and options, mostly from BusyBox.
+
+They are refused: Alpine includes BusyBox too, so a Dockerfile that asks for them needs more than BusyBox offers.
+"""
 
 STATUS = "var/lib/dpkg/status.d"
 REMEDY = (
@@ -78,7 +84,7 @@ _LONG_OPTIONS = (
     *("timeout=", "virtual=", "wait="),
 )
 _REQUEST = re.compile(r"([^@<>=~]+)(?:@[^<>=~]+)?(?:([<>=~]+)(.+))?", re.DOTALL)
-"""``NAME``, then perhaps ``@REPOSITORY``, then perhaps an operator and a version."""
+"""A package requirement: ``NAME``, an optional ``@REPOSITORY``, and an optional operator and version."""
 
 
 def main(words: Sequence[str], root: Path = Path("/")) -> int:
@@ -121,13 +127,13 @@ def _add(requests: Sequence[str], root: Path) -> None:
 
 
 def _parse(request: str) -> tuple[str, ...]:
-    """The name, the operator and the version."""
+    """Splits a package requirement such as ``curl>=8.1`` into name, operator and version."""
     found = _REQUEST.fullmatch(request)
     return found.groups("") if found else (request, "", "")
 
 
 def _obstacle(request: str, root: Path) -> str:
-    """Why the image does not satisfy the request; empty if it does."""
+    """Returns the reason why the image does not satisfy a package requirement, or "" if it does."""
     name, operator, wanted = _parse(request)
     if name in IN_PART:
         return "the image has only some of its programs and options. If those of BusyBox do, leave it out"
@@ -144,7 +150,7 @@ def _describe(package: str, root: Path) -> str:
 
 
 def _version(package: str, root: Path) -> str:
-    """The upstream version, without Debian's epoch and revision."""
+    """Returns the upstream version of an installed Debian package, without Debian's epoch and revision."""
     found = re.search(r"^Version: (?:\d+:)?([\w.]+)", (root / STATUS / package).read_text(), re.MULTILINE)
     if found is None:
         raise CommandError(f"/{STATUS}/{package} has no version")
@@ -152,7 +158,11 @@ def _version(package: str, root: Path) -> str:
 
 
 def _satisfies(version: str, operator: str, wanted: str) -> bool:
-    """Alpine's revision, as in ``-r5``, is left out of the comparison. ``~`` accepts all versions that begin alike."""
+    """Returns whether ``version`` meets the apk constraint that ``operator`` and ``wanted`` form.
+
+    Alpine's revision, such as ``-r5``, is ignored. The operator ``~`` accepts every version that begins with
+    ``wanted``.
+    """
     have, want = (
         [part.zfill(20) for part in re.findall(r"\d+|[a-z]+", text.partition("-r")[0])] for text in (version, wanted)
     )

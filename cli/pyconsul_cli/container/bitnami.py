@@ -1,4 +1,7 @@
-"""Recognises a deployment of ``bitnami/consul``, which has no command and would become a development server here."""
+"""Detects a container that was configured for the ``bitnami/consul`` image, and tells the user how to convert it.
+
+Such a container is started without a command, so this image would run a development server, which keeps no data.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +22,15 @@ VOLUME = Path("/bitnami")
 
 
 class Setting(NamedTuple):
+    """A setting of Bitnami's image: its environment variables, and the equivalent flag of the agent."""
+
     variables: tuple[str, ...]
-    """Without ``CONSUL_``. The first that is set counts."""
+    """The names of the environment variables, without the prefix ``CONSUL_``. The first one that is set wins."""
     flag: str
     key: str = ""
-    """The key by which CONSUL_LOCAL_CONFIG overrides it in Bitnami's image."""
+    """The configuration key by which CONSUL_LOCAL_CONFIG overrides this setting in Bitnami's image."""
     default: str = ""
-    """Bitnami's, where it is not the agent's."""
+    """The default value in Bitnami's image, if it differs from the agent's default."""
 
 
 MODE = ("AGENT_MODE", "SERVER_MODE")
@@ -52,19 +57,22 @@ SETTINGS = (
     Setting(("RAFT_MULTIPLIER",), "-hcl=performance {{ raft_multiplier = {} }}", "performance.raft_multiplier", "1"),
 )
 COMMON = {"NODE_NAME", "DATACENTER", "DOMAIN", "BIND_ADDR", "UI"}
-"""Applications and scripts use these names too, so they are no sign of Bitnami's image."""
+"""The variables that other applications and scripts use too, and that therefore do not indicate Bitnami's image."""
 SIGNS = {*MODE, ENCRYPTION, ENCRYPTION_KEY, *(name for each in SETTINGS for name in each.variables)} - COMMON
 
 
 def refuse(environ: Mapping[str, str], volume: Path = VOLUME) -> None:
-    """Raises CommandError, with the equivalent command, if the container was set up for Bitnami's image."""
+    """Refuses to start a container that was set up for Bitnami's image.
+
+    Raises CommandError in that case, with a message that shows the equivalent ``agent`` command.
+    """
     variables = (f"CONSUL_{name}{suffix}" for name in sorted(SIGNS) for suffix in ("", "_FILE"))
     signs = [name for name in variables if environ.get(name)]
     options = []
     if volume.is_dir():
         signs.append(str(volume))
         options.append(f"CONSUL_DATA_DIR={volume}/consul")
-        with suppress(OSError):  # without data, any user will do
+        with suppress(OSError):  # If the volume holds no agent data, the user ID does not matter.
             options.append(f"CONSUL_UID={(volume / 'consul/node-id').stat().st_uid}")
     if not signs:
         return
@@ -83,9 +91,9 @@ def refuse(environ: Mapping[str, str], volume: Path = VOLUME) -> None:
 
 
 def equivalent_command(environ: Mapping[str, str]) -> list[str]:
-    """It is for the log, and so has no secrets."""
+    """Translates Bitnami's environment variables into an ``agent`` command line, with secrets hidden for the log."""
     local: Tree = {}
-    with suppress(ConfigError):  # the agent reports it
+    with suppress(ConfigError):  # The agent itself reports an invalid CONSUL_LOCAL_CONFIG.
         local = parse_json_object(environ.get("CONSUL_LOCAL_CONFIG") or "{}")
     is_server = _value(environ, *MODE) != "client"
     command = ["agent", "-server"] if is_server else ["agent"]
@@ -99,7 +107,10 @@ def equivalent_command(environ: Mapping[str, str]) -> list[str]:
 
 
 def _value(environ: Mapping[str, str], *names: str) -> str:
-    """As Bitnami's image reads it: a readable file that ``CONSUL_NAME_FILE`` names wins over ``CONSUL_NAME``."""
+    """Returns the value of the first of the named ``CONSUL_*`` variables that is set, or "".
+
+    As in Bitnami's image, a readable file named by ``CONSUL_<NAME>_FILE`` takes precedence over ``CONSUL_<NAME>``.
+    """
     for name in names:
         value = environ.get(f"CONSUL_{name}", "")
         if path := environ.get(f"CONSUL_{name}_FILE"):

@@ -1,4 +1,8 @@
-"""The end of ``docker-entrypoint.sh``: completes the command, prepares its folders, gives up root, and runs it."""
+"""The Python part of the container's entry point, which ``docker-entrypoint.sh`` runs as its last step.
+
+It completes the container's command, prepares the data and configuration directories, drops root privileges, and runs
+the command.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +30,11 @@ OLD_DATA_DIR, OLD_UID = "/data", 8500
 """The volume and the user of pyconsul's images before 0.3.0."""
 LOCAL_FILE = "local.json"
 SHELL_VARIABLES = {b"IFS", b"LINENO", b"OLDPWD", b"OPTIND", b"PPID", b"PWD", b"RANDOM", b"SHLVL", b"_"}
-"""Those that ``sh`` sets by itself."""
+"""The environment variables that ``sh`` sets by itself."""
 
 
 def main(words: Sequence[str]) -> int:
-    """The first word is the path of the script."""
+    """Prepares and executes the container's command. ``words`` is the entry point script's path, then the command."""
     _undo_shell(words[0])
     try:
         command = _prepare(words[1:], os.environ)
@@ -41,16 +45,19 @@ def main(words: Sequence[str]) -> int:
 
 
 def _undo_shell(script: str) -> None:
-    """Restores what the script's shell has done to the environment by itself, but not what its steps have done.
+    """Reverts the implicit changes that ``sh`` made to the environment when it ran the entry point script.
 
-    It drops variables with a dot or a dash, and sets its own. The ``dumb-init`` of the ``#!`` line has the original.
+    The shell drops variables with a dot or a dash in their names, and sets its own, such as PWD. The original values
+    are read from the parent process, the ``dumb-init`` of the script's ``#!`` line. Changes that the script's own
+    commands made are kept.
     """
     parent = Path("/proc", str(os.getppid()))
     try:
         if (parent / "cmdline").read_bytes().split(b"\0")[:3:2] != [b"/usr/bin/dumb-init", os.fsencode(script)]:
             return
         entries = [entry.partition(b"=") for entry in (parent / "environ").read_bytes().split(b"\0")]
-    except OSError:  # the script was given to a shell that is the first process, or a step has changed the user
+    # The parent cannot be inspected if the script's shell is PID 1, or if the script has changed the user.
+    except OSError:
         return
     for name in SHELL_VARIABLES:
         os.environb.pop(name, None)
@@ -60,11 +67,12 @@ def _undo_shell(script: str) -> None:
 
 
 def _say(text: str) -> None:
-    """On stderr, since stdout may be JSON or a command's result."""
+    """Prints a message on stderr, since stdout may carry JSON or a command's result."""
     print(f"==> {text}", file=sys.stderr, flush=True)
 
 
 def _prepare(words: Sequence[str], environ: Mapping[str, str]) -> list[str]:
+    """Sets up the directories, CONSUL_LOCAL_CONFIG and the user, and returns the command line to execute."""
     if not words:
         bitnami.refuse(environ)
     config_dir = environ.get("CONSUL_CONFIG_DIR") or CONFIG_DIR
@@ -79,7 +87,8 @@ def _prepare(words: Sequence[str], environ: Mapping[str, str]) -> list[str]:
         _hand_over(new_user, folders)
     unwritten = environ.get("CONSUL_LOCAL_CONFIG", "")
     if unwritten and user and surroundings.may_change_user():
-        with suppress(OSError):  # it is tried again below, since root may lack the right to write others' folders
+        # Root may lack the right to write to another user's folder. The write is then retried below.
+        with suppress(OSError):
             _write_secret(f"{config_dir}/{LOCAL_FILE}", unwritten, user)
             unwritten = ""
     if new_user:
@@ -93,15 +102,21 @@ def _prepare(words: Sequence[str], environ: Mapping[str, str]) -> list[str]:
 
 
 class Completed(NamedTuple):
+    """The container's full command line, and the directories that it needs."""
+
     command: list[str]
     data_dir: str
-    """Empty unless it is an agent's."""
+    """The agent's data directory, or "" if the command does not start an agent."""
     folders: list[str]
-    """Those that are given to the user: never one that only a flag names."""
+    """The directories to chown to the agent's user. One that is named only by a flag is never among them."""
 
 
 def complete(words: Sequence[str], config_dir: str, environ: Mapping[str, str]) -> Completed:
-    """What is run for a container's command. Raises CommandError."""
+    """Expands the container's command into the command line to run.
+
+    A subcommand gets ``consul`` in front, and ``agent`` also gets flags for its directories and addresses. Raises
+    CommandError if a network interface has no address, or the data directory is ambiguous.
+    """
     addresses = [*address_flag("bind", environ), *address_flag("client", environ)]
     folders = [environ.get("CONSUL_DATA_DIR") or DATA_DIR, config_dir]
     first, *flags = words
@@ -121,7 +136,11 @@ def _is_agent(command: Sequence[str]) -> bool:
 
 
 def default_command() -> list[str]:
-    """Published ports need more than 127.0.0.1. On the host's network, that would open the server to all."""
+    """Returns the command for a container that was given none: a development server.
+
+    The server listens on 0.0.0.0, because published ports cannot reach 127.0.0.1. On a shared network, such as the
+    host's, that would expose it to everyone, so there it keeps to loopback.
+    """
     if surroundings.has_own_network():
         return ["agent", "-dev", "-client", "0.0.0.0"]
     _say("The container shares its network, so -client 0.0.0.0 is left out. To have it: agent -dev -client 0.0.0.0")
@@ -129,7 +148,10 @@ def default_command() -> list[str]:
 
 
 def address_flag(flag: str, environ: Mapping[str, str]) -> list[str]:
-    """``-bind`` or ``-client``, as its variables say. Raises CommandError for an interface without an address."""
+    """Returns the ``-bind`` or ``-client`` flag that ``CONSUL_<FLAG>`` or ``CONSUL_<FLAG>_INTERFACE`` asks for, if any.
+
+    Raises CommandError if the named interface has no IPv4 address.
+    """
     variable = f"CONSUL_{flag.upper()}"
     if given := environ.get(variable):
         return given.split()
@@ -145,7 +167,10 @@ def address_flag(flag: str, environ: Mapping[str, str]) -> list[str]:
 
 
 def _flag_values(flags: Sequence[str], name: str) -> list[str]:
-    """Nothing for an invalid command line, which the agent reports."""
+    """Returns the values that an agent's command line gives for the flag ``name``.
+
+    The list is empty if the command line is invalid, which the agent reports later.
+    """
     try:
         parsed = AGENT_FLAGS.parse(flags)
     except FlagError:
@@ -160,7 +185,10 @@ def _names_folder(flags: Sequence[str], folder: str) -> bool:
 
 
 def configured_data_dir(flags: Sequence[str]) -> str:
-    """What the agent's own flags and their files say. Nothing if they are invalid, which the agent reports."""
+    """Returns the data directory that the agent's flags and configuration files set.
+
+    Returns "" if they set none, or if they are invalid, which the agent reports later.
+    """
     try:
         return str(from_command_line(flags).tree.get("data_dir") or "")
     except (FlagError, ConfigError):
@@ -168,8 +196,12 @@ def configured_data_dir(flags: Sequence[str]) -> str:
 
 
 def choose_data_dir(usual: str, configured: str) -> str:
-    """Consul's image overrides a file's ``data_dir``, and ours before 0.3.0 did not. So the data decides, and before
-    there is any, where a volume is mounted. Raises CommandError if both have data."""
+    """Chooses between the image's usual data directory and the ``data_dir`` of a configuration file.
+
+    Consul's image overrides ``data_dir``, but pyconsul's images before 0.3.0 did not, so either may be in use. The one
+    that holds data wins. If neither does, the configured one wins only if it alone is on a volume that the user
+    mounted. Raises CommandError if both hold data.
+    """
     if not configured or os.path.realpath(configured) == os.path.realpath(usual):
         return usual
     used = [folder for folder in (configured, usual) if _data_owners(folder)]
@@ -184,7 +216,11 @@ def choose_data_dir(usual: str, configured: str) -> str:
 
 
 def choose_user(environ: Mapping[str, str], data_dir: str, arguments: Sequence[str]) -> User:
-    """``consul``, unless the command works with files of the earlier images' user, and has no data of consul's."""
+    """Returns the user to run the command as, normally ``consul``.
+
+    UID 8500, the user of images before 0.3.0, is chosen if it owns the agent's data, or if it owns other files that the
+    command uses and ``consul`` owns no data. CONSUL_UID and CONSUL_GID override the choice.
+    """
     usual = find_user("consul")
     owners = _data_owners(data_dir) if data_dir else set()
     if not owners & {usual.uid, OLD_UID} and not environ.get("CONSUL_DATA_DIR"):
@@ -195,7 +231,11 @@ def choose_user(environ: Mapping[str, str], data_dir: str, arguments: Sequence[s
 
 
 def _files_used(words: Sequence[str]) -> Iterator[Path]:
-    """What the old volume holds; the working directory and each path among the words, with what is in and above it."""
+    """Yields the files that a command may use, so that their owners can be checked.
+
+    These are the entries of /data, the volume of older images, as well as the working directory and each absolute path
+    in ``words``, with their parents and direct children.
+    """
     paths = [Path(name) for word in words if (name := word.rpartition("=")[2].removeprefix("@")).startswith("/")]
     with suppress(OSError):
         yield from Path(OLD_DATA_DIR).iterdir()
@@ -206,7 +246,10 @@ def _files_used(words: Sequence[str]) -> Iterator[Path]:
 
 
 def _data_owners(folder: str) -> set[int | None]:
-    """Empty if no agent has used it. One with ``node_id`` in its configuration has no file for that."""
+    """Returns the UIDs that own an agent's data in ``folder``, or an empty set if no agent has used the folder.
+
+    Checking ``node-id`` is not enough, since an agent with ``node_id`` in its configuration does not write that file.
+    """
     return {_owner(Path(folder, name)) for name in ("node-id", "raft", "serf")} - {None}
 
 
@@ -218,7 +261,10 @@ def _owner(path: Path) -> int | None:
 
 
 def _can_become(user: User, environ: Mapping[str, str]) -> bool:
-    """Raises CommandError if it cannot, although the user was asked for."""
+    """Returns whether this process can drop root privileges and become ``user``.
+
+    Raises CommandError if the container lacks the capabilities although CONSUL_UID or CONSUL_GID asks for the change.
+    """
     if user.uid == 0:
         return False
     if surroundings.may_change_user():
@@ -232,7 +278,10 @@ def _can_become(user: User, environ: Mapping[str, str]) -> bool:
 
 
 def _hand_over(user: User, folders: Sequence[str]) -> None:
-    """The folders, but not what is in them. A read-only one may do as it is; else the agent says so."""
+    """Creates the folders and makes ``user`` their owner, without changing the owner of their contents.
+
+    Errors are ignored: a read-only folder may be usable as it is, and otherwise the agent reports the problem.
+    """
     for folder in folders:
         with suppress(OSError):
             os.makedirs(folder, exist_ok=True)
@@ -252,7 +301,11 @@ def _drop_root(user: User, *, low_ports: bool) -> None:
 
 
 def write_local_config(text: str, folder: str, *, elsewhere: str) -> list[str]:
-    """Into the folder, else below ``elsewhere``: then the flag for that file is returned. Raises CommandError."""
+    """Writes the text of CONSUL_LOCAL_CONFIG to a file, and returns the extra flags that the agent needs to read it.
+
+    The file goes into ``folder``, where it needs no flag. If that fails, it goes into the directory ``elsewhere``, if
+    one is given. Raises CommandError if the file cannot be written at all.
+    """
     path = f"{folder}/{LOCAL_FILE}"
     try:
         _write_secret(path, text)
@@ -273,7 +326,11 @@ def write_local_config(text: str, folder: str, *, elsewhere: str) -> list[str]:
 
 
 def _write_secret(path: str, text: str, owner: User | None = None) -> None:
-    """Root follows no link in a folder of the agent's user, and leaves no file there that the agent cannot read."""
+    """Writes a file with mode 0600, owned by ``owner`` if one is given.
+
+    A symlink is refused, since root may be writing into a folder that the agent's user controls. If the owner cannot be
+    set, the file is deleted, because the agent could not read it.
+    """
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
         if owner:
             try:

@@ -1,9 +1,10 @@
-"""The image's health check: what ``pyconsul ready`` asks, at the address where the container's agent listens.
+"""The container image's health check, which finds the container's agent and asks it the same as ``pyconsul ready``.
 
-Where there is nothing to ask, it passes: an engine acts on "unhealthy", and that would hit containers that work.
+The check passes if there is no agent that it can ask. Container engines act on the status "unhealthy", which would harm
+containers that work.
 
-Reading the agent's configuration costs several times as much as asking it. So the result is cached for as long as the
-agent's process lives, and this module imports little.
+Loading the agent's configuration costs several times as much as the request. So the connection settings, called the
+target, are cached for as long as the agent's process lives, and this module imports little.
 """
 
 from __future__ import annotations
@@ -23,18 +24,18 @@ if TYPE_CHECKING:
 TIMEOUT_SECONDS = 2.0
 
 PID, STARTED, NOT_CHECKED = "pid", "started", "not_checked"
-"""The keys of a target, beside the variables with which a command reaches the agent."""
+"""The keys that the cache file has besides the CONSUL_* variables for connecting to the agent."""
 _START_TIME = 19
 """The index of ``starttime`` among the fields behind the name in ``/proc/PID/stat``."""
 
 
 def main(_words: Sequence[str]) -> int:
-    # The containers of a pod share this folder, but not their mount namespaces.
+    # The containers of a pod share /dev/shm, so the cache file's name includes this container's mount namespace.
     cache = f"{IN_MEMORY}/.pyconsul-health-{os.stat('/proc/self/ns/mnt').st_ino}-{os.geteuid()}"
     if target := load_target(cache):
         try:
             return _check(target)
-        except ClientError:  # the address may be outdated, so the configuration decides
+        except ClientError:  # The cached address may be outdated, so read the configuration again.
             pass
     return _check_by_configuration(cache)
 
@@ -62,7 +63,10 @@ def _check_by_configuration(cache: str) -> int:
 
 
 def _check(target: Mapping[str, str]) -> int:
-    """Returns the exit code. Raises ClientError unless the agent says whether it is ready."""
+    """Asks the agent whether it is ready, prints the result, and returns the exit code.
+
+    Raises ClientError if the agent is unreachable, or its response says neither "ready" nor "not ready".
+    """
     if NOT_CHECKED in target:
         return _not_checked(target[NOT_CHECKED])
     with Client(resolve(target, {})) as client:
@@ -92,7 +96,10 @@ def _not_ready(reason: str) -> int:
 
 
 def load_target(cache: str) -> dict[str, str]:
-    """Empty unless this user has written the file, for a process that still runs."""
+    """Returns the cached settings for connecting to the agent.
+
+    The result is empty unless the current user wrote the cache file, for an agent process that is still running.
+    """
     try:
         with open(os.open(cache, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
             if os.fstat(file.fileno()).st_uid != os.geteuid():
@@ -104,11 +111,12 @@ def load_target(cache: str) -> dict[str, str]:
 
 
 def save_target(cache: str, pid: int, target: Mapping[str, str]) -> None:
-    """Does nothing where the file cannot be written: the check works without it."""
+    """Caches the settings for connecting to the agent with this PID. Ignores errors, since the cache is optional."""
     from contextlib import suppress
 
     with suppress(OSError):
-        entries = {**target, PID: pid, STARTED: _start_time(pid)}  # last, so that half a file is not valid
+        # The PID and the start time come last, so that a partly written file is invalid.
+        entries = {**target, PID: pid, STARTED: _start_time(pid)}
         with suppress(FileNotFoundError):
             os.unlink(cache)
         with open(os.open(cache, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
@@ -116,6 +124,6 @@ def save_target(cache: str, pid: int, target: Mapping[str, str]) -> None:
 
 
 def _start_time(pid: int) -> str:
-    """Tells the process from a later one with its ID. Raises OSError."""
+    """Returns a process's start time, which distinguishes it from a later process with the same PID. Raises OSError."""
     with open(f"/proc/{pid}/stat", "rb") as file:
         return file.read().rpartition(b")")[2].split()[_START_TIME].decode()

@@ -1,4 +1,4 @@
-"""Finds the container's agent among its processes, and the agent's address in its configuration."""
+"""Finds the agent among the container's processes and works out how to connect to it, for the image's health check."""
 
 from __future__ import annotations
 
@@ -19,11 +19,14 @@ PYTHON = "/usr/lib/pyconsul/bin/python"
 
 
 class NothingToAsk(Exception):
-    """The text says why."""
+    """The health check has no agent that it can query. The message gives the reason."""
 
 
 def is_starting(running: Mapping[Path, Sequence[str]]) -> bool:
-    """Whether the entry point is still at work, which steps of a derived image may prolong, and no agent runs yet."""
+    """Returns whether the container's entry point is still running and no agent has started yet.
+
+    This phase may be long if a derived image adds steps to the entry point script.
+    """
     if any(agent_flags(words) is not None for words in running.values()):
         return False
     return any(_is_entry_point(int(process.name), words) for process, words in running.items())
@@ -32,16 +35,23 @@ def is_starting(running: Mapping[Path, Sequence[str]]) -> bool:
 def _is_entry_point(pid: int, words: Sequence[str]) -> bool:
     if words[0] == "/bin/sh" and "".join(words[1:2]).endswith("docker-entrypoint.sh"):
         with suppress(ProcessLookupError):
-            return os.getsid(pid) == pid  # a step in the background has the same command line, but leads no session
+            # A background job of the script has the same command line, but is not a session leader.
+            return os.getsid(pid) == pid
     return words[0] == PYTHON and ENTRY_POINT in words
 
 
 def configuration(running: Mapping[Path, Sequence[str]]) -> tuple[int, RuntimeConfig]:
-    """The agent's process ID and configuration. Changes to its working directory. Raises NothingToAsk."""
+    """Returns the PID and the configuration of the agent among the ``running`` processes.
+
+    Also changes into the agent's working directory, so that relative paths resolve. Raises NothingToAsk if no agent
+    runs, or its configuration cannot be read.
+    """
     for process, words in running.items():
         if (flags := agent_flags(words)) is None:
             continue
-        with suppress(OSError):  # another user's is closed; it is the container's, unless a script has changed it
+        # The working directory of another user's process is inaccessible. It is normally the container's default one,
+        # and so the same as ours, unless a script has changed it.
+        with suppress(OSError):
             os.chdir(process / "cwd")
         try:
             return int(process.name), read(flags)
@@ -51,22 +61,31 @@ def configuration(running: Mapping[Path, Sequence[str]]) -> tuple[int, RuntimeCo
 
 
 def command_lines(proc: Path = Path("/proc")) -> Iterator[tuple[Path, list[str]]]:
-    """Of the container's processes. With ``--pid host``, others show, too, but have other mounts."""
+    """Yields the /proc directory and the command line of each process in this container.
+
+    With ``--pid host``, other processes are visible too. They are recognised by their different mounts, and skipped.
+    """
     mounts = (proc / "self/mountinfo").read_bytes()
     for process in sorted(proc.glob("[0-9]*"), key=lambda path: int(path.name)):
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # The process may have exited in the meantime.
             if (process / "mountinfo").read_bytes() == mounts:
                 yield process, os.fsdecode((process / "cmdline").read_bytes()).rstrip("\0").split("\0")
 
 
 def agent_flags(words: Sequence[str]) -> list[str] | None:
-    """None unless it is an agent's command line. Where the program cannot rename itself, Python's words come first."""
+    """Returns the flags in an agent's command line, or None if ``words`` is not an agent's command line.
+
+    Where the agent cannot change its process title, the command line begins with the Python interpreter.
+    """
     program, *rest = (words[2:] or words) if words[0] == PYTHON else words
     return rest[1:] if os.path.basename(program) in surroundings.PROGRAMS and rest[:1] == ["agent"] else None
 
 
 def client_settings(config: RuntimeConfig) -> dict[str, str]:
-    """The variables with which a command reaches that agent from any directory. Raises NothingToAsk."""
+    """Returns the CONSUL_* environment variables for connecting to the agent, with absolute paths.
+
+    Raises NothingToAsk if the agent's configuration leaves no way to query its readiness.
+    """
     if READY.startswith(config.http.block_endpoints):
         raise NothingToAsk(f"http_config.block_endpoints blocks {READY}")
     if config.addresses.http:
@@ -75,7 +94,7 @@ def client_settings(config: RuntimeConfig) -> dict[str, str]:
     https = [address for address in config.addresses.https if not address.unix]
     if not https:
         raise NothingToAsk("the agent has no HTTP API, and no port for HTTPS")
-    # The address is this container's own, and no secret is sent.
+    # Skipping TLS verification is safe: the address is this container's own, and no secret is sent.
     settings = {"CONSUL_HTTP_ADDR": _url("https", https[0]), "CONSUL_HTTP_SSL_VERIFY": "false"}
     if tls.verify_incoming:
         if not os.access(tls.key_file, os.R_OK):

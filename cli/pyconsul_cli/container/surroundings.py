@@ -1,4 +1,4 @@
-"""What a container can find out about how it was started."""
+"""Detects from inside a container how it was started: its network mode, volumes, capabilities, and Docker Swarm."""
 
 from __future__ import annotations
 
@@ -12,15 +12,16 @@ PROGRAMS = ("consul", "pyconsul")
 _ANONYMOUS_VOLUME = re.compile(r"/[0-9a-f]{64}/_data$")
 _CONTAINER_ID = re.compile(rb"/containers/([0-9a-f]{12})[0-9a-f]{52}/resolv\.conf ")
 _TASK_NAME = re.compile(r"name = \S+\.[0-9a-z]{25}\.")
-"""``SERVICE.SLOT.TASK.NETWORK``, as ``nslookup`` prints it."""
+"""The DNS name of a Docker Swarm task, ``SERVICE.SLOT.TASK.NETWORK``, in the output of ``nslookup``."""
 _DOCKER_DNS = "127.0.0.11"
 _CAP_SETGID, _CAP_SETUID = 6, 7
 
 
 def has_own_network(proc: Path = Path("/proc"), devices: Path = Path("/sys/class/net")) -> bool:
-    """False for the host's network, and when in doubt.
+    """Returns whether the container has its own network namespace instead of the host's. Returns False when in doubt.
 
-    A network namespace lists its Unix sockets. A host has named ones, at least its engine's, and a new namespace none.
+    /proc lists the Unix sockets of the network namespace. A host has named sockets, at least its container engine's,
+    whereas a new namespace has none. A hardware network device also indicates the host.
     """
     try:
         sockets = (proc / "net/unix").read_bytes().splitlines()[1:]
@@ -30,7 +31,7 @@ def has_own_network(proc: Path = Path("/proc"), devices: Path = Path("/sys/class
 
 
 def is_on_chosen_volume(path: str, proc: Path = Path("/proc")) -> bool:
-    """Whether it is on a mount that somebody has asked for, and not on a volume that the engine made for the image."""
+    """Returns whether ``path`` is on a mount that the user requested, not on an anonymous volume or the root mount."""
     rows = (line.split() for line in os.fsdecode((proc / "self/mountinfo").read_bytes()).splitlines())
     sources = {row[4].replace("\\040", " "): row[3] for row in rows}
     real = Path(os.path.realpath(path))
@@ -39,9 +40,11 @@ def is_on_chosen_volume(path: str, proc: Path = Path("/proc")) -> bool:
 
 
 def is_swarm_task(proc: Path = Path("/proc"), resolvers: Path = Path("/etc/resolv.conf")) -> bool:
-    """Docker's DNS knows every container by its ID, but a task of Swarm only while it is healthy, and by a task's name.
+    """Returns whether this container is a Docker Swarm task, judging by Docker's embedded DNS server.
 
-    False for a task that is on no overlay network, which has no such DNS.
+    That server resolves the ID of every ordinary container. It resolves a task's ID only while the task is healthy, and
+    a reverse lookup then gives a task name. A task that is on no overlay network has no such DNS server, and is not
+    detected.
     """
     container = _CONTAINER_ID.search((proc / "self/mountinfo").read_bytes())
     if container is None or _DOCKER_DNS.encode() not in resolvers.read_bytes().split():
@@ -51,7 +54,7 @@ def is_swarm_task(proc: Path = Path("/proc"), resolvers: Path = Path("/etc/resol
 
 
 def _nslookup(name: str) -> str:
-    """Unlike the C library, it does not answer from /etc/hosts."""
+    """Queries Docker's DNS server and returns the output of nslookup, which, unlike libc, ignores /etc/hosts."""
     import subprocess
 
     return subprocess.run(
@@ -60,7 +63,7 @@ def _nslookup(name: str) -> str:
 
 
 def may_change_user(proc: Path = Path("/proc")) -> bool:
-    """Root may not after ``--cap-drop ALL``."""
+    """Returns whether this process has CAP_SETUID and CAP_SETGID, which even root lacks after ``--cap-drop ALL``."""
     found = re.search(r"^CapEff:\s*(\w+)", (proc / "self/status").read_text(), re.MULTILINE)
     needed = 1 << _CAP_SETGID | 1 << _CAP_SETUID
     return found is None or int(found[1], 16) & needed == needed

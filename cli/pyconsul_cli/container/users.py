@@ -1,4 +1,4 @@
-"""How a process of root becomes another user's program: for the entry point, and as the command ``su-exec``."""
+"""Drops root privileges and executes a program as another user, for the entry point and the ``su-exec`` command."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ class User(NamedTuple):
 
 
 def find_user(name: str, group: str = "") -> User:
-    """By names or numbers; a number needs no entry in /etc/passwd. Raises CommandError for an unknown name."""
+    """Looks up a user, and optionally a group, by name or numeric ID.
+
+    A numeric ID needs no entry in /etc/passwd or /etc/group. Raises CommandError for an unknown name.
+    """
     name = name or str(os.getuid())
     entry = None
     with suppress(KeyError):
@@ -48,7 +51,10 @@ def find_user(name: str, group: str = "") -> User:
 
 
 def become(user: User, *, low_ports: bool = False) -> None:
-    """``low_ports``: programs that it runs may still listen on ports below 1024. Raises OSError."""
+    """Switches this process to the user's UID and groups, and sets HOME.
+
+    With ``low_ports``, the programs that it executes may still listen on ports below 1024. Raises OSError on failure.
+    """
     if low_ports:
         _libc("prctl", _PR_SET_KEEPCAPS, 1, 0, 0, 0)
     os.setgroups(user.groups)
@@ -60,7 +66,10 @@ def become(user: User, *, low_ports: bool = False) -> None:
 
 
 def _keep_only(capability: int) -> None:
-    """As an ambient capability: that of a file needs a root that can be written, and makes the loader ignore RPATH."""
+    """Drops all Linux capabilities but one, and makes that one ambient so that it survives ``exec``.
+
+    Setting it as a file capability would need a writable root file system, and make the loader ignore RPATH.
+    """
     import ctypes
 
     header, sets = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0), (ctypes.c_uint32 * 6)(*[1 << capability] * 3)
@@ -76,8 +85,8 @@ def _libc(function: str, *arguments: int) -> None:
 
 
 def execute(command: Sequence[str]) -> int:
-    """The program takes this process's place. If it cannot, returns the exit code that a shell has for that."""
-    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, which the program would inherit
+    """Replaces this process with ``command``. If that fails, returns the exit code that a shell would: 126 or 127."""
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these signals, and the program would inherit that.
         signal.signal(number, signal.SIG_DFL)
     try:
         try:
@@ -85,7 +94,7 @@ def execute(command: Sequence[str]) -> int:
         except OSError as error:
             if error.errno != errno.ENOEXEC:
                 raise
-            os.execv("/bin/sh", ["sh", "-c", 'exec "$@"', "sh", *command])  # a script without #!
+            os.execv("/bin/sh", ["sh", "-c", 'exec "$@"', "sh", *command])  # The shell runs a script without a #! line.
     except OSError as error:
         print(f"{command[0]}: {errno_text(error)}", file=sys.stderr)
         return NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
