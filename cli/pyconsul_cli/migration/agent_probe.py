@@ -1,4 +1,8 @@
-"""Tries servers the way a client agent does: gossip with its key, and RPC with its TLS and ``auto_encrypt``."""
+"""Tests before a migration whether the client agents will be able to use the new servers.
+
+The probes act like a client agent: they gossip with its key, and make RPC calls with its TLS and ``auto_encrypt``
+settings.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +40,11 @@ PLAIN_RPC = b"\x00"
 NAME_ONE = "name an agent's certificate by -agent-cert and -agent-key"
 NODE = "pyconsul-migrate"
 ANY_TRUST_DOMAIN = "11111111-2222-3333-4444-555555555555.consul"
-"""Agents ask for a certificate before they know the trust domain."""
+"""A placeholder SPIFFE trust domain, since agents request a certificate before they know the real one."""
 
 
 class AgentFiles(NamedTuple):
-    """The TLS files of a client agent, as far as the operator has named them."""
+    """The paths of a client agent's TLS files. A path is empty if the operator did not give it."""
 
     ca: str = ""
     certificate: str = ""
@@ -48,7 +52,10 @@ class AgentFiles(NamedTuple):
 
 
 def silent_members(members: dict[str, ClusterMember], key: str) -> list[str]:
-    """Those that do not answer a gossip ping, which changes nothing at them. ``key``: empty without encryption."""
+    """Returns the members whose gossip port does not answer a UDP ping or accept a TCP connection.
+
+    A ping does not change a member's state. ``key`` is the gossip key, or "" without encryption.
+    """
     security = Security(os.urandom, Keyring([parse_key(key)]) if key else None, verify_incoming=False)
 
     def answers(name: str) -> bool:
@@ -56,11 +63,12 @@ def silent_members(members: dict[str, ClusterMember], key: str) -> list[str]:
         with socket.socket(_family(member), socket.SOCK_DGRAM) as udp:
             udp.settimeout(PING_TIMEOUT_SECONDS)
             for number in range(1, PINGS + 1):
-                with suppress(OSError, DecodeError):  # counts as no answer
+                with suppress(OSError, DecodeError):  # A network error or an undecodable reply counts as no answer.
                     ping = encode_packet([Ping(name, number).encode()], security, False, False)
                     udp.sendto(ping, (member.host, member.port))
                     if any(isinstance(each, Ack) for each in decode_packet(udp.recv(RECEIVED_MAX), security).messages):
-                        socket.create_connection((member.host, member.port), TIMEOUT_SECONDS).close()  # joins use TCP
+                        # Joining uses TCP, so check that the TCP port is open as well.
+                        socket.create_connection((member.host, member.port), TIMEOUT_SECONDS).close()
                         return True
         return False
 
@@ -69,10 +77,13 @@ def silent_members(members: dict[str, ClusterMember], key: str) -> list[str]:
 
 
 class RpcProbe:
-    """Calls each new server as an agent of the old cluster would."""
+    """A probe that makes RPC calls to each new server, as a client agent of the old cluster would."""
 
     def __init__(self, old: ClusterView, new: ClusterView, files: AgentFiles, other_ca_files: list[str]) -> None:
-        """``other_ca_files``: may hold the CA of the old servers."""
+        """Derives the agents' TLS requirements from the old cluster's settings.
+
+        ``other_ca_files`` names further files in which to look for the CA of the old servers.
+        """
         self._old, self._new, self._files = old, new, files
         settings = old.settings
         self._datacenter: str = settings.get("datacenter", "")
@@ -87,9 +98,10 @@ class RpcProbe:
         self._ca_files = [*other_ca_files, *_ca_files(old), *_ca_files(new)]
 
     def run(self, token: str, has_old_state: bool = False) -> Verdict:
-        """``has_old_state``: the new servers have the old CA, so they must accept what the old servers have signed.
+        """Calls each new server, with and without TLS as the agents would, and returns the problems found.
 
-        Raises ConfigError for files that cannot be used.
+        ``has_old_state`` says that the old cluster's state, including its CA, has been restored on the new servers.
+        They must then accept certificates that the old servers have signed. Raises ConfigError for unusable TLS files.
         """
         verdict = Verdict()
         for name, server in sorted(self._new.servers.items()):
@@ -112,7 +124,7 @@ class RpcProbe:
         return verdict
 
     def _compare_ca_files(self) -> Verdict:
-        """Without an agent's certificate to try, the new servers have to trust every CA that the old ones do."""
+        """Checks that the new servers trust every CA that the old ones do, for when no agent certificate is at hand."""
         paths = _ca_files(self._old), _ca_files(self._new)
         old, new = ({each for path in some for each in _certificates_in(path)} for some in paths)
         if old and new and (paths[0] != paths[1] or (_is_here(self._old.itself) and _is_here(self._new.itself))):
@@ -123,7 +135,10 @@ class RpcProbe:
         return Verdict(losses=[f"it is unknown whether the new servers accept the agents' certificates: {NAME_ONE}"])
 
     def _try_tls(self, server: ClusterMember, token: str, has_old_state: bool) -> None:
-        """Raises OSError, PeerError."""
+        """Calls a server over TLS with each kind of client certificate that the agents may present.
+
+        Raises OSError or PeerError if a handshake or a call fails.
+        """
         context = self._agent_context(server)
         with _connection(server, CERTIFICATE_PROTOCOL, context, self._server_name):
             pass  # the handshake verifies the server
@@ -150,7 +165,10 @@ class RpcProbe:
                 raise PeerError(f"it does not accept the agent's certificate: compare ca_file ({error})") from error
 
     def _agent_context(self, server: ClusterMember) -> ssl.SSLContext:
-        """Trusts what the agents trust: the named CA, or else only the issuer of the old servers' certificate."""
+        """Returns a TLS context that verifies servers as the client agents do.
+
+        It trusts the CA in -agent-ca-file, or else only the issuer of the old servers' certificate.
+        """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.check_hostname = bool(self._old.settings.get(f"{RPC_TLS}verify_server_hostname"))
@@ -171,14 +189,17 @@ class RpcProbe:
                 f"its certificate is of another CA ({_short(new.issuer)}) than that of the old servers: if "
                 "the agents' ca_file is good for both, name it by -agent-ca-file"
             )
-        # Without the CA, the certificates stand for themselves: the handshake still checks names and validity.
+        # If no CA file is found, trust the server's own certificate. The handshake still checks its names and validity.
         anchors = [each for path in self._ca_files for each in _certificates_in(path) if _has_signed(each, old)]
         der = serialization.Encoding.DER
         context.load_verify_locations(cadata=b"".join(each.public_bytes(der) for each in anchors or [new]))
         return context
 
     def _sign(self, server: ClusterMember, token: str) -> tuple[str, set[x509.Certificate]]:
-        """What ``auto_encrypt`` gets: a certificate with its key, in PEM, and the server's CAs. Raises PeerError."""
+        """Requests a client certificate from a server, as an agent with ``auto_encrypt`` does.
+
+        Returns the certificate and its key as one PEM text, and the server's CAs. Raises PeerError on failure.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
         uri = x509.UniformResourceIdentifier(SpiffeId(AGENT, self._datacenter, NODE).uri(ANY_TRUST_DOMAIN))
         builder = x509.CertificateSigningRequestBuilder(x509.Name([]))
@@ -200,7 +221,7 @@ class RpcProbe:
 def _connection(
     server: ClusterMember, first_byte: int = 0, context: ssl.SSLContext | None = None, name: str | None = None
 ) -> Iterator[socket.socket]:
-    """To a server's RPC port; with a ``context``, TLS after the first byte. Raises OSError."""
+    """Connects to a server's RPC port. With a ``context``, sends ``first_byte`` and then starts TLS. Raises OSError."""
     with socket.create_connection((server.host, server.rpc_port), TIMEOUT_SECONDS) as plain:
         if context is None:
             yield plain
@@ -211,7 +232,7 @@ def _connection(
 
 
 def _call(connection: socket.socket, method: str, argument: dict[str, Any]) -> Any:
-    """Raises OSError, PeerError."""
+    """Makes one msgpack RPC call and returns its result. Raises OSError or PeerError on failure."""
     connection.sendall(pack({"ServiceMethod": method, "Seq": 1}) + pack(argument))
     reader = ValueReader(REPLY_BYTES_MAX, 2)
     while not reader.is_complete():
@@ -225,7 +246,7 @@ def _call(connection: socket.socket, method: str, argument: dict[str, Any]) -> A
 
 
 def _certificate_of(server: ClusterMember) -> x509.Certificate:
-    """Unverified. Raises OSError."""
+    """Fetches the TLS certificate of a server's RPC port, without verifying it. Raises OSError on failure."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with _connection(server, CERTIFICATE_PROTOCOL, context) as secure:
@@ -234,7 +255,7 @@ def _certificate_of(server: ClusterMember) -> x509.Certificate:
 
 
 def _ca_files(cluster: ClusterView) -> list[str]:
-    """The paths on its servers, one of which may be this host."""
+    """Returns the paths of the CA files that a cluster's servers use. They may exist here, if this host is a server."""
     file, folder = (cluster.settings.get(f"{RPC_TLS}{key}") for key in ("ca_file", "ca_path"))
     return [file] if file else [str(path) for path in Path(folder).glob("*")] if folder else []
 
@@ -243,11 +264,11 @@ def _certificates_in(path: str) -> list[x509.Certificate]:
     try:
         return _certificates(Path(path).read_bytes()) if Path(path).is_file() else []
     except OSError:
-        return []  # the file is not for this user
+        return []  # This user may not read the file.
 
 
 def _certificates(pem: bytes) -> list[x509.Certificate]:
-    """Those that can be read: servers skip the others, too."""
+    """Parses the certificates in PEM data, skipping invalid blocks as the servers do."""
     found = []
     for block in blocks(pem):
         with suppress(ValueError):
@@ -264,7 +285,7 @@ def _has_signed(authority: x509.Certificate, certificate: x509.Certificate) -> b
 
 
 def _issuer(certificate: x509.Certificate) -> tuple[x509.Name, list[bytes | None]]:
-    """Its name, and the ID of its key."""
+    """Returns the name and the key ID of the CA that issued a certificate."""
     values = [each.value for each in certificate.extensions]
     return certificate.issuer, [each.key_identifier for each in values if isinstance(each, x509.AuthorityKeyIdentifier)]
 
@@ -279,7 +300,7 @@ def _names(certificate: x509.Certificate) -> list[str]:
 
 
 def _is_here(server: ClusterMember) -> bool:
-    """Whether it runs on this host."""
+    """Returns whether the server's address belongs to this host."""
     try:
         socket.create_server((server.host, 0), family=_family(server)).close()
     except OSError:

@@ -1,7 +1,7 @@
-"""Joins the client agents to the new servers, and finds out whose calls arrive there.
+"""Joins the client agents to the new servers, and confirms that each agent's RPC calls reach them.
 
-An agent that learns of a new server compares its node in the catalog with its own, within seconds, and corrects it. So
-each node gets a mark in its metadata before: when that is gone, the agent has read and written by RPC.
+An agent that learns of a new server runs anti-entropy within seconds, which corrects its node in the catalog. So a
+marker is first added to each node's metadata. When the marker disappears, that agent has read and written by RPC.
 """
 
 from __future__ import annotations
@@ -21,22 +21,22 @@ from pyconsul_cli.migration.diff import STEPS_MAX
 
 MARK = "pyconsul-migrate"
 SEGMENT = "consul-network-segment"
-"""Every agent writes this into its node's metadata, and servers do not."""
+"""A node metadata key that each agent writes when it syncs. A node that only the servers have registered lacks it."""
 AT_ONCE = 32
 POLL_SECONDS = 0.1
 JOIN_TIMEOUT_SECONDS = 30.0
 PATIENCE_SECONDS = 45.0
-"""How long to wait for one more agent. One whose sync has failed tries again within 30 s."""
+"""How long to keep waiting after the last agent has moved. An agent whose sync has failed retries within 30 s."""
 
 
 def is_synced(node: Mapping[str, Any]) -> bool:
-    """Whether its agent was the last to write this node of the catalog."""
+    """Returns whether a catalog node was last written by its own agent, and not by a server or the migration."""
     meta = node.get("Meta") or {}
     return SEGMENT in meta and MARK not in meta
 
 
 def mark_nodes(target: Client, agents: Collection[str]) -> None:
-    """Raises ClientError."""
+    """Adds a marker to the agents' node metadata, which each agent removes at its next sync. Raises ClientError."""
     steps = [
         {"Node": {"Verb": "set", "Node": {**node, "Meta": {**node["Meta"], MARK: "waiting"}}}}
         for node in target.get("/v1/catalog/nodes").json_objects()
@@ -47,10 +47,12 @@ def mark_nodes(target: Client, agents: Collection[str]) -> None:
 
 
 def join_members(target: Settings, members: Mapping[str, ClusterMember]) -> tuple[list[float], dict[str, str]]:
-    """Returns the times at which members joined, and the last error for each of the others.
+    """Makes the target server join each of the members, with retries.
 
-    Each is joined explicitly, since gossip may take half a minute in a small cluster. An agent is refused until it
-    knows that the old servers are gone.
+    Returns the times of the successful joins, and the last error for each member that did not join.
+
+    Each member is joined explicitly, since gossip may take half a minute in a small cluster. The join of an agent is
+    refused until the agent knows that the old servers are gone.
     """
     times: list[float] = []
     errors = dict.fromkeys(members, "")
@@ -79,10 +81,13 @@ def join_members(target: Settings, members: Mapping[str, ClusterMember]) -> tupl
 
 
 def await_calls(target: Client, new: ClusterView, agents: Mapping[str, ClusterMember], old_api: Settings) -> set[str]:
-    """Returns the agents of which no call has arrived. ``old_api``: where the old servers served HTTP."""
+    """Waits until each agent has made an RPC call to the new servers, and returns the agents that did not in time.
+
+    ``old_api`` has the settings of the old servers' HTTP API, which are also used to query agents directly.
+    """
     waiting, deadline = set(agents), time.monotonic() + PATIENCE_SECONDS
     while True:
-        with suppress(ClientError):  # as during an election: nobody has arrived meanwhile
+        with suppress(ClientError):  # After an error, such as during an election, keep polling.
             for node in target.get("/v1/catalog/nodes").json_objects():
                 if (name := node["Node"]) not in waiting:
                     continue
@@ -96,9 +101,12 @@ def await_calls(target: Client, new: ClusterView, agents: Mapping[str, ClusterMe
 
 
 def _knows_leader(agent: Settings, new: ClusterView) -> bool:
-    """For an agent that may not write its node: it answers this by a call to a server."""
+    """Returns whether a client agent names one of the new servers as the leader.
+
+    The agent needs an RPC call to answer. So this confirms the move of an agent whose token may not write its node.
+    """
     if any(agent.host == server.host for server in new.servers.values()):
-        return False  # the server might answer
+        return False  # On a shared host, the answer might come from the server instead of the agent.
     agent.token = ""
     with Client(agent) as client:
         client.timeout_s = OTHER_HOST_TIMEOUT_SECONDS

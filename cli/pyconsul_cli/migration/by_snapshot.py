@@ -1,4 +1,7 @@
-"""Moves the whole state by a snapshot. Writes to the source meanwhile are lost, so the duration is reported."""
+"""``pyconsul migrate -snapshot``: moves a cluster's whole state by saving a snapshot and restoring it on the target.
+
+Writes to the source during the transfer do not reach the target, so the command reports how long the transfer took.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,10 @@ from pyconsul_cli.temporary_file import temporary_file
 
 
 async def move(context: Context, source: Settings, target: Settings) -> int:
-    """Raises ClientError, CommandError."""
+    """Replaces the target's state with a snapshot of the source, compares both, and returns the exit code.
+
+    Raises CommandError if the checks or the user refuse the move, and ClientError if a request fails.
+    """
     verdict = _check(source, target)
     verdict.report(context)
     if context.flags.boolean("check"):
@@ -57,7 +63,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
 
 
 async def _data_of(target: ClusterClient) -> list[str]:
-    """The amounts of what somebody has stored there."""
+    """Describes the user data on the target that a restore would replace, as in ``["12 keys", "3 services"]``."""
     counts = {
         "keys": len((await target.read()).keys),
         "services": await target.count_services(),
@@ -67,7 +73,11 @@ async def _data_of(target: ClusterClient) -> list[str]:
 
 
 def _check(source: Settings, target: Settings) -> Verdict:
-    """The old servers stay. So only a state that an older Consul cannot restore is refused, and the rest is named."""
+    """Checks what a migration by snapshot would lose, and whether it is possible.
+
+    The old servers keep running, so the only blocker is a state that an older Consul may be unable to restore. All
+    other problems are reported as losses.
+    """
     with Client(source) as old_client, Client(target) as new_client:
         try:
             old, new = inspect_cluster(old_client), inspect_cluster(new_client)
@@ -89,7 +99,7 @@ def _check(source: Settings, target: Settings) -> Verdict:
 
 
 async def _transfer_in_thread(context: Context, old: Client, new: Client, printed: Container[str] = ()) -> None:
-    """Cancellation aborts the thread's requests, too."""
+    """Copies a snapshot from ``old`` to ``new`` in a worker thread. Cancellation aborts the thread's requests."""
     try:
         await asyncio.to_thread(_transfer, context, old, new, printed)
     except asyncio.CancelledError:

@@ -1,4 +1,4 @@
-"""What a cluster tells about itself over HTTP: its settings, members and gossip keys."""
+"""Reads a cluster's settings, members and gossip keys over HTTP, for the checks and the cutover of a migration."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ OTHER_HOST_TIMEOUT_SECONDS = 3.0
 
 
 class ClusterMember(NamedTuple):
-    """``port``: of the gossip. ``rpc_port``: 0 for a client agent. ``build``: its tag of this name."""
+    """The addresses and the version of a gossip member.
+
+    ``port`` is the gossip port, and ``rpc_port`` is 0 for a client agent. ``build`` is the gossip tag with the version.
+    """
 
     host: str
     port: int
@@ -63,7 +66,10 @@ class ClusterMember(NamedTuple):
 
 @dataclass(slots=True)
 class ClusterView:
-    """A cluster as its agent ``name`` sees it. ``servers`` and ``agents``: the live servers and client agents."""
+    """A cluster's settings and members, as reported by the agent ``name``.
+
+    ``servers`` and ``agents`` hold the alive servers and client agents, by node name.
+    """
 
     url: str
     name: str
@@ -78,7 +84,11 @@ class ClusterView:
 
 
 class GossipKeys(NamedTuple):
-    """``primary``: the keys that members encrypt with, as far as known. ``everywhere``: those that all members have."""
+    """The gossip encryption keys that are installed in a LAN pool.
+
+    ``primary`` holds the keys that members encrypt with, or all keys if the agent does not report that. ``everywhere``
+    holds the keys that every member has.
+    """
 
     keys: set[str]
     primary: set[str]
@@ -86,7 +96,7 @@ class GossipKeys(NamedTuple):
 
 
 def inspect_cluster(client: Client) -> ClusterView:
-    """Raises ClientError."""
+    """Asks an agent for its configuration and its cluster's members. Raises ClientError on failure."""
     itself = client.get("/v1/agent/self").json_object()
     if not {"Config", "Member"} <= itself.keys():
         raise AnswerError(f"{url_of(client.settings)} does not answer as an agent does")
@@ -117,9 +127,9 @@ def _member(member: dict[str, Any]) -> ClusterMember:
 
 
 def gossip_keys(client: Client) -> GossipKeys:
-    """The LAN keyring; empty without encryption. Retries, since a gossip query may miss a member by chance.
+    """Returns the keys of the LAN gossip pool; there are none if gossip is not encrypted.
 
-    Raises ClientError.
+    The request is retried, since a gossip query may miss a member by chance. Raises ClientError if it still fails.
     """
     for left in reversed(range(KEYRING_TRIES)):
         response = client.request("GET", "/v1/operator/keyring", (("local-only", "true"),))
@@ -137,13 +147,16 @@ def gossip_keys(client: Client) -> GossipKeys:
 
 
 def authorize(client: Client, resources: Iterable[str], agent: str = "") -> Answer:
-    """Asks whether the token may write each. Raises ClientError."""
+    """Asks the agent whether the client's token has write access to each ACL resource. Raises ClientError."""
     checks = [{"Resource": each, "Access": "write", "Segment": agent if each == "agent" else ""} for each in resources]
     return client.request("POST", "/v1/internal/acl/authorize", body=json.dumps(checks).encode())
 
 
 def require_permissions(client: Client, resources: Iterable[str], agent: str = "") -> None:
-    """Raises CommandError unless the token may write each, or ClientError."""
+    """Checks that the client's token has write access to each ACL resource.
+
+    Raises CommandError if it does not, and ClientError if the request fails.
+    """
     response = authorize(client, resources, agent)
     results = () if response.status == ACL_DISABLED else response.expect_ok().json_objects()
     if lacking := [each["Resource"] for each in results if not each["Allow"]]:
@@ -154,13 +167,13 @@ def require_permissions(client: Client, resources: Iterable[str], agent: str = "
 
 
 def voters(client: Client) -> set[str]:
-    """Raises ClientError."""
+    """Returns the node names of the Raft voters. Raises ClientError on failure."""
     servers = client.get("/v1/operator/raft/configuration").json_object()["Servers"]
     return {server["Node"] for server in servers if server["Voter"]}
 
 
 def at_host(settings: Settings, host: str) -> Settings:
-    """The same settings for another host."""
+    """Returns a copy of the connection settings that points at another host, with the same port."""
     found = copy(settings)
     found.host = host
     found.authority = host if settings.port is None else join_host_port(host, settings.port)

@@ -1,4 +1,7 @@
-"""The source or the target of a migration, through its HTTP API alone: it may be Consul or pyconsul."""
+"""Reads and writes the keys of a migration's source or target.
+
+Only the HTTP API is used, so either cluster may be Consul or pyconsul.
+"""
 
 from __future__ import annotations
 
@@ -27,15 +30,16 @@ FILTERED = "x-consul-results-filtered-by-acls"
 FIRST_TOKENS = ("Initial Management Token", "Master Token")
 """The descriptions that servers give to the token of ``acl.tokens.initial_management``."""
 REPLACEMENT_CHARACTER = "\ufffd"
-"""Replaces invalid UTF-8 in JSON."""
+"""The character that JSON responses contain in place of invalid UTF-8."""
 
 
 @dataclass(slots=True)
 class Listing:
-    """A cluster's keys below a prefix.
+    """A cluster's keys below a prefix, as one read returned them.
 
-    ``index``: for the next blocking query. ``mark``: the marker key of a migration to this cluster. ``locked``: the
-    number of locked keys. ``temporary``: how many of them are ephemeral, and so not in ``keys``.
+    ``index`` is the index for the next blocking query. ``mark`` is the marker key that a migration into this cluster
+    has written, if any. ``locked`` counts the locked keys. ``temporary`` counts the locked keys that are deleted with
+    their session; these are left out of ``keys``.
     """
 
     keys: dict[str, Pair]
@@ -46,7 +50,7 @@ class Listing:
 
 
 class ClusterClient:
-    """``prefix``: of the keys that are copied."""
+    """An asynchronous HTTP client for the source or the target of a migration of the keys below ``prefix``."""
 
     def __init__(self, settings: Settings, prefix: str) -> None:
         self.settings = settings
@@ -55,13 +59,16 @@ class ClusterClient:
         self._transport = LoopTransport(settings)
         self._requests = Requests(self._transport, timeout_s=TIMEOUT_SECONDS)
         self._temporary: dict[str, bool] = {}
-        """By session: whether its behavior is ``delete``."""
+        """Whether each known session has the behavior ``delete``, by session ID."""
 
     async def close(self) -> None:
         await self._transport.close()
 
     async def require_access(self, access: str) -> None:
-        """Raises ClientError unless the token has this access to all keys: ACL-filtered listings look complete."""
+        """Checks that the token has ``access`` to the key prefix and may read sessions; raises ClientError if not.
+
+        Without this check, a listing that ACLs have filtered would look complete.
+        """
         checks = [
             {"Resource": "key", "Access": access, "Segment": self._prefix},
             {"Resource": "session", "Access": "read", "Segment": ""},
@@ -80,8 +87,9 @@ class ClusterClient:
             raise ClientError(f"the token for {self.url} lacks rights: {' '.join(rules)}")
 
     async def may_hide_keys(self) -> bool:
-        """Whether ACLs may leave keys out of a listing without a sign: Consul gives none before 1.11, or without a
-        token.
+        """Returns whether ACLs may silently leave keys out of a listing.
+
+        Consul does not report such filtering before version 1.11, or to requests without a token.
         """
         check = encode([{"Resource": "key", "Access": "write-prefix", "Segment": self._prefix}])
         send = self._requests.send
@@ -90,7 +98,7 @@ class ClusterClient:
             return False
         if not self.settings.token:
             return True
-        # This kind came with the same version. Unlike the version, it can be asked for without any permissions.
+        # Detect Consul 1.11 by the config entry kind that it introduced. Unlike the version, that needs no permissions.
         try:
             await send("GET", "/v1/config/exported-services", retry_s=0.0)
         except StatusError:
@@ -98,7 +106,7 @@ class ClusterClient:
         return False
 
     async def read(self, after: int = 0) -> Listing:
-        """A consistent read of all keys; with ``after``, a blocking query on that index."""
+        """Lists the keys below the prefix by a consistent read, or with ``after`` by a blocking query on that index."""
         query = [("recurse", "")] if after else [("recurse", ""), ("consistent", "")]
         response = await self._requests.changed(f"/v1/kv/{self._prefix}", query, after, WAIT_SECONDS)
         if response.headers.get(FILTERED) == "true":
@@ -120,7 +128,7 @@ class ClusterClient:
         )
 
     async def _temporary_sessions(self, pairs: list[Pair]) -> set[str]:
-        """The sessions whose keys are deleted when they are invalidated."""
+        """Returns the IDs of the sessions whose keys are deleted when the session ends."""
         if any(pair.session and pair.session not in self._temporary for pair in pairs):
             for session in await self.sessions():
                 self._temporary[session["ID"]] = session.get("Behavior") == "delete"
@@ -130,12 +138,12 @@ class ClusterClient:
         return objects(await self._requests.read("/v1/session/list"))
 
     async def count_services(self) -> int:
-        """Without that of the servers. Those that ACLs hide count as one."""
+        """Counts the registered services other than ``consul``. Any that ACLs hide count as one in total."""
         response = await self._requests.read("/v1/catalog/services")
         return len(response.json_object().keys() - {"consul"}) + (response.headers.get(FILTERED) == "true")
 
     async def count_other_tokens(self) -> int:
-        """Without those of every new cluster, and the one in use."""
+        """Counts the ACL tokens other than the anonymous token, the initial management token and the client's own."""
         response = await self._requests.send("GET", "/v1/acl/tokens", refused=ACL_DISABLED)
         if response.status == ACL_DISABLED:
             return 0
@@ -144,13 +152,17 @@ class ClusterClient:
         return sum(token["Description"] not in FIRST_TOKENS for token in tokens)
 
     async def write(self, changes: Changes, source: str) -> None:
-        """Writes one of ``batches``. ``source``: the source's URL, for the marker."""
-        # Rewriting an unchanged key keeps its index, so the marker changes each time.
+        """Writes one batch from ``diff.batches`` in a transaction, together with the migration's marker key.
+
+        ``source`` is the source cluster's URL, which the marker records.
+        """
+        # The marker's flags hold the current time, because rewriting an unchanged key would not advance its index.
         mark = Pair(self._prefix + MARKER, marker_value(source), time.time_ns())
         steps = [_step("set", pair.key, pair) for pair in (*changes.written, mark)]
         body = msgspec.json.encode([*steps, *(_step("delete", key) for key in changes.deleted)])
         if len(body) > TRANSACTION_BYTES_MAX:
-            # A single large value. Its key fits into a URL path: otherwise only a transaction could have written it.
+            # The batch is one value that is too large for a transaction, so write it by a PUT. Its key must be valid in
+            # a URL path, since the source cannot have received the value in a transaction either.
             [pair] = changes.written
             flags = [("flags", str(pair.flags))]
             await self._requests.send(

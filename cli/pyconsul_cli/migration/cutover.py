@@ -1,10 +1,10 @@
-"""The cutover of a cluster with its client agents: no write is lost, and no lock is held twice.
+"""Moves a cluster's state and client agents to new servers, so that no write is lost and no lock is held twice.
 
 Consul has no read-only mode. But a server that leaves its cluster drains for some seconds, and rejects writes
-meanwhile. So the old servers leave:
+meanwhile. So the cutover makes the old servers leave:
 
-1. The followers, one at a time. The leader has all data, and continues alone.
-2. The leader. The agents drop it, and once it rejects writes, its snapshot is restored on the new servers.
+1. The followers leave one at a time. The leader has all data, and continues alone.
+2. The leader leaves, and the agents stop using it. Once it rejects writes, its snapshot is restored on the new servers.
 
 Then the new servers join the agents, which fail over to them. Until then, a rollback is possible: restart the old
 servers, the leader first.
@@ -49,27 +49,31 @@ POLL_SECONDS = 0.05
 TRIES = 3
 RETRY = RetryPolicy(1.0)
 LATE_SECONDS = 0.1
-"""A write that was in flight when the leader began to reject writes has reached its log by then."""
+"""The time that in-flight writes get to reach the old leader's log after it has begun to reject writes."""
 QUIET_SECONDS = 0.3
 EARLY_SECONDS = 2.5
-"""A state that takes longer to copy is not copied speculatively."""
+"""The longest copy time for which the state is copied speculatively, before the old leader rejects writes."""
 DRAIN_SHARE = 0.45
 """The fraction of the leader's drain time that one copy may take: a write in flight may force a second copy."""
 GRACE_SECONDS = 45.0
-"""A new leader keeps the nodes of absent agents for a grace period of a minute, and the agents need some time to
-join.
+"""The time limit for the final copy of the state.
+
+A new leader keeps the nodes of absent agents for a minute, and the agents need the rest of that minute to join.
 """
 LEAVING_SECONDS, OURS_LEAVES_SECONDS = 4.0, 1.0
-"""How long a leader still accepts writes after its agents have dropped it: Consul's, and pyconsul's."""
+"""How long a leaving leader still accepts writes after the agents have stopped using it, in Consul and in pyconsul."""
 TRANSFER_SINCE = (1, 15)
-"""Consul's API can transfer leadership since then."""
+"""The first version of Consul whose API can transfer leadership."""
 REAPING_SECONDS = 90.0
-"""A leader of Consul has reaped the nodes of unknown agents by then."""
+"""The longest time to wait for a Consul leader to remove the nodes of unknown agents from its catalog."""
 STALE = (("stale", ""),)
 
 
 def cut_over(context: Context, source: Settings, target: Settings) -> int:
-    """Raises ClientError, CommandError."""
+    """Runs ``migrate -agents``: checks both clusters, asks for confirmation, and moves the state and the agents.
+
+    Returns the exit code. Raises CommandError if the move is refused or given up, and ClientError if a request fails.
+    """
     flags = context.flags
     source = _leader_of(source)
     with Client(source) as old, Client(target) as new:
@@ -93,19 +97,22 @@ def cut_over(context: Context, source: Settings, target: Settings) -> int:
 
 
 def _leader_of(source: Settings) -> Settings:
-    """The leader's HTTP API, if it is at the same port and can be asked from here; else ``source``."""
+    """Returns the settings for the source leader's HTTP API, or ``source`` if it is not reachable on the same port."""
     with Client(source) as client:
         cluster = inspect_cluster(client)
         leader = client.get("/v1/status/leader").json()
     for name, server in cluster.servers.items():
         if server.rpc_address == leader and name != cluster.name:
-            with suppress(ClientError):  # the preflight checks say which server to name
+            with suppress(ClientError):  # If this fails, the preflight checks ask the user for the leader's address.
                 return _api_of(source, name, server.host)
     return source
 
 
 def _api_of(settings: Settings, name: str, host: str) -> Settings:
-    """The settings for another server. Raises ClientError unless it is that one which answers."""
+    """Returns the connection settings for the server ``name`` at ``host``.
+
+    Raises ClientError if there is no response, or if a different agent answers there.
+    """
     with Client(at_host(settings, host)) as client:
         client.timeout_s = OTHER_HOST_TIMEOUT_SECONDS
         if (found := client.get("/v1/agent/self").json_object()["Config"]["NodeName"]) != name:
@@ -114,6 +121,8 @@ def _api_of(settings: Settings, name: str, host: str) -> Settings:
 
 
 class _Cutover:
+    """One run of a cutover, which makes the old servers leave, copies their state, and moves the client agents."""
+
     def __init__(self, context: Context, old: Client, new: Client, cluster: ClusterView, target: ClusterView) -> None:
         self._context = context
         self._old = old
@@ -121,15 +130,19 @@ class _Cutover:
         self._cluster = cluster
         self._target = target
         self._program, self._new_program = ("pyconsul", "consul") if cluster.itself.is_ours else ("consul", "pyconsul")
-        """The commands that the old and the new servers run."""
+        """The program names of the old and the new servers, for the instructions that are printed to the user."""
         self._can_transfer = target.itself.release >= TRANSFER_SINCE
         self._left: list[str] = []
         """The servers that were told to leave, in the order in which they can be restarted."""
         self._warnings: set[str] = set()
         self._grace_from = 0.0
-        """Since then, the target's leader keeps the nodes of absent agents."""
+        """The start of the period in which the target's leader does not reap the nodes of absent agents."""
 
     def run(self, probe: RpcProbe, reported: Verdict) -> int:
+        """Performs the cutover and returns the exit code. If it fails midway, prints how to recover.
+
+        ``reported`` holds the warnings that the user has seen already, which are not printed again.
+        """
         self._warnings.update(reported.notes, reported.losses)
         name = self._cluster.name
         others = sorted(self._cluster.servers.keys() - {name})
@@ -165,21 +178,27 @@ class _Cutover:
         return 0
 
     def _update_agents(self) -> None:
-        """Some may have come or left since the checks. Those that have failed since are still expected."""
+        """Refreshes the list of client agents to move, since some may have joined or left after the preflight checks.
+
+        Agents that have failed in the meantime stay in the list.
+        """
         now = inspect_cluster(self._old)
         failed = {name: agent for name, agent in self._cluster.agents.items() if name in now.failed}
         self._cluster.agents = failed | now.agents
 
     def _move_agents(self, begun: float, leaving: _Leaving) -> list[str]:
-        """Returns those of which no call has arrived. ``begun``: when they began to drop the old leader."""
+        """Joins the client agents to the new servers, and returns the agents that were not seen to reach them.
+
+        ``begun`` is the time at which the agents began to stop using the old leader.
+        """
         agents = self._cluster.agents
         times, errors = join_members(self._new.settings, agents)
         times = times or [time.monotonic()]
         for name, error in sorted(errors.items())[:1]:
             self._context.err(one_line(f"{name} does not follow: {error}"))
-        # Gossip may miss the new leader, which would reap the agents' nodes.
+        # Join the other new servers too. If gossip about the agents missed the leader, it would reap their nodes.
         join_members(self._new.settings, self._target.servers)
-        # The old leader's services would be listed as healthy until the new leader reaps the node.
+        # Deregister the old leader, or its services would be listed as healthy until the new leader reaps the node.
         self._new.put("/v1/catalog/deregister", body=json.dumps({"Node": self._cluster.name}).encode())
         joined = {name: agent for name, agent in agents.items() if name not in errors}
         missing = sorted({*errors, *await_calls(self._new, self._target, joined, self._old.settings)})
@@ -217,7 +236,7 @@ class _Cutover:
         )
 
     def _dry_run(self) -> None:
-        """A dry run: copies once while the source is up, to measure how long it takes."""
+        """Copies the state once while the source still serves, and raises CommandError if that takes too long."""
         drain_seconds = parse_duration(self._cluster.settings.get("performance.leave_drain_time", "5s")) / SECOND
         with temporary_file() as file:
             begun = time.monotonic()
@@ -244,7 +263,11 @@ class _Cutover:
         )
 
     def _try_copy(self, probe: RpcProbe) -> None:
-        """Tries the new servers with the old state, which has its own tokens. They may need a moment to use its CA."""
+        """Repeats the checks of the new servers once they have the old cluster's state, with its tokens and its CA.
+
+        The checks are retried, since the servers may need a moment to switch to that CA. Raises CommandError if a
+        blocker remains.
+        """
         for _ in range(TRIES):
             blockers = compare_servers(self._old.settings, self._new.settings, self._cluster, self._target).blockers
             blockers += probe.run(self._old.settings.token, has_old_state=True).blockers
@@ -271,10 +294,10 @@ class _Cutover:
         _until(is_removed)
 
     def _copy(self, leaving: _Leaving) -> float:
-        """Returns once the target has every acknowledged write. The result is when the agents began to drop the leader.
+        """Copies the leaving leader's state to the target, until the target has every acknowledged write.
 
-        They do so seconds before it rejects writes. So a small state is copied as soon as writes pause; often, nothing
-        changes after that.
+        Returns the time at which the agents began to stop using the leader. They do so seconds before the leader
+        rejects writes. So a small state is copied as soon as writes pause; often, nothing changes after that.
         """
         old, name = self._old, self._cluster.name
 
@@ -313,10 +336,11 @@ class _Cutover:
         return begun
 
     def _transfer_leadership(self) -> None:
-        """Transfers the target's leadership.
+        """Transfers the target's leadership, so that no nodes are reaped while the agents move.
 
-        Once a minute, a leader reaps the nodes of unknown agents, with their sessions and locks. A new leader has
-        either done so before it serves, or has a longer grace period. That leaves time for the agents to join.
+        Once a minute, a leader removes the nodes of agents that gossip does not know, with their sessions and locks. A
+        new leader has either just done so when it begins to serve, or has a longer grace period. Either way, the agents
+        have time to join.
         """
         former = self._new.get("/v1/status/leader").json()
         self._new.request("POST", "/v1/operator/raft/transfer-leader").expect_ok()
@@ -324,7 +348,7 @@ class _Cutover:
         _until(lambda: self._new.get("/v1/status/leader").json() not in ("", former) and _has_leader(self._new))
 
     def _await_reaping(self) -> None:
-        """Waits until the target's leader has reaped nodes, which it then does not do for a minute."""
+        """Waits for the target's leader to reap unknown nodes, which leaves a minute until it does so again."""
         self._context.out("Waiting up to a minute for the right moment. Everything still works.")
         with temporary_file() as file:
             self._download(file)
@@ -351,7 +375,7 @@ class _Cutover:
 
 
 class _Leaving(threading.Thread):
-    """Makes a server leave, which takes seconds. ``error``: why that failed."""
+    """A thread that asks a server to leave its cluster, which takes seconds. ``error`` is set if the request fails."""
 
     def __init__(self, find: Callable[[], Settings]) -> None:
         super().__init__(daemon=True)
@@ -384,7 +408,7 @@ def _has_leader(client: Client) -> bool:
     response = client.request("GET", "/v1/kv/", (("keys", ""), ("separator", "/"), ("consistent", "")))
     if response.status == 500 and error_texts.NO_LEADER.matches(response.body):
         return False
-    if response.status != 404:  # there are no keys
+    if response.status != 404:  # 404 only means that the KV store is empty.
         response.expect_ok()
     return True
 

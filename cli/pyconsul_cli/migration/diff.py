@@ -1,7 +1,8 @@
 """The diff of two KV trees: what to write and delete so that the target equals the source. No IO.
 
-Keys that only the target has are deleted, so the user must confirm before others' keys are touched. Those are
-recognized by index: each of our transactions also writes a marker key, so anything newer was written by others.
+Keys that only the target has are deleted, so the user must confirm before the migration touches keys that other clients
+wrote. Such keys are recognized by their index: each transaction of the migration also writes a marker key, so a key
+that is newer than the marker was written by someone else.
 """
 
 from __future__ import annotations
@@ -12,12 +13,12 @@ from dataclasses import dataclass, field
 import msgspec
 
 MARKER = ".pyconsul-migration"
-"""The marker key's name, after the prefix."""
+"""The name, below the copied prefix, of the marker key that each transaction of a migration also writes."""
 
 STEPS_MAX = 64
 """Consul 1.10's limit of operations per transaction; later versions allow more."""
 TRANSACTION_BYTES_MAX = 512 * 1024
-"""Consul's default limit."""
+"""Consul's default limit for the size of a transaction's request body."""
 BATCH_BYTES_MAX = TRANSACTION_BYTES_MAX // 2
 STEP_BYTES = 100
 """An upper bound for an operation's size without its key and value."""
@@ -38,7 +39,7 @@ class Pair(msgspec.Struct, rename="pascal", frozen=True, gc=False):
 
     @property
     def size(self) -> int:
-        """An upper bound for its operation's size in a transaction."""
+        """An upper bound for the bytes that writing this pair adds to a transaction's JSON body."""
         return len(self.value or b"") * 4 // 3 + 4 * len(self.key) + STEP_BYTES
 
 
@@ -47,7 +48,7 @@ Tree = Mapping[str, Pair]
 
 @dataclass(slots=True)
 class Changes:
-    """The writes and deletions for the target."""
+    """The KV writes and deletions to apply to the target cluster."""
 
     written: list[Pair] = field(default_factory=list)
     deleted: list[str] = field(default_factory=list)
@@ -61,7 +62,7 @@ class Changes:
 
 
 def keys_to_copy(pairs: Iterable[Pair], mark: str, temporary: Collection[str]) -> dict[str, Pair]:
-    """The keys to copy: all but the marker and the ephemeral keys of the ``temporary`` sessions."""
+    """Returns the pairs by key, except for the marker key ``mark`` and the keys that ``temporary`` sessions hold."""
     return {pair.key: pair for pair in pairs if pair.key != mark and pair.session not in temporary}
 
 
@@ -71,12 +72,18 @@ def difference(source: Tree, target: Tree) -> Changes:
 
 
 def written_by_others(changes: Changes, target: Tree, mark_index: int) -> list[str]:
-    """Keys that others wrote and that would be overwritten or deleted. ``mark_index``: 0 without a marker."""
+    """Returns the target's keys that another client wrote and that ``changes`` would overwrite or delete.
+
+    ``mark_index`` is the index of the migration's last write to the target, or 0 if there is no marker key.
+    """
     return [key for key in changes.keys if key in target and target[key].modify_index > mark_index]
 
 
 def batches(changes: Changes) -> Iterator[Changes]:
-    """Batches that fit into one transaction each, with the marker. An oversized value gets a batch of its own."""
+    """Splits changes into batches that fit into one transaction each, leaving room for the migration's marker key.
+
+    An oversized value gets a batch of its own.
+    """
     batch, size = Changes(), 0
     steps: list[Pair | str] = [*changes.written, *changes.deleted]
     for step in steps:

@@ -30,7 +30,10 @@ HIDDEN_KEYS = (
 
 
 async def copy(context: Context, source_settings: Settings, target_settings: Settings) -> int:
-    """Returns the exit code. Raises ClientError, CommandError."""
+    """Runs a live KV migration: prints the plan, copies the keys, and follows changes until the user presses Enter.
+
+    Returns the exit code. Raises CommandError if the user declines, and ClientError if a request fails.
+    """
     prefix = context.flags.string("prefix")
     source, target = ClusterClient(source_settings, prefix), ClusterClient(target_settings, prefix)
     try:
@@ -121,8 +124,8 @@ def _stop_on_enter(context: Context, stop: asyncio.Event) -> None:
     loop = asyncio.get_running_loop()
 
     def wait() -> None:
-        # Python cannot exit while a thread is inside ``readline``.
-        if IS_WINDOWS:  # whose select takes only sockets
+        # Avoid blocking in ``readline``, because Python cannot exit while a thread is inside it.
+        if IS_WINDOWS:  # On Windows, select works only with sockets.
             entered = os.read(context.io.stdin.fileno(), DEFAULT_BUFFER_SIZE)
         else:
             select([context.io.stdin], [], [])

@@ -1,4 +1,4 @@
-"""The preflight checks of a cutover: compares both clusters in all that agents depend on, and changes nothing."""
+"""The read-only checks before a cutover, which compare both clusters in everything that client agents depend on."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pyconsul_cli.migration.state_check import check_state
 from pyconsul_cli.migration.verdict import Verdict, names
 
 SERVERS_MIN = 3
-"""The target's minimum of servers, because its leadership is transferred during the cutover."""
+"""The fewest servers that the target may have, because its leadership is transferred during the cutover."""
 TESTED_AGENTS = ((1, 7), (1, 8), (1, 16))
 PERMISSIONS = ("acl", "operator", "keyring", "agent", "node", "service", "session")
 MANAGEMENT_POLICY = "00000000-0000-0000-0000-000000000001"
@@ -27,18 +27,22 @@ _ONLY_IN_CONSUL = (
         "acl_enforce_version_8 = false: tokens need permissions for nodes, sessions and agents",
     ),
 )
-"""A field of ``DebugConfig``, a value, and what becomes of it."""
+"""The Consul settings that pyconsul lacks, each as a ``DebugConfig`` field, its unsupported value, and a warning."""
 
 
 def check_clusters(source: Client, target: Client, old: ClusterView, new: ClusterView) -> None:
-    """Raises CommandError unless these are two whole clusters of different kinds, or ClientError."""
+    """Checks the preconditions of a cutover, and raises CommandError at the first that is not met.
+
+    One cluster must be Consul and the other pyconsul, each with a leader and with enough servers alive. Raises
+    ClientError if a request fails.
+    """
     for cluster in (old, new):
         if not cluster.is_server:
             raise CommandError(f"{cluster.url} is a client agent: name a server")
     if old.itself.is_ours == new.itself.is_ours:
         raise CommandError("-agents moves them between Consul and pyconsul, and both clusters are of the same kind")
     for client, cluster in ((source, old), (target, new)):
-        if cluster.settings.get("acl.enabled"):  # lists that are filtered by ACLs look complete
+        if cluster.settings.get("acl.enabled"):  # Without these permissions, ACLs could filter lists unnoticed.
             require_permissions(client, PERMISSIONS, cluster.name)
     if not old.is_leader:
         leader = source.get("/v1/status/leader").json()
@@ -60,7 +64,7 @@ def check_clusters(source: Client, target: Client, old: ClusterView, new: Cluste
 
 
 def compare_clusters(source: Client, target: Client, old: ClusterView, new: ClusterView) -> Verdict:
-    """Raises ClientError."""
+    """Returns what would block a cutover, and what would not work after it. Raises ClientError if a request fails."""
     verdict = compare_servers(source.settings, target.settings, old, new)
     verdict.blockers += _gossip_blockers(source, target, old, new)
     verdict.losses += [
@@ -117,7 +121,7 @@ def _check_agents(old: ClusterView, new: ClusterView) -> Verdict:
 
 
 def _ending_with_servers(source: Client, old: ClusterView) -> Iterator[str]:
-    """The old servers are agents, too."""
+    """Reports the services and sessions on the old servers' own nodes, which end when those servers leave."""
     sessions = source.get("/v1/session/list").json_objects()
     for name in sorted(old.servers):
         node = source.get(f"/v1/catalog/node/{name}").json() or {}
@@ -128,7 +132,10 @@ def _ending_with_servers(source: Client, old: ClusterView) -> Iterator[str]:
 
 
 def _global_tokens_missing(source: Client) -> Iterator[str]:
-    """The new servers of a secondary datacenter cannot ask the primary yet."""
+    """Reports a blocker if the source is a secondary datacenter that has not replicated the global ACL tokens.
+
+    The new servers could not resolve those tokens, since they are not yet connected to the primary datacenter.
+    """
     replication = source.get("/v1/acl/replication").json_object()
     if replication["Enabled"] and not replication["ReplicatedTokenIndex"]:
         yield (

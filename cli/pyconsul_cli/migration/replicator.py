@@ -13,15 +13,21 @@ from pyconsul_cli.migration.diff import Changes, Pair, batches, difference, writ
 from pyconsul_cli.progress import ProgressLine
 
 CONCURRENCY = 4
-"""Concurrent transactions."""
+"""The number of transactions that are sent to the target concurrently."""
 RETRY = RetryPolicy(2.0)
 CANCEL_AGAIN_SECONDS = 1.0
 REST = 1.0
-"""Each change costs the source a full listing. The pause afterwards is the time of the copy, times this."""
+"""The pause after each copy, as a multiple of the copy's duration.
+
+It limits the load on the source, which has to list all keys after every change.
+"""
 
 
 class Plan(NamedTuple):
-    """``others``: keys at the target that others wrote and that would be overwritten or deleted."""
+    """The keys of both clusters, and the changes that would make the target equal to the source.
+
+    ``others`` lists the target's keys that another client wrote, and that would be overwritten or deleted.
+    """
 
     source: Listing
     target: Listing
@@ -30,7 +36,7 @@ class Plan(NamedTuple):
 
 
 class KeyReplicator:
-    """``progress`` gets frequent status updates."""
+    """A replicator that copies the source's keys to the target and keeps them in sync, reporting to ``progress``."""
 
     def __init__(self, source: ClusterClient, target: ClusterClient, progress: ProgressLine) -> None:
         self._source, self._target, self._progress = source, target, progress
@@ -38,7 +44,7 @@ class KeyReplicator:
         """The target's keys, as last read or written."""
 
     async def compare(self) -> Plan:
-        """Compares both sides. Call it first."""
+        """Reads the keys of both clusters and returns the changes to make. Call this before the other methods."""
         await asyncio.gather(self._source.require_access("read"), self._target.require_access("write"))
         source, target = await asyncio.gather(self._source.read(), self._target.read())
         is_ours = target.mark is not None and target.mark.value == marker_value(self._source.url)
@@ -49,7 +55,11 @@ class KeyReplicator:
         return Plan(source, target, changes, written_by_others(changes, target.keys, mark_index))
 
     async def _read_source(self, index: int = 0) -> Listing:
-        """Raises ClientError if the source is suddenly empty: more likely a reset server than an intended deletion."""
+        """Lists the source's keys, by a blocking query if ``index`` is given.
+
+        Raises ClientError if the source is suddenly empty, which is more likely a reset server than an intended
+        deletion.
+        """
         source = await self._source.read(index)
         if self.known and not source.keys:
             raise ClientError("the source has no keys any more; the target keeps its own. Start again if that is right")
@@ -68,7 +78,7 @@ class KeyReplicator:
                 behind_seconds = time.monotonic() - since
                 self._progress(f"{done:,} of {len(changes):,} changed keys copied, {behind_seconds:.1f} s behind")
 
-        # Nothing is cancelled: a transaction still in flight could overwrite a later one.
+        # Wait for all senders even if one fails: a cancelled transaction could still arrive and overwrite a later one.
         results = await asyncio.gather(*(send() for _ in range(CONCURRENCY)), return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
@@ -102,13 +112,13 @@ class KeyReplicator:
         self._progress.clear()
 
     async def _next_content(self, index: int, ending: asyncio.Future[Literal[True]]) -> Listing | None:
-        """The source's keys after its next change; None if ``ending`` was done first."""
+        """Waits for the source's next change and returns its keys, or returns None if ``ending`` completes first."""
         reading = asyncio.ensure_future(self._read_source(index))
         try:
             await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
             return reading.result() if reading.done() else None
         finally:
-            # Cancel until it ends: a request may mistake a cancellation for its own timeout, and retry.
+            # Cancel the read repeatedly: a request may mistake a cancellation for its own timeout, and retry.
             while not reading.done():
                 reading.cancel()
                 await asyncio.wait((reading,), timeout=CANCEL_AGAIN_SECONDS)

@@ -27,7 +27,7 @@ from pyconsul_cli.terminal import one_line
 
 SECRET = "SECRET, hidden by the old server"
 _HTTPS_VERSION = "tls.https.tls_min_version"
-_ALWAYS_PRINTED = ("datacenter", "connect.enabled")  # the default of the latter differs between versions
+_ALWAYS_PRINTED = ("datacenter", "connect.enabled")  # The default of connect.enabled differs between versions.
 _NOT_IN_OLD_CONSUL = (
     "auto_reload_config",
     "cache.",
@@ -39,7 +39,7 @@ _NOT_IN_OLD_CONSUL = (
     "tls.",
     "ui_config.",
 )
-"""The beginnings of keys that Consul 1.7 refuses, and that agents do not depend on."""
+"""The prefixes of the configuration keys that Consul 1.7 refuses, and that client agents do not depend on."""
 _OLD_NAMES = {
     "ui_config.enabled": "ui",
     "ui_config.content_path": "ui_content_path",
@@ -50,7 +50,11 @@ _OLD_NAMES = {
 
 
 class Line(NamedTuple):
-    """``value``: None if the operator has to fill it in. ``is_optional``: only some servers accept it."""
+    """One setting of the printed configuration, with its comment.
+
+    ``value`` is None if the operator has to fill it in. With ``is_optional``, the line is commented out because only
+    some servers accept it.
+    """
 
     value: Any
     comment: str = ""
@@ -58,7 +62,10 @@ class Line(NamedTuple):
 
 
 def print_config(context: Context, source: Settings) -> int:
-    """Raises ClientError, CommandError."""
+    """Prints an HCL configuration for new servers, derived from the settings of a source server.
+
+    Raises CommandError if the source is a client agent, and ClientError if a request fails.
+    """
     with Client(source) as client:
         old = inspect_cluster(client)
         if not old.is_server:
@@ -94,7 +101,10 @@ def _omissions(old: ClusterView) -> str:
 
 
 def _lines(old: ClusterView, keys: GossipKeys | None) -> dict[str, Line]:
-    """By configuration key."""
+    """Returns the settings to print for the new servers, by configuration key.
+
+    ``keys`` is None if the token may not read the gossip keys.
+    """
     values = old.settings
     lines = {
         "server": Line(True),
@@ -129,7 +139,7 @@ def _lines(old: ClusterView, keys: GossipKeys | None) -> dict[str, Line]:
 
 
 def _key_file(cert_file: str) -> str:
-    """The first of the usual names that exists here, or else the most usual one."""
+    """Guesses the path of a certificate's private key: a conventional name that exists here, else the most common."""
     path = Path(cert_file)
     usual = [f"{path.stem}-key.pem", f"{path.stem}.key", f"{path.stem}_key.pem", f"{path.stem}.key.pem"]
     usual += [path.name.replace("cert", "key"), "key.pem", "privkey.pem"]
@@ -138,7 +148,11 @@ def _key_file(cert_file: str) -> str:
 
 
 def _for_any_consul(lines: dict[str, Line]) -> dict[str, Line]:
-    """With the keys that Consul had before 1.11, which later versions still accept. Others become optional."""
+    """Rewrites the settings so that old and new versions of Consul accept them.
+
+    Keys get the names that they had before Consul 1.11, which later versions still accept. Keys that old versions lack
+    are marked as optional.
+    """
     renamed = {_OLD_NAMES.get(key, key.removeprefix(RPC_TLS)): line for key, line in lines.items()}
     if version := renamed.get("tls_min_version"):
         if renamed.get(_HTTPS_VERSION) == version:
@@ -165,7 +179,8 @@ def _as_hcl(lines: dict[str, Line]) -> list[str]:
             setting = f"# {key} =" if line.value is None else f"{mark}{key} = {_hcl_value(line.value)}"
             text.append(f"{setting}  # {line.comment}" if line.comment else setting)
     for block, inner in blocks.items():
-        mark = "# " if all(line.is_optional for line in inner.values()) else ""  # an unknown block is refused, too
+        # If all its lines are commented out, comment out the block too: Consul refuses unknown blocks even when empty.
+        mark = "# " if all(line.is_optional for line in inner.values()) else ""
         text += [f"{mark}{block} {{", *(f"  {each}" for each in _as_hcl(inner)), f"{mark}}}"]
     return text
 

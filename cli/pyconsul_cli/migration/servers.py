@@ -1,4 +1,7 @@
-"""Compares each old server with each new one: agents call them all, and each has a configuration of its own."""
+"""Compares the configuration of each old server with that of each new server before a migration.
+
+One pair would not be enough: agents call all servers, and each server has its own configuration.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,11 @@ from pyconsul_cli.migration.verdict import Verdict, names
 
 
 class MigratedServer(NamedTuple):
-    """``default_token``: its secret; empty if there is none, None if the server's state does not have it."""
+    """The parts of one server's configuration that a migration compares.
+
+    ``default_token`` is the secret ID in ``acl.tokens.default``. It is "" if none is set, and None if the configured
+    token does not exist in the server's state.
+    """
 
     settings: Values
     default_token: str | None
@@ -24,7 +31,11 @@ class MigratedServer(NamedTuple):
 
 
 def compare_servers(source: Settings, target: Settings, old: ClusterView, new: ClusterView) -> Verdict:
-    """Raises ClientError."""
+    """Queries the servers of both clusters and returns the differences in their settings that matter.
+
+    Other servers than the two named ones are listed as unchecked if they are unreachable. Raises ClientError if a
+    request to ``source`` or ``target`` fails.
+    """
     found = _ask_servers(source, old), _ask_servers(target, new)
     verdict = compare(*found)
     for cluster, asked in zip((old, new), found, strict=True):
@@ -62,7 +73,7 @@ def compare(old: dict[str, MigratedServer], new: dict[str, MigratedServer]) -> V
 
 
 def _alike(servers: dict[str, MigratedServer]) -> list[tuple[Values, list[str]]]:
-    """Groups the names of servers that do not differ in a setting that is compared."""
+    """Groups the servers whose compared settings are equal, and returns each group's settings and server names."""
     groups: dict[tuple[str, ...], tuple[Values, list[str]]] = {}
     for name, server in servers.items():
         groups.setdefault(compared_values(server.settings), (server.settings, []))[1].append(name)
@@ -70,7 +81,7 @@ def _alike(servers: dict[str, MigratedServer]) -> list[tuple[Values, list[str]]]
 
 
 def _ask_servers(settings: Settings, cluster: ClusterView) -> dict[str, MigratedServer]:
-    """Those whose HTTP API answers at the same port."""
+    """Returns, by name, the configuration of each server whose HTTP API is reachable on the port in ``settings``."""
     found = {cluster.name: _server(settings, cluster)}
     for name in cluster.servers.keys() - {cluster.name}:
         with suppress(ClientError), Client(at_host(settings, cluster.servers[name].host)) as client:
@@ -86,7 +97,10 @@ def _server(settings: Settings, seen: ClusterView) -> MigratedServer:
 
 
 def _default_token(settings: Settings) -> str | None:
-    """``DebugConfig`` hides even whether there is one."""
+    """Finds a server's default ACL token by a request without a token, since ``DebugConfig`` hides whether it has one.
+
+    Returns the secret ID, "" if none is set, or None if the configured token does not exist.
+    """
     settings = copy(settings)
     settings.token = ""
     with Client(settings) as client:

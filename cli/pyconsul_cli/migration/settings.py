@@ -1,7 +1,7 @@
-"""The settings that new servers take over from the old ones, as ``/v1/agent/self`` of any version shows them. No IO.
+"""Extracts the settings that new servers inherit from an old server's ``/v1/agent/self``, for any version. No IO.
 
-They are all declared configuration keys, but for the exceptions here. A key is found in ``DebugConfig`` by its own
-name, ignoring case, dots and underscores, unless ``_SHOWN_AS`` has another.
+Every declared configuration key is inherited, unless ``_NOT_TAKEN_OVER`` matches it. A key is looked up in
+``DebugConfig`` by its own name, ignoring case, dots and underscores, unless ``_SHOWN_AS`` gives another name.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pyconsul.config.schema import BOOL, DURATION, DURATIONS, MAP, STRING, STRIN
 from pyconsul.config.sections import CONSUL_HTTP_CONNS_PER_CLIENT, REQUEST_LIMITS_MODES
 
 Values = dict[str, Any]
-"""By configuration key. A setting that a server does not show is missing."""
+"""A server's settings by configuration key. Settings that the server does not report are absent."""
 
 RPC_TLS = "tls.internal_rpc."
 AUTO_CONFIG = "auto_config.authorization."
@@ -30,7 +30,7 @@ HTTP_CONNS = "limits.http_max_conns_per_client"
 ONLY_IN_PYCONSUL = (
     KEY_HISTORY, "raft_verification.", "limits.quota_bytes", "format_upgrade_delay", "http_config.allow_pages_from",
 )  # fmt: skip
-"""The beginnings of the settings with which Consul does not start."""
+"""The prefixes of the configuration keys that only pyconsul has. Consul refuses to start with them."""
 
 _NOT_TAKEN_OVER = re.compile(
     r"""
@@ -59,7 +59,7 @@ _SHOWN_AS = {
     "alt_domain": "DNSAltDomain",
     AUTO_CONFIG: "AutoConfig.Authorizer.*",
     f"{AUTO_CONFIG}static.": "AutoConfig.Authorizer.AuthMethod.Config.* AutoConfig.Authorizer.*",
-    "connect.ca_": "",  # shown with the provider's defaults and without its secrets
+    "connect.ca_": "",  # Not read: DebugConfig adds the CA provider's defaults, and hides its secrets.
     "dns_config.": "DNS*",
     "dns_config.enable_additional_node_meta_txt": "DNSNodeMetaTXT",
     "domain": "DNSDomain",
@@ -87,21 +87,24 @@ _SHOWN_AS = {
     "telemetry.statsite_address": "Telemetry.StatsiteAddr",
     "tls.https.": "TLS.HTTPS.* *",
     "tls.https.verify_incoming": "TLS.HTTPS.VerifyIncoming VerifyIncomingHTTPS",
-    "tls.https.tls_cipher_suites": "",  # Consul before 1.12 shows numbers
+    "tls.https.tls_cipher_suites": "",  # Not read: Consul before 1.12 shows the suites as numbers.
     RPC_TLS: "TLS.InternalRPC.* *",
     f"{RPC_TLS}verify_incoming": "TLS.InternalRPC.VerifyIncoming VerifyIncomingRPC",
     f"{RPC_TLS}tls_cipher_suites": "",
     "ui_config.": "UIConfig.* UI*",
     "ui_config.enabled": "UIConfig.Enabled EnableUI",
 }
-"""By the longest beginning of a key: its paths in ``DebugConfig``, today's first. ``*`` is the rest of the key."""
+"""The ``DebugConfig`` paths of configuration keys, by key prefix. The longest matching prefix wins.
+
+Alternative paths are separated by spaces, with the newest version's first. ``*`` stands for the rest of the key.
+"""
 
 _ZERO_IS_DEFAULT = ("raft_snapshot_", "raft_trailing_logs", "reconnect_timeout", "log_rotate_duration", "session_ttl_")
 _COMPUTED_DEFAULTS = {"session_ttl_min": "10s", "skip_leave_on_interrupt": True}
-"""What a server takes in place of the declared default."""
+"""The effective defaults of a server, where they differ from the defaults that the configuration schema declares."""
 _EMPTY: Values = {BOOL: False, DURATION: "0s", DURATIONS: {}, MAP: {}, STRING: "", STRINGS: []}
 _SECTIONS = ("acl.", AUTO_CONFIG)
-"""Their settings count only if ``enabled`` is set."""
+"""The configuration blocks whose settings take effect only if the block's ``enabled`` is true."""
 _REDACTED = re.compile(rf"(?:^|[=:] *|://){HIDDEN}(?![\w/.-])")
 
 
@@ -113,16 +116,16 @@ def _default(key: Key) -> Any:
 
 _KEYS = [key for key in keys_with_effect() if not _NOT_TAKEN_OVER.fullmatch(key.name)]
 DEFAULTS: Values = {key.name: _default(key) for key in _KEYS}
-"""All settings that are taken over, with their defaults as ``read_settings`` gives them."""
+"""The default of each setting that new servers inherit, in the form that ``read_settings`` returns."""
 
 
 def is_default(key: str, value: Any) -> bool:
-    """Whether a server that shows this value may have left the key unset, be it of pyconsul or of Consul."""
+    """Returns whether ``value`` is the default of the configuration key in pyconsul or in Consul."""
     return bool(value == DEFAULTS[key] or (key == HTTP_CONNS and value == CONSUL_HTTP_CONNS_PER_CLIENT))
 
 
 def paths_of(key: str) -> list[str]:
-    """Where ``DebugConfig`` may have a setting."""
+    """Returns the paths at which ``DebugConfig`` may show a configuration key, in lower case and without separators."""
     beginning = max(filter(key.startswith, _SHOWN_AS), key=len, default="")
     return [_folded(path.replace("*", key.removeprefix(beginning))) for path in _SHOWN_AS.get(beginning, "*").split()]
 
@@ -150,11 +153,11 @@ def _as_configured(key: Key, shown: Any) -> Any:
 
 def read_settings(debug_config: Mapping[str, Any]) -> Values:
     shown = dict(_flattened(debug_config))
-    values: Values = {f"{AUTO_CONFIG}enabled": False}  # Consul has it since 1.8
+    values: Values = {f"{AUTO_CONFIG}enabled": False}  # Consul before 1.8 has no auto_config.
     for key in _KEYS:
         if path := next(filter(shown.__contains__, paths_of(key.name)), ""):
             values[key.name] = _as_configured(key, shown[path])
-    if debug_config.get("VerifyIncoming"):  # before 1.12, for both ports
+    if debug_config.get("VerifyIncoming"):  # Before Consul 1.12, this one field covers both RPC and HTTPS.
         values[f"{RPC_TLS}verify_incoming"] = values["tls.https.verify_incoming"] = True
     if "datacenter" in values and not values.get("primary_datacenter"):
         values["primary_datacenter"] = values["datacenter"]

@@ -25,18 +25,21 @@ from pyconsul_cli.migration.settings import (
 from pyconsul_cli.migration.verdict import Verdict
 
 Rules = Mapping[str, Callable[[Any, Any], bool]]
-"""By configuration key: takes the old and the new value, and tells whether the new one serves as well."""
+"""For each configuration key, a function of the old and the new value that says whether the new value suffices."""
 
 OLD_SERVERS = "the old servers"
 
 
 def _at_least(old: int, new: int) -> bool:
-    """0 means no limit."""
+    """Returns whether the new limit is at least as high as the old one, where 0 means unlimited."""
     return new == 0 or 0 < old <= new
 
 
 def _enough_connections(old: int, new: int) -> bool:
-    """Like ``_at_least``, but a default, which ``-print-config`` leaves out, may be replaced by any other default."""
+    """Returns whether the new limit of HTTP connections per client is at least as high as the old one.
+
+    ``-print-config`` leaves defaults out, so Consul's and pyconsul's default limits may replace each other.
+    """
     return _at_least(CONSUL_HTTP_CONNS_PER_CLIENT if is_default(HTTP_CONNS, old) else old, new)
 
 
@@ -52,7 +55,8 @@ def _covered(old: list[str], new: list[str]) -> bool:
     return all(prefix.startswith(tuple(new)) for prefix in old)
 
 
-_same, _also = operator.eq, operator.le  # False <= True: the new servers may offer more
+# `_also` requires the new value to be at least the old one. Since False <= True, new servers may enable more.
+_same, _also = operator.eq, operator.le
 
 _BLOCKING: Rules = {
     "datacenter": _same,
@@ -70,9 +74,9 @@ _BLOCKING: Rules = {
     f"{AUTO_CONFIG}enabled": _also,
     "connect.enabled": _also,
 }
-"""If one of these fails, agents are cut off or ACLs are weakened."""
+"""The rules whose violation blocks a migration, because agents would be cut off or ACLs weakened."""
 _NO_REQUEST_LIMITS = {key: value for key, value in DEFAULTS.items() if key.startswith(REQUEST_LIMITS)}
-"""What holds for a version that does not show them."""
+"""The request limit settings to assume for a server whose version does not report them."""
 _COMPARED: Rules = {
     **_BLOCKING,
     "primary_datacenter": _same,
@@ -92,7 +96,7 @@ _COMPARED: Rules = {
 
 
 def _rules_for(*servers: Values) -> Rules:
-    """Request limits matter only if one of the servers enforces them."""
+    """Returns the rules for comparing settings. They include the request limits only if a server enforces them."""
     is_enforced = any(each.get(f"{REQUEST_LIMITS}mode") == ENFORCING for each in servers)
     return {**_COMPARED, **dict.fromkeys(_NO_REQUEST_LIMITS, _same)} if is_enforced else _COMPARED
 
@@ -102,17 +106,25 @@ def compared_values(values: Values) -> tuple[str, ...]:
 
 
 def compare_settings(old: Values, new: Values, name: str, old_name: str = OLD_SERVERS) -> Verdict:
-    """``name``: of the new server."""
+    """Compares an old and a new server's settings, and returns the differences that block a migration or cause a loss.
+
+    In the messages, ``name`` stands for the new server and ``old_name`` for the old one.
+    """
     return _compare(_rules_for(old, new), _NO_REQUEST_LIMITS | old, _NO_REQUEST_LIMITS | new, name, old_name)
 
 
 def compare_key_history(old: ClusterView, new: ClusterView) -> Verdict:
-    """Between two servers of pyconsul: where the new one protects former values of keys less."""
+    """Reports the settings by which the new server protects the KV history less than the old one.
+
+    Nothing is compared unless both are pyconsul servers.
+    """
     if not all(each.is_server and each.itself.is_ours and each.debug_config for each in (old, new)):
         return Verdict()
     enabled, excluded, writers = (KEY_HISTORY + each for each in ("enabled", "exclude_prefixes", "require_write"))
-    lacking = {key: DEFAULTS[key] for key in (excluded, writers)}  # the versions that do not show them have neither
-    rules: Rules = {writers: _also}  # it also guards the past events of streams
+    # A version that does not report these two settings does not support them, and so behaves like their defaults.
+    lacking = {key: DEFAULTS[key] for key in (excluded, writers)}
+    # require_write matters even if the history is disabled, because it also guards the past events of streams.
+    rules: Rules = {writers: _also}
     if new.settings.get(enabled, True):
         rules = {**rules, enabled: _same, excluded: _covered, f"{KEY_HISTORY}max_age": _as_short}
     return _compare(rules, lacking | old.settings, lacking | new.settings, new.name, OLD_SERVERS)

@@ -1,4 +1,4 @@
-"""Finds what the source's state holds and the target cannot take, before a snapshot is restored there."""
+"""Finds data in the source cluster that the target does not support, before a snapshot is restored there."""
 
 from __future__ import annotations
 
@@ -23,18 +23,24 @@ from pyconsul_cli.temporary_file import temporary_file
 NEWEST = (1, 16)
 NEWEST_KIND = "jwt-provider"
 HARMLESS = (SKIPPED, "legacy intentions converted", "legacy ACL tokens whose rules have become policies")
-"""The beginnings of those warnings of a restore that mean no loss."""
+"""The prefixes of the snapshot restore warnings that do not indicate a loss."""
 
 
 def check_state(source: Client, old: ClusterMember, new: ClusterMember) -> Verdict:
-    """``old`` and ``new``: an agent of each cluster. Raises ClientError."""
+    """Returns the blockers and losses of restoring the source's state on the target.
+
+    ``old`` and ``new`` are an agent of each cluster, and give the versions. Raises ClientError if a request fails.
+    """
     if new.is_ours:
         return Verdict() if old.is_ours else _for_pyconsul(source)
     return _for_older_consul(source, new) if () < new.release < NEWEST else Verdict()
 
 
 def is_newest(client: Client) -> bool:
-    """Whether it is pyconsul or Consul 1.16. Unlike the version, this can be asked without any permissions."""
+    """Returns whether the cluster runs pyconsul or Consul 1.16, judging by the config entry kinds that it knows.
+
+    Unlike asking for the version, this needs no ACL permissions.
+    """
     return _entries(client, NEWEST_KIND) is not None
 
 
@@ -76,7 +82,7 @@ def _snapshot(source: Client) -> Iterator[BinaryIO]:
 
 
 def _entries(client: Client, kind: str) -> list[dict[str, Any]] | None:
-    """None for a kind that this version does not know."""
+    """Returns the config entries of a kind, or None if the cluster's version does not know that kind."""
     try:
         return client.get(f"/v1/config/{kind}").json_objects()
     except StatusError as error:

@@ -14,9 +14,10 @@ NAMED_MAX = 20
 
 @dataclass(slots=True)
 class Verdict:
-    """``blockers`` forbid the migration. ``losses``: what will not work afterwards.
+    """The messages that result from the checks before a migration, by severity.
 
-    ``notes``: worth knowing, but no loss. ``unchecked``: what may hide a loss.
+    ``blockers`` forbid the migration. ``losses`` say what will not work afterwards. ``notes`` are only informational.
+    ``unchecked`` lists what could not be checked, and so may hide a loss.
     """
 
     blockers: list[str] = field(default_factory=list)
@@ -31,7 +32,7 @@ class Verdict:
         self.unchecked += other.unchecked
 
     def report(self, context: Context) -> None:
-        """Prints notes and losses. Raises CommandError with all blockers."""
+        """Prints the notes, losses and unchecked items, then raises CommandError with the blockers, if any."""
         for note in self.notes:
             context.lines([f"Note: {note}"])
         for title, found in (("will not work afterwards", self.losses), ("could not be checked", self.unchecked)):
@@ -49,6 +50,6 @@ class Verdict:
 
 
 def names(all_names: Sequence[str]) -> str:
-    """The first of them, for a message."""
+    """Joins names with commas for a message, and shortens a long list with "and N more"."""
     more = f" and {len(all_names) - NAMED_MAX:,} more" if len(all_names) > NAMED_MAX else ""
     return one_line(", ".join(all_names[:NAMED_MAX])) + more
