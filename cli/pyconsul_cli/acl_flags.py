@@ -51,7 +51,10 @@ def description_flag(kind: str) -> Flag:
 
 
 def links(context: Context, client: Client, kind: str, prefix: str = "") -> list[dict[str, str]]:
-    """Links to the policies or roles that the flags name."""
+    """Returns the ``ID`` and ``Name`` links to the policies or roles that the flags name.
+
+    ``kind`` is "policy" or "role". ``prefix`` is put before the names of the flags, as in ``-append-policy-id``.
+    """
     flags = context.flags
     ids = [{"ID": full_id(client, id_, LISTS[kind], kind)} for id_ in flags.strings(f"{prefix}{kind}-id")]
     return ids + [{"Name": name} for name in flags.strings(f"{prefix}{kind}-name")]
@@ -78,7 +81,7 @@ def node_identities(context: Context, flag: str = "node-identity") -> list[dict[
 
 
 def added(old: list[Any] | None, new: list[Any]) -> list[Any]:
-    """The old items, followed by the new ones that are not among them."""
+    """Returns the old items, followed by the new items that are not already among them."""
     kept = list(old or [])
     return kept + [item for item in new if item not in kept]
 

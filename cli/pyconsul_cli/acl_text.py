@@ -25,11 +25,12 @@ INDENT = "   "
 
 
 class RecordFormat:
-    """How one kind of record is printed.
+    """The text and JSON layout of one kind of ACL record, such as tokens or policies.
 
-    ``fields``: in the order of the JSON. ``labels``: label and field of each line, padded to ``width``. ``head``: the
-    field that heads a record in a list; empty: it is printed like a single one. ``always``: fields that are printed
-    even if missing. ``omit_empty``: fields that JSON leaves out if empty.
+    ``fields`` names the fields in the order of the JSON output. ``labels`` gives the label and the field of each line
+    of text; labels are padded to ``width``. ``head`` is the field that serves as a record's heading in a list; without
+    one, listed records are printed like single records. The fields in ``always`` are printed even if they are missing,
+    and the fields in ``omit_empty`` are left out of the JSON if they are empty.
     """
 
     def __init__(
@@ -71,7 +72,7 @@ class RecordFormat:
         context.out("".join(blocks))
 
     def text(self, record: dict[str, Any], *, meta: bool = False) -> str:
-        """A single record's lines, followed by its rules or its configuration."""
+        """Formats one record as labelled lines, followed by a policy's rules or an auth method's configuration."""
         text = "".join(f"{line}\n" for line in self._lines(record, meta=meta))
         if "Rules" in self._fields:
             return f"{text}Rules:\n{record.get('Rules', '')}"
@@ -124,7 +125,7 @@ def _hex(hash_: str) -> str:
 
 
 def _grants(record: dict[str, Any]) -> Iterable[str]:
-    """Policies, roles and identities, each kind below its title."""
+    """Yields the lines that list a record's policies, roles and identities, with a title above each kind."""
     for title in ("Policies", "Roles"):
         yield from _titled(title, [f"{link['ID']} - {link['Name']}" for link in record.get(title) or ()])
     services = [

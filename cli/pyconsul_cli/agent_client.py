@@ -1,4 +1,4 @@
-"""The HTTP client of the commands."""
+"""The HTTP client that commands use to reach an agent. It keeps its last response so that errors can be explained."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ if TYPE_CHECKING:
 
 
 class AgentClient(Client):
-    """``latest``: the last buffered response, from which ``hints`` are derived; None before the first."""
+    """An HTTP client that remembers its last buffered response.
+
+    ``latest`` is that response, or None before the first one. The module ``hints`` derives advice for the user from it.
+    """
 
     latest: Answer | None = None
 

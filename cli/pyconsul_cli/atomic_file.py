@@ -14,10 +14,10 @@ TEMPORARY_SUFFIX = ".unverified"
 
 @contextmanager
 def atomic_file(path: str) -> Iterator[BinaryIO]:
-    """The file is readable only by its owner, since it holds all token secrets. A symlink's target is replaced, not the
-    link.
+    """Opens a temporary file that atomically replaces ``path`` if the ``with`` block succeeds.
 
-    Raises OSError, also for devices and pipes.
+    The file is readable only by its owner, since a snapshot holds all token secrets. If ``path`` is a symlink, its
+    target is replaced. Raises OSError if writing fails, or if ``path`` is a device or a pipe.
     """
     path = os.path.realpath(path)
     if os.path.exists(path) and not os.path.isfile(path):

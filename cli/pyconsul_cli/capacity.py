@@ -1,4 +1,4 @@
-"""Puts the servers' capacity warnings into words for ``doctor``, and names the largest table and key prefix."""
+"""Reports for ``doctor`` the servers that run short of disk, memory or quota, and which data takes the most space."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TOP = "/v1/operator/top"
 TOP_SECONDS_MAX = 15.0
 SEE = 'More: "A server runs out of room" in docs/reference/repair.md.'
 MAKE_ROOM = f"Delete data, or give the server more room. {SEE}"
-"""For a kind of warning that only a later version knows."""
+"""The fallback remedy, for a kind of warning that a newer server sends and this version does not know."""
 REMEDIES = {
     REFUSAL: "Delete data, or raise limits.quota_bytes or free disk space. Deletes and checks go on, and so do new "
     f"instances and tokens unless they leak. {SEE}",
@@ -31,7 +31,10 @@ REMEDIES = {
 
 
 def examine(client: Client, servers: Sequence[Mapping[str, Any]]) -> tuple[list[Finding], list[str]]:
-    """Findings and notes. ``servers``: as autopilot's health lists them."""
+    """Returns a finding for each capacity warning of a server, and notes on which data takes the most space.
+
+    ``servers`` is the list of servers in autopilot's health report.
+    """
     warned = [(server["Name"], each) for server in servers for each in server.get("Warnings") or ()]
     findings = [
         Finding(f"The server {name} warns that {each['Reason']}.", REMEDIES.get(each["Kind"], MAKE_ROOM))

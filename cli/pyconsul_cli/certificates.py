@@ -19,7 +19,7 @@ CLOCK_SKEW = datetime.timedelta(minutes=5)
 
 
 class CertificateError(Exception):
-    """A certificate or key cannot be used; the text is Go's."""
+    """A certificate or key cannot be used. The message follows the wording of Go's errors."""
 
 
 class KeyPair:
@@ -44,7 +44,7 @@ def _builder(
     *,
     signs_certificates: bool,
 ) -> x509.CertificateBuilder:
-    """The fields that CA certificates and leaf certificates share."""
+    """Returns a certificate builder with the fields that CA certificates and leaf certificates share."""
     now = datetime.datetime.now(datetime.UTC)
     return (
         x509.CertificateBuilder()
@@ -83,7 +83,10 @@ def create_ca(days: int, domain: str, name: str, cluster_id: str, constraints: S
 def names_of_agent(
     kind: str, datacenter: str, domain: str, node: str, more: Sequence[str], addresses: Sequence[str]
 ) -> tuple[list[str], list[str]]:
-    """The subject followed by all DNS names, and the IP addresses. ``kind``: server, client or cli."""
+    """Returns the names and the IP addresses to put into an agent's certificate.
+
+    The first name is the subject, and the rest are the DNS names. ``kind`` is "server", "client" or "cli".
+    """
     subject = f"{kind}.{datacenter}.{domain}"
     names = [subject, *more]
     if node:
@@ -102,9 +105,10 @@ def create_certificate(
     addresses: Sequence[str],
     authenticates: bool,
 ) -> KeyPair:
-    """``names``: the subject, then all DNS names. ``authenticates``: usable for both ends of a TLS connection.
+    """Creates a private key and a certificate for it, signed by the given CA.
 
-    Raises CertificateError.
+    ``names`` holds the subject, followed by all DNS names. With ``authenticates``, the certificate is marked for both
+    server and client authentication. Raises CertificateError if the CA, its key, a name or an address is unusable.
     """
     signer = _load_key(ca_key_pem)
     first = next((block.text for block in blocks(ca_pem) if block.is_certificate), "")
@@ -165,6 +169,6 @@ def write_key(path: str, data: bytes) -> None:
 
 
 def _write(path: str, data: bytes, mode: int) -> None:
-    """Never overwrites a file: an overwritten key would be lost."""
+    """Creates a file with the given permissions. Fails if it exists, because an overwritten key would be lost."""
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
         file.write(data)

@@ -30,7 +30,7 @@ POLL_SECONDS = 0.02
 
 
 class ChildStartError(Exception):
-    """The program cannot be started; the text is Go's."""
+    """The child process cannot be started. The message follows the wording of Go's errors."""
 
 
 def start(
@@ -41,12 +41,15 @@ def start(
     stdin: BinaryIO | int,
     before: Callable[[], None] | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Runs the words by ``$SHELL -c`` (``/bin/sh``), joined by spaces, or directly. On Windows the shell is ``cmd``.
+    """Starts the command line ``words`` as a child process, directly or through a shell.
 
-    Warns on stderr of a shell that runs no commands. Raises ChildStartError.
+    With ``shell``, the words are joined by spaces and passed to ``$SHELL -c`` (by default ``/bin/sh``), or to ``cmd``
+    on Windows. A warning goes to stderr if ``$SHELL`` is a program that does not run commands.
 
-    ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do. The child gets the descriptors that
-    the caller passed on, and none of ours, which Python closes on exec.
+    ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do. The child inherits the file
+    descriptors that this process inherited, but none that it opened, since Python closes those on exec.
+
+    Raises ChildStartError if the program cannot be started.
     """
     argv = [shell_of(environ), "-c", " ".join(words)] if shell else list(words)
     if shell and sys.platform != "win32" and (warning := shell_warning(environ)):
@@ -67,16 +70,16 @@ def start(
 
 
 def send_signal(child: subprocess.Popen[bytes], number: int) -> None:
-    """Signals the child, unless it has become another user's, as under ``sudo``."""
+    """Sends a signal to the child. Does nothing if the child runs as another user, as under ``sudo``."""
     with suppress(PermissionError):
         child.send_signal(number)
 
 
 def die_with_parent() -> Callable[[], None] | None:
-    """A ``preexec_fn`` that kills the child when this process dies, so that it never runs on without the lock.
+    """Returns a ``preexec_fn`` that has the child killed when this process dies, or None outside Linux.
 
-    On Linux only. Everything is looked up before the fork, and the child only makes system calls, so locks held by
-    other threads do no harm.
+    This keeps the child of ``pyconsul lock`` from running on without the lock. Everything is looked up before the fork,
+    and the child only makes system calls, so mutexes held by other threads do no harm.
     """
     if sys.platform != "linux":
         return None
@@ -89,7 +92,7 @@ def die_with_parent() -> Callable[[], None] | None:
     def before() -> None:
         prctl(PR_SET_PDEATHSIG, number, 0, 0, 0)
         if os.getppid() != parent:
-            os._exit(1)  # the parent died before the call
+            os._exit(1)  # The parent died before prctl took effect.
 
     return before
 
@@ -97,15 +100,15 @@ def die_with_parent() -> Callable[[], None] | None:
 def terminate(
     child: subprocess.Popen[bytes], number: int, others: set[int], log: Callable[[str], None] = lambda text: None
 ) -> int:
-    """Terminates the child and its orphaned descendants; returns its exit code.
+    """Terminates the child and its orphaned descendants, and returns the child's exit code.
 
-    ``number``: the signal that we got, which is forwarded first. ``others``: children that existed before it, and are
-    left alone.
+    ``number`` is the signal that this process received; it is forwarded first. ``others`` holds the PIDs of children
+    that existed before ``child`` was started. They are left alone.
     """
     log(f"Terminating child pid {child.pid}")
     if sys.platform == "win32" and isinstance(child, JobProcess):
         return child.end(GRACE_SECONDS if number == signal.SIGINT else 0)  # the console sends Ctrl-C to the child, too
-    if number != signal.SIGTERM:  # SIGTERM follows anyway
+    if number != signal.SIGTERM:  # SIGTERM is sent below in any case.
         send_signal(child, number)
     _adopt_orphans()
     send_signal(child, signal.SIGTERM)
@@ -143,13 +146,16 @@ def _terminate_orphans(spared: set[int]) -> None:
             killing = time.monotonic() >= kill_at
             for child in left - (set() if killing else signalled):
                 signalled.add(child)
-                with suppress(PermissionError):  # it may run as another user
+                with suppress(PermissionError):  # The orphan may run as another user.
                     os.kill(child, signal.SIGKILL if killing else signal.SIGTERM)
             time.sleep(POLL_SECONDS)
 
 
 def children() -> set[int]:
-    """The children of this process, which may include those of a shell that exec'd it. On Linux only."""
+    """Returns the PIDs of this process's children on Linux, and an empty set elsewhere.
+
+    If a shell started this program with ``exec``, the shell's children are among them.
+    """
     found: set[int] = set()
     if sys.platform != "linux":
         return found

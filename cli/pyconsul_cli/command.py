@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pyconsul.codec.go_flags import ParsedFlags
     from pyconsul_cli.agent_client import AgentClient
 
-# The words in capitals are the flags' environment variables.
+# The upper-case name at the end of each help text is the flag's environment variable.
 CLIENT_FLAGS = (
     Flag("http-addr", STRING, "Agent address: host:port, URL or unix:///path. CONSUL_HTTP_ADDR.", value_name="address"),
     Flag("token", STRING, "Secret ID of the ACL token to send. CONSUL_HTTP_TOKEN."),
@@ -57,9 +57,10 @@ INTERRUPTED = 130
 
 
 class CommandError(Exception):
-    """Ends the command with a message on stderr. ``with_help``: the command's help follows after an empty line.
+    """An error that ends the command with a message on stderr and the exit code ``code``.
 
-    ``hint``: further advice, printed on a terminal only.
+    With ``with_help``, the command's help follows after an empty line. ``hint`` is further advice, which is printed
+    only on a terminal.
     """
 
     def __init__(self, text: str, code: int = 1, with_help: bool = False, hint: str = "") -> None:
@@ -70,7 +71,7 @@ class CommandError(Exception):
 
 
 class TooManyArgumentsError(CommandError):
-    """Often the cause is a flag that stands after an argument."""
+    """The command got too many positional arguments, often because a flag was written after an argument."""
 
 
 class Io:
@@ -85,9 +86,11 @@ class Io:
 
     @classmethod
     def of_process(cls) -> Io:
-        """Replaces a closed stream by /dev/null, or the next opened file would get its descriptor.
+        """Returns the standard streams of this process.
 
-        The writers are our own: with ``PYTHONUNBUFFERED``, Python's make short writes silently.
+        A closed stream is replaced by /dev/null, since the next opened file would otherwise get its descriptor. stdout
+        and stderr get new buffered writers, because with ``PYTHONUNBUFFERED`` the default ones may silently write only
+        part of the data.
         """
         for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
             if getattr(sys, name) is None:
@@ -97,12 +100,17 @@ class Io:
 
 
 class CliCommand:
-    """The declaration of one command. ``registry.load`` sets ``name``.
+    """The declaration of one command: the function that runs it, its flags and its help.
 
-    ``sets``: which common flags it takes, of C (agent), S (datacenter, stale), N (namespace, partition), P (partition).
-    ``repeat``: how the message of a flag error is repeated after the flag list, with ``{}`` for it; empty: it is not.
-    ``usage``: the words after the command's name. ``examples``: without the program's name. ``raw``: the command gets
-    all its words as arguments and reads flags itself. ``flags_anywhere``: flags may also follow the arguments.
+    - ``name`` is set later, by ``registry.load``.
+    - ``sets`` has a letter for each group of common flags that the command takes: C (connection to the agent), S
+      (datacenter, stale), N (namespace, partition) and P (partition).
+    - ``repeat`` is a template by which a flag error is printed a second time, after the list of flags. ``{}`` stands
+      for the message. If the template is empty, the error is printed once.
+    - ``usage`` is the part of the usage line after the command's name.
+    - ``examples`` are command lines without the program's name.
+    - With ``raw``, the command gets its whole command line as arguments and parses the flags itself.
+    - With ``flags_anywhere``, flags may also follow the arguments.
     """
 
     __slots__ = (
@@ -174,7 +182,7 @@ class Context:
         self.io.stdout.flush()
 
     def lines(self, lines: Iterable[str]) -> None:
-        """A list on stdout. Each item stays one line, whatever names are in it."""
+        """Prints each item on one line of stdout, even if the item contains line breaks."""
         self.out("\n".join(map(one_line, lines)))
 
     def write(self, data: bytes) -> None:
@@ -182,7 +190,10 @@ class Context:
         self.io.stdout.write(visible(data) if self.io.stdout.isatty() else data)
 
     def table(self, rows: Sequence[Sequence[str]]) -> None:
-        """Aligned columns, the header first; in colours on a terminal unless NO_COLOR is set or it is a dumb one."""
+        """Prints rows as aligned columns on stdout. The first row is the header.
+
+        The table is coloured on a terminal, unless NO_COLOR is set or TERM is "dumb" or unset.
+        """
         from pyconsul_cli.output import coloured, columns
 
         stdout = self.io.stdout
@@ -193,13 +204,13 @@ class Context:
         stdout.flush()
 
     def err(self, text: str) -> None:
-        """A message and a newline on stderr."""
+        """Prints a line on stderr, and flushes."""
         data = to_bytes(text) + b"\n"
         self.io.stderr.write(visible(data) if self.io.stderr.isatty() else data)
         self.io.stderr.flush()
 
     def hint(self, text: str) -> None:
-        """Prints advice on stderr if that is a terminal: scripts see only Consul's messages."""
+        """Prints advice on stderr, but only on a terminal, so that scripts see the same messages as with Consul."""
         if text and self.io.stderr.isatty():
             self.err(self._wrapped(text, self.io.stderr))
 
@@ -224,7 +235,7 @@ class Context:
         self.err(log_line(level, text))
 
     def client(self) -> Client:
-        """A new client, from flags and environment. Raises CommandError for invalid settings."""
+        """Creates an HTTP client from the flags and the environment. Raises CommandError for invalid settings."""
         from pyconsul.client.http.environment import is_token_overridden, resolve
         from pyconsul_cli.agent_client import AgentClient
 
@@ -281,13 +292,16 @@ class Context:
         return shape == "json"
 
     def no_arguments(self) -> None:
-        """Raises CommandError when there are arguments."""
+        """Checks that the command got no positional arguments, and raises CommandError if it did."""
         if self.args:
             raise TooManyArgumentsError(f"Too many arguments (expected 0, got {len(self.args)})")
 
 
 class failing:
-    """``with failing("Error leaving")``: errors of the client or in data become a CommandError with this prefix."""
+    """A context manager that turns a PyconsulError into a CommandError whose message starts with ``prefix``.
+
+    It covers failed requests and invalid data, as in ``with failing("Error leaving"): ...``.
+    """
 
     __slots__ = ("prefix",)
 

@@ -20,7 +20,7 @@ MARK = "# completion of pyconsul"
 
 
 def set_up(install: bool, io: Io, environ: Mapping[str, str]) -> int:
-    """Writes the script and a line in the shell's rc file, or removes both. Returns the exit code."""
+    """Installs or removes the completion script and its line in the shell's rc file. Returns the exit code."""
     shell = os.path.basename(environ.get("SHELL", ""))
     home = environ.get("HOME", "")
     if shell not in ("bash", "zsh", "fish") or not home:
@@ -63,7 +63,7 @@ def _edit_start_up(path: str, line: str, install: bool) -> None:
 
 
 def _next_words() -> dict[str, list[str]]:
-    """Per known prefix (the empty one too) the words that may follow."""
+    """Maps each partial command name, such as "acl token" or "", to the words that may follow it."""
     following: dict[str, set[str]] = {}
     for name in (*COMMANDS, *GROUPS):
         words = name.split(" ")

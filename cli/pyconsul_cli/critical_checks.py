@@ -17,7 +17,10 @@ HIDDEN = "More nodes or services may be failing than this token may read. It nee
 
 
 def notes(client: Client, *, stale: bool) -> Iterator[str]:
-    """``stale``: there is no leader. Maintenance mode is intended, and so is not reported."""
+    """Yields notes that name the nodes and services with critical checks.
+
+    Maintenance mode is deliberate, and so is not reported. ``stale`` allows a stale read, for a cluster with no leader.
+    """
     try:
         with lookup_client(client) as lookup:
             response = lookup.get(PATH, [("stale", "")] if stale else [])

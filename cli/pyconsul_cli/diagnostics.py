@@ -1,4 +1,4 @@
-"""The diagnostics of ``pyconsul doctor``: derives findings from what was probed of a cluster. No IO."""
+"""The rules by which ``pyconsul doctor`` finds problems in the data that it has collected from a cluster. No IO."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ SECURE = '"Secure an existing cluster" in docs/tutorial/secured.md'
 SOON_DAYS = 30
 RPC_PORT, GOSSIP_PORT = 8300, 8301
 _YEAR_1970 = "1970"
-"""Earlier times mean never."""
+"""The bound below which a timestamp in the ACL replication status means that the event never happened."""
 
 
 class AgentProbe(NamedTuple):
-    """The result of probing an agent.
+    """The facts that ``doctor`` has collected about one agent.
 
-    - ``version``: pyconsul's own; empty before 0.2.0, and for Consul.
-    - ``self_info``: its ``/v1/agent/self``; None if that cannot be read.
-    - ``anonymous_access``: what its ports allow without a token, by ``http`` or ``https``. Ports that are
-      closed, or that only its own host reaches, are missing.
-    - ``expiries``: when the certificates of its ports expire, by port.
-    - ``member``: what gossip knows of it, as ``/v1/agent/members`` lists it.
+    - ``version``: the agent's pyconsul version; empty for versions before 0.2.0, and for Consul.
+    - ``self_info``: its response to ``/v1/agent/self``, or None if that cannot be read.
+    - ``anonymous_access``: the permissions of requests without a token, keyed by ``http`` or ``https``. Ports that are
+      closed, or reachable only from the agent's own host, are left out.
+    - ``expiries``: the expiry time of the TLS certificate on each port.
+    - ``member``: the agent's entry in ``/v1/agent/members``.
     """
 
     name: str
@@ -56,24 +56,26 @@ class AgentProbe(NamedTuple):
 
     @property
     def format(self) -> int:
-        """The data format that it advertises, or 0."""
+        """The data format number in the agent's gossip tags, or 0 if there is none."""
         return format_of(self.tags) or 0
 
     @property
     def translates(self) -> bool | None:
-        """Its ``translate_wan_addrs``; None where that is not known."""
+        """The agent's ``translate_wan_addrs`` setting, or None if it is unknown."""
         return TRANSLATES_TAG in self.tags if self.format >= FORMAT_5 else self.setting("TranslateWANAddrs")
 
     def setting(self, *names: str) -> Any:
-        """A setting of its configuration; None where it is not known."""
+        """Returns the value at the key path ``names`` in the agent's ``DebugConfig``, or None if it is unknown."""
         value: Any = (self.self_info or {}).get("DebugConfig")
         for name in names:
             value = value.get(name) if isinstance(value, dict) else None
         return value
 
     def exposed_ports(self, names: tuple[str, ...], default: int = 0) -> list[int]:
-        """The ports of these listeners that other hosts reach; where they are not known, ``default``, if any,
-        at the member's address.
+        """Returns the ports on which other hosts can reach the listeners that ``names`` selects in ``DebugConfig``.
+
+        If the listeners are unknown, the agent is assumed to listen at its gossip address on the port ``default``, if
+        one is given.
         """
         found = listeners.exposed(self.setting() or {}, names)
         if found is None:
@@ -82,12 +84,12 @@ class AgentProbe(NamedTuple):
 
     @property
     def is_local(self) -> bool:
-        """Whether it is known that only its own host reaches it."""
+        """Whether the agent is known to be reachable only from its own host."""
         return listeners.exposed(self.setting() or {}, listeners.ALL) == [] and not self.anonymous_access
 
     @property
     def has_dns_token(self) -> bool:
-        """Whether other hosts may do something without a token, but no more than DNS needs."""
+        """Whether remote requests without a token have some permissions, but only the reads that DNS needs."""
         return set() < {each for found in self.anonymous_access.values() for each in found} <= DNS_ACCESS
 
     @property
@@ -97,11 +99,14 @@ class AgentProbe(NamedTuple):
 
 
 Datacenters = Mapping[str, Mapping[str, Any] | str]
-"""By name: each one's ACL replication status (``/v1/acl/replication``), or why it cannot be read."""
+"""The ACL replication status (``/v1/acl/replication``) or an error message for each datacenter, by its name."""
 
 
 class Finding(NamedTuple):
-    """``secured``: the files of ``pyconsul secure`` fix it, too."""
+    """A problem that ``doctor`` reports, with its remedy.
+
+    ``secured`` is true if switching to the configuration from ``pyconsul secure`` would also fix the problem.
+    """
 
     what: str
     remedy: str
@@ -116,8 +121,11 @@ def find(
     datacenters: Datacenters = MappingProxyType({}),
     warnings: Iterable[str] = (),
 ) -> Iterator[Finding]:
-    """``pools``: as ``/v1/operator/keyring`` lists them. ``anonymous``: policies and roles of the anonymous token.
-    ``warnings``: of the servers, each a sentence followed by its remedy."""
+    """Yields the problems with a cluster's sync, access control, encryption, federation and versions.
+
+    ``pools`` is the response of ``/v1/operator/keyring``. ``anonymous`` names the policies and roles of the anonymous
+    token. ``warnings`` come from the servers; each is a sentence followed by its remedy.
+    """
     for warning in warnings:
         what, _, remedy = warning.partition(". ")
         yield Finding(f"{what}.", f"{remedy}.")
@@ -139,7 +147,7 @@ def find(
 
 
 def agent_notes(agents: Sequence[AgentProbe], datacenters: Datacenters) -> Iterator[str]:
-    """What needs no remedy now."""
+    """Yields informational notes about the agents, which need no action for now."""
     versions = Counter(agent.tags["build"].partition(":")[0] for agent in agents if agent.is_consul)
     if versions:
         yield f"Agents of Consul: {', '.join(f'{count} with {name}' for name, count in sorted(versions.items()))}."
@@ -153,7 +161,11 @@ def agent_notes(agents: Sequence[AgentProbe], datacenters: Datacenters) -> Itera
 
 
 def _translation(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
-    """Client agents before 0.3.0 get their server's setting, and those of Consul never did."""
+    """Reports client agents that lack ``translate_wan_addrs`` although a server has it.
+
+    Two kinds of client agent are skipped: those before 0.3.0, which inherit the server's setting, and Consul's, which
+    never inherited it.
+    """
     lacking = [
         agent
         for agent in agents
@@ -168,7 +180,7 @@ def _translation(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
 
 
 def local_note(agents: Sequence[AgentProbe]) -> str:
-    """Why agents without access control are no finding; empty if there are none."""
+    """Returns a note that agents without ACLs are acceptable while they listen only on loopback, or "" if none do."""
     names = _names(agent for agent in agents if agent.is_local and agent.allows_everybody)
     return names and (
         f"Only this machine reaches {names}: all ports are on loopback. Its users need no token. Before you open "
@@ -177,7 +189,7 @@ def local_note(agents: Sequence[AgentProbe]) -> str:
 
 
 def secured(findings: Sequence[Finding]) -> str:
-    """The procedure that fixes several findings at once; empty if there is none."""
+    """Returns advice to secure the whole cluster if that would fix at least two of the findings, otherwise ""."""
     numbers = [str(number) for number, finding in enumerate(findings, 1) if finding.secured]
     if len(numbers) < 2:
         return ""
@@ -185,7 +197,10 @@ def secured(findings: Sequence[Finding]) -> str:
 
 
 def _syncs(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
-    """Agents that cannot sync. Those that cannot be asked for the cause still have their gossip tag."""
+    """Reports the agents that cannot sync their services and checks to the catalog.
+
+    An agent that cannot be queried for the cause is still recognised by its gossip tag.
+    """
     stale = "may have outdated services and checks in the catalog"
     see = (
         "Replace a refused token (register the service again, or run pyconsul acl set-agent-token agent TOKEN and "
@@ -231,7 +246,7 @@ def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
 
 
 def _address_key(agent: AgentProbe, name: str) -> str:
-    """The setting that moves a listener to loopback. ``name``: its key in ``addresses``."""
+    """Returns the configuration line that binds a listener to loopback. ``name`` is its key in ``addresses``."""
     own = listeners.exposed(agent.setting() or {}, _addresses(name)) or ()
     common = agent.setting("ClientAddrs") or ()
     if any(listener.host not in common for listener in own):
@@ -257,7 +272,7 @@ def _dns_and_grpc(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
 
 
 def _addresses(name: str) -> tuple[str]:
-    """The name in ``DebugConfig`` for a key in ``addresses``."""
+    """Returns the ``DebugConfig`` field for a key of the ``addresses`` block, such as ``DNSAddrs`` for ``dns``."""
     return (f"{name.upper().replace('_', '')}Addrs",)
 
 
@@ -288,7 +303,9 @@ def _anonymous_permissions(agents: Sequence[AgentProbe], anonymous: Sequence[str
 
 
 def _between_agents(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
-    has_no_key = any(_encrypted(agent) == "false" for agent in agents)  # then all members accept plain gossip
+    """Reports unencrypted gossip, and server RPC ports that do not verify their callers' certificates fully."""
+    # If one member has no gossip key, all the others must be accepting unencrypted gossip.
+    has_no_key = any(_encrypted(agent) == "false" for agent in agents)
     plain = [agent for agent in agents if (not _is_gossip_encrypted(agent) if agent.self_info else has_no_key)]
     plain = [agent for agent in plain if agent.exposed_ports(listeners.GOSSIP, GOSSIP_PORT)]
     alone = ' A server that stays alone can use bind_addr = "127.0.0.1" instead.' if _is_lone_server(agents) else ""
@@ -319,12 +336,12 @@ def _between_agents(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
 
 
 def _port(agents: Sequence[AgentProbe], names: tuple[str, ...], default: int) -> str:
-    """The first exposed port of each agent."""
+    """Formats the lowest exposed port of each agent for a message, as in "8301 or 9301"."""
     return " or ".join(map(str, sorted({agent.exposed_ports(names, default)[0] for agent in agents})))
 
 
 def _is_lone_server(agents: Sequence[AgentProbe]) -> bool:
-    """Whether it is the only agent, and ``bind_addr`` is what exposes it."""
+    """Returns whether the cluster is a single server whose ``bind_addr`` exposes it to the network."""
     bound = agents[0].setting("BindAddr") if len(agents) == 1 and agents[0].setting("ServerMode") else None
     return bound is not None and not listeners.is_loopback(bound)
 
@@ -339,7 +356,11 @@ def _encrypted(agent: AgentProbe) -> str:
 
 
 def _is_server_without_tls(agent: AgentProbe) -> bool:
-    """A server that got its certificate by a reload lacks the tag, but presents the certificate."""
+    """Returns whether the agent is a server that offers no TLS on its RPC port.
+
+    The gossip tag ``use_tls`` alone does not decide this: a server that got its certificate by a reload lacks the tag,
+    but presents the certificate.
+    """
     has_certificate = int(agent.tags.get("port", RPC_PORT)) in agent.expiries
     return agent.tags.get("role") == "consul" and "use_tls" not in agent.tags and not has_certificate
 

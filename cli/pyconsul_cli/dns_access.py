@@ -1,6 +1,7 @@
-"""Finds the agents whose DNS can read no service, and those whose DNS has just what it needs, for ``doctor``.
+"""Checks for ``doctor`` whether the ACL token that an agent uses for DNS allows too little or too much.
 
-DNS has the permissions of an HTTP request without a token: those of the agent's default token, or of the anonymous one.
+DNS queries have the permissions of an HTTP request without a token: those of the agent's default token, or else of the
+anonymous token.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from pyconsul_cli.hint_tools import lookup_client, start_of
 
 SERVICES, NODES = "/v1/catalog/services", "/v1/catalog/nodes"
 KINDS = ("node", "service", "query", "intention")
-"""What a token for DNS may read. Reading intentions follows from reading their service."""
+"""The ACL resources that a DNS token may read without a finding. Reading a service implies reading its intentions."""
 REMEDY = (
     "At each agent that answers DNS, run pyconsul acl set-agent-token default TOKEN, with a token that has "
     "service:read and node:read, and keep it in acl.tokens.default. If nobody uses DNS, set ports { dns = -1 }."
@@ -27,9 +28,13 @@ REMEDY = (
 def examine(
     client: Client, agents: Sequence[AgentProbe], settings_of: Callable[[AgentProbe], Settings]
 ) -> tuple[list[Finding], list[str]]:
-    """Findings and notes. Hidden services are a note: DNS is on by default, and nothing tells whether programs need it.
+    """Returns findings and notes about agents whose DNS cannot see any service.
 
-    ``settings_of``: how an agent whose settings are known is reached with the caller's token.
+    A default token that no longer exists is a finding. Services that ACLs hide are only a note, because DNS is on by
+    default and may not be in use.
+
+    ``settings_of`` returns the settings for connecting to an agent with the user's token. It is called only for agents
+    whose configuration is known.
     """
     serving = [agent for agent in agents if agent.setting("ACLsEnabled") and agent.setting("DNSAddrs")]
     try:
@@ -45,12 +50,14 @@ def examine(
 
 
 def wider_access(client: Client, without_token: Client) -> list[str]:
-    """What the token that an agent uses for requests without one allows, beyond the needs of DNS. Raises ClientError.
+    """Returns the permissions of an agent's default or anonymous token that go beyond what DNS needs.
 
-    This reads its rules: they may name any key or service, which no probe would find.
+    The token's rules are read directly, because they may name any key or service, which trial requests would not find.
+    Raises ClientError if a request fails.
     """
     own = without_token.request("GET", "/v1/acl/token/self")
-    accessor = ANONYMOUS_ID if own.status == 403 else own.expect_ok().json_object()["AccessorID"]  # 403: it has none
+    # 403 means that the agent has no default token.
+    accessor = ANONYMOUS_ID if own.status == 403 else own.expect_ok().json_object()["AccessorID"]
     with lookup_client(client) as lookup:
         token = lookup.get(f"/v1/acl/token/{accessor}", [("expanded", "true")]).json_object()
     rules = [rule for policy in token["ExpandedPolicies"] or () for rule in readable_rules(policy["Rules"])]
@@ -61,13 +68,13 @@ def wider_access(client: Client, without_token: Client) -> list[str]:
 
 
 def _sees_services(client: Client) -> bool:
-    """The service ``consul`` does not count: every cluster has it."""
+    """Returns whether the client can see any service other than ``consul``, which every cluster has."""
     with lookup_client(client) as lookup:
         return bool(lookup.get(SERVICES).json_object().keys() - {"consul"})
 
 
 def _resolves(settings: Settings) -> bool | None:
-    """Whether a request without a token sees a service and a node. None: the default token does not exist."""
+    """Returns whether requests without a token see a service and a node, or None if the default token is unknown."""
     from copy import copy
 
     without_token = copy(settings)

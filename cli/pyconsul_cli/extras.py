@@ -1,4 +1,4 @@
-"""Optional dependencies, which only some commands need."""
+"""Tells the user how to install an optional dependency when a command needs one that is missing."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class needing_extra:
-    """``with needing_extra():`` turns the import error of an optional dependency into a CommandError."""
+    """A context manager that turns the failed import of an optional dependency into a CommandError."""
 
     def __enter__(self) -> None: ...
 
@@ -26,8 +26,9 @@ class needing_extra:
 
 
 def how_to_install(package: str) -> str:
-    """The shell command that installs it into this program's environment."""
+    """Returns the pip or pipx command that installs ``package`` into this program's environment."""
     if os.path.exists(os.path.join(sys.prefix, "pipx_metadata.json")):
         return f"pipx inject {os.path.basename(sys.prefix)} {package}"
-    python = f'"{sys.executable}"' if " " in sys.executable else sys.executable  # cmd.exe knows no single quotes
+    # Use double quotes, since cmd.exe does not understand single quotes.
+    python = f'"{sys.executable}"' if " " in sys.executable else sys.executable
     return f"{python} -m pip install {package}"

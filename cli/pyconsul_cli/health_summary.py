@@ -15,13 +15,16 @@ if TYPE_CHECKING:
     Fields = dict[str, Any]
 
 LINES_MAX = 10
-"""Of degraded services, and of flapping checks. Every outage has its line."""
+"""The number of lines to which the lists of degraded services and of flapping checks are cut. Outages are never cut."""
 NO_SUMMARY = "Affected services and times are not shown: they need an agent and servers of pyconsul 0.4.0 or later."
 NO_TIMES = "The servers record no times before data format 5. See: pyconsul operator autopilot state"
 
 
 def read_summary(context: Context, client: Client) -> Fields:
-    """Empty if it cannot be read: the list of checks and the exit code do not depend on it."""
+    """Fetches the servers' summary of unhealthy services and flapping checks.
+
+    Returns an empty dict on errors, since the command's list of checks and its exit code do not depend on the summary.
+    """
     query = [(name, value) for name in ("service", "node") if (value := context.flags.string(name))]
     try:
         summary = client.get("/v1/internal/ui/health-summary", query).json_object()
@@ -35,9 +38,10 @@ def read_summary(context: Context, client: Client) -> Fields:
 
 
 def summary_lines(summary: Fields, status: str, *, is_partial: bool, is_whole: bool) -> list[str]:
-    """``status``: if not empty, only the services with such an instance and the checks with this status.
+    """Formats a health summary as one sentence for each outage, degraded service and flapping check.
 
-    ``is_partial``: ACLs may hide instances. ``is_whole``: long lists are not cut.
+    A non-empty ``status`` selects the checks with that status, and the services with such an instance. ``is_partial``
+    says that ACLs may hide instances. With ``is_whole``, long lists are not truncated.
     """
     services = [each for each in summary.get("Services", ()) if not status or each[status.capitalize()]]
     lines = [_outage(each, is_partial) for each in services if not each["Passing"]]
@@ -50,7 +54,7 @@ def summary_lines(summary: Fields, status: str, *, is_partial: bool, is_whole: b
 
 
 def since(time: str | None) -> str:
-    """As " since 14:02" in local time, with the date unless it is today's. Empty if the time is unknown."""
+    """Formats a timestamp as " since 14:02" in local time, with the date unless it is today. Returns "" for None."""
     if not time:
         return ""
     from datetime import datetime
@@ -60,7 +64,10 @@ def since(time: str | None) -> str:
 
 
 def _outage(service: Fields, is_partial: bool) -> str:
-    """A service with a time has no hidden instances."""
+    """Returns the sentence for a service that has no passing instance.
+
+    A service with a ``Since`` time has no instances that ACLs hide, so it needs no caveat about the token.
+    """
     when = since(service["Since"]) or (" that the token may see" if is_partial else "")
     return f"{service['Name']} has no passing instance{when} ({_counts(service)})"
 

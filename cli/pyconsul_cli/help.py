@@ -11,7 +11,7 @@ PROGRAM = "pyconsul"
 
 
 def command_list(width: int = WIDTH_MAX) -> str:
-    """What the program prints without a command."""
+    """Returns the top-level help: the usage line and the list of commands."""
     names = sorted({name.split(" ")[0] for name in (*COMMANDS, *GROUPS)})
     usage = f"Usage: {PROGRAM} [--version] [--help] <command> [<args>]"
     return f"{usage}\n\nAvailable commands are:\n{_table(names, '', width)}"
@@ -51,7 +51,7 @@ def command_help(command: CliCommand, width: int = WIDTH_MAX) -> str:
 
 
 def flag_list(command: CliCommand, width: int = WIDTH_MAX) -> str:
-    """What follows the line ``Usage:`` after a flag error; empty for a command without flags."""
+    """Returns the sorted list of flags that is printed after a flag error, or "" for a command without flags."""
     return flag_lines(sorted(command.flags, key=lambda flag: flag.name), width) if len(command.flags) else ""
 
 

@@ -1,4 +1,4 @@
-"""What hints are made of: short lookups that check a claim, and command lines to copy."""
+"""Helpers for error hints: quick requests that confirm a suspected cause, and command lines for the user to copy."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ START_BYTES = 4096
 
 
 def lookup_client(client: Client, *, same_query: bool = True) -> Client:
-    """A second client for the same agent and token, with a timeout. ``same_query``: also for the same datacenter."""
+    """Returns a second client for the same agent and token, with a short timeout.
+
+    With ``same_query``, it also keeps the first client's default query parameters, such as the datacenter.
+    """
     second = Client(client.settings, client.query, client.read_query) if same_query else Client(client.settings)
     second.timeout_s = TIMEOUT_SECONDS
     return second
 
 
 def start_of(client: Client, path: str, query: Query = ()) -> bytes:
-    """A response's body, of which little more than START_BYTES is transferred. Raises ClientError."""
+    """Sends a GET and returns the start of the body, reading little more than START_BYTES. Raises ClientError."""
     body = b""
     with lookup_client(client) as lookup:
         for chunk in lookup.stream("GET", path, query):
@@ -37,10 +40,11 @@ def start_of(client: Client, path: str, query: Query = ()) -> bytes:
 def command_line(
     context: Context, flags: Sequence[str], arguments: Sequence[str], without: Container[str] = (), name: str = ""
 ) -> str:
-    """An indented command line, quoted for a shell: this command or ``name``, with further flags and other arguments.
+    """Builds an indented, shell-quoted command line for a hint to suggest.
 
-    It keeps the flags that were given, so that it goes to the same agent and datacenter; for another command, only the
-    common ones. A token is not repeated.
+    The line runs the current command, or the command ``name``, with ``flags`` added and with new ``arguments``. It
+    keeps the flags that the user gave, except those in ``without``, so that it reaches the same agent and datacenter.
+    For another command, it keeps only the common flags. The value of -token is replaced by a placeholder.
     """
     from shlex import join
 

@@ -1,7 +1,8 @@
-"""Hints for a user at a terminal, beyond Consul's messages: the cause of an error, and its remedy.
+"""Hints that explain the cause and the remedy of an error, printed after the Consul-compatible error message.
 
-Scripts never see them. Indented lines are commands to copy. A hint may look something up, so that it is true; if
-that fails, there is no hint, and the command's outcome is the same.
+Hints are shown only on a terminal, so scripts never see them. Their indented lines are commands to copy. Building a
+hint may query the agent to confirm the cause. If that query fails, there is no hint, and the command's outcome is the
+same.
 """
 
 from __future__ import annotations
@@ -38,21 +39,24 @@ DATACENTERS_MAX = 20
 NAMES_MAX = 5
 OTHER_PORTS = {"8300": "the servers' RPC", "8301": "LAN gossip", "8302": "WAN gossip", "8502": "gRPC", "8600": "DNS"}
 FLAG_SYNONYMS = {"prefix": "recurse", "r": "recurse", "dc": "datacenter"}
-"""What other programs call our flags."""
+"""Flag names that users may know from other programs, mapped to the flag to suggest instead."""
 
 
 def of_error(context: Context, error: CommandError, words: Sequence[str]) -> str:
-    """``words``: those after the command's name. Empty when there is nothing to add."""
+    """Returns the hint for a failed command, or "". ``words`` is the command line after the command's name."""
     return error.hint or _guarded(lambda: _of_error(context, error, words))
 
 
 def of_result(context: Context) -> str:
-    """The hint for a command that has ended without a CommandError."""
+    """Returns the hint for a command that raised no CommandError, such as why its result is empty."""
     return _guarded(lambda: _of_response(context))
 
 
 def reworded(context: Context, error: CommandError) -> str:
-    """The error's text. What the history does not know is no fault of the agent, and does not read like one."""
+    """Returns the message to print for an error.
+
+    A 404 for something that the KV history does not have is reworded, so that it does not read like an agent failure.
+    """
     cause = error.__cause__ if context.command.name in HISTORY_COMMANDS else None
     if isinstance(cause, StatusError) and cause.code == 404 and error_texts.NOT_IN_HISTORY.matches(cause.body):
         reason = cause.body.decode(errors="replace").strip()
@@ -63,7 +67,8 @@ def reworded(context: Context, error: CommandError) -> str:
 def _guarded(hint: Callable[[], str]) -> str:
     try:
         return hint()
-    except (ClientError, OSError, ValueError, LookupError, TypeError):  # no response, or not that of an agent
+    # The hint's lookup got no response, or one that does not come from an agent.
+    except (ClientError, OSError, ValueError, LookupError, TypeError):
         return ""
 
 
@@ -75,7 +80,8 @@ def _of_error(context: Context, error: CommandError, words: Sequence[str]) -> st
         from pyconsul.config.key_hints import key_hints
 
         return key_hints(text)
-    if client is None or "CONSUL_HTTP_TOKEN" in text:  # the message already explains it
+    # A message that names CONSUL_HTTP_TOKEN already explains the problem.
+    if client is None or "CONSUL_HTTP_TOKEN" in text:
         return ""
     if "\n" in client.settings.token:
         return f"The token in {_token_source(context)} has several lines. Give only the value of its SecretID."
@@ -90,7 +96,7 @@ def _of_error(context: Context, error: CommandError, words: Sequence[str]) -> st
 
 
 def _of_response(context: Context) -> str:
-    """The hint for a last response that was empty, or not what the user may have meant."""
+    """Returns a hint if the command's last response was empty, or suggests that the user meant something else."""
     client = context.last_client
     if client is None or client.latest is None:
         return ""
@@ -108,7 +114,7 @@ def _of_response(context: Context) -> str:
 
 
 def _misplaced(context: Context, words: Sequence[str]) -> str:
-    """The hint for flags that were parsed as arguments, because they came after one."""
+    """Returns a hint with the corrected command line if flags came after a positional argument, otherwise ""."""
     arguments = context.args
     for at, word in enumerate(arguments):
         if word.startswith("-") and context.command.flags.get(word.lstrip("-").partition("=")[0]) is not None:
@@ -156,7 +162,7 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
 
 
 def not_http(authority: str) -> str:
-    """The hint for an address that accepts connections, but sends no HTTP response."""
+    """Returns the hint for an address that accepts connections, but sends no HTTP response."""
     host, _, port = authority.rpartition(":")
     if port in OTHER_PORTS:
         return f"Port {port} is usually for {OTHER_PORTS[port]}. Name the HTTP port: -http-addr={host}:8500"
@@ -184,13 +190,16 @@ def _of_status_error(context: Context, client: Client, text: str) -> str:
 
 
 def _of_unknown_instance(client: Client, wanted: str) -> str:
-    """An agent knows only its own instances: ``wanted`` may be a service's name, or an ID at another agent."""
+    """Returns the hint for a service ID that the agent does not know.
+
+    An agent knows only its own instances, so ``wanted`` may be an ID at another agent, or a service's name instead.
+    """
     with lookup_client(client) as lookup:
         own = lookup.get("/v1/agent/services").json_object()
         if ids := sorted(id_ for id_, each in own.items() if each["Service"] == wanted):
             return one_line(f"{wanted} is the name of a service. Its IDs at this agent: {', '.join(ids[:NAMES_MAX])}.")
         search = lookup.request("GET", "/v1/internal/ui/instance-search", [("has", wanted)])
-        found = search.json_object()["Instances"] if search.status == 200 else []  # Consul has no search
+        found = search.json_object()["Instances"] if search.status == 200 else []  # Consul lacks this endpoint.
     nodes = [each["Node"] for each in found if each["ID"] == wanted]
     where = f"{wanted} is registered on {', '.join(nodes[:NAMES_MAX])}" if nodes else f"This agent has no {wanted}"
     return one_line(f"{where}. Run the command on the instance's node, or name that node's agent by -http-addr.")
@@ -212,12 +221,16 @@ def _of_datacenter(client: Client) -> str:
 
 
 def leaderless(client: Client) -> str:
-    """Why the cluster has no leader, and the remedy. Empty if it has one, or if the agent does not know."""
+    """Asks the agent why there is no leader, and returns the cause and the remedy.
+
+    Returns "" if there is a leader, or if the agent cannot tell.
+    """
     try:
         with lookup_client(client) as lookup:
             diagnosis = lookup.get("/v1/status/leaderless").json_object()
     except StatusError as error:
-        return NO_SERVER if error_texts.NO_SERVERS.matches(error) else ""  # or it is Consul, or an older agent
+        # Other errors give no hint: Consul and older agents lack this endpoint.
+        return NO_SERVER if error_texts.NO_SERVERS.matches(error) else ""
     except ClientError:
         return ""
     command = f":\n{INDENT}{diagnosis['Command']}" if diagnosis["Command"] else ""
@@ -231,7 +244,10 @@ def _token_source(context: Context) -> str:
 
 
 def hidden_results(client: Client, response: Answer) -> str:
-    """The note that ACLs have filtered a response; for a request without a token, agents do not say so."""
+    """Returns a note if ACLs have, or may have, filtered results out of a response, otherwise "".
+
+    Agents do not report filtering to a request without a token, so in that case a default policy of deny is enough.
+    """
     if response.headers.get("x-consul-results-filtered-by-acls") == "true":
         return LEFT_OUT
     denied = response.headers.get("x-consul-default-acl-policy") == "deny"
@@ -239,7 +255,7 @@ def hidden_results(client: Client, response: Answer) -> str:
 
 
 def of_flag(command: CliCommand, error: FlagError) -> str:
-    """Repeats a flag error, which the list of flags has pushed away, with a suggestion."""
+    """Returns a flag error with a suggested fix. The error is repeated because the flag list scrolls it out of view."""
     from difflib import get_close_matches
 
     if isinstance(error, FlagValueError):

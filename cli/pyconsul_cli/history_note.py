@@ -1,4 +1,4 @@
-"""The note of ``doctor`` and ``migrate`` that former values of keys stay readable: how long, for whom, and remedies."""
+"""The note by which ``doctor`` and ``migrate`` warn that, unlike in Consul, former values of keys stay readable."""
 
 from __future__ import annotations
 
@@ -14,7 +14,11 @@ DAY_NS = 24 * 3600 * SECOND
 
 
 def history_note(client: Client, agents: Iterable[Mapping[str, Any]]) -> str:
-    """Empty if the cluster keeps no history. ``agents``: ``/v1/agent/self`` of as many agents as could be asked."""
+    """Returns a note on how long former values of keys stay readable, who can read them, and how to restrict that.
+
+    Returns "" if the cluster keeps no KV history. ``agents`` holds the ``/v1/agent/self`` responses of the agents that
+    could be queried.
+    """
     servers = [agent for agent in agents if agent.get("DebugConfig", {}).get("ServerMode")]
     servers.sort(key=lambda server: server["Stats"].get("consul", {}).get("leader") != "true")
     settings = [server["DebugConfig"].get("KeyHistory") or {} for server in servers]
@@ -43,7 +47,10 @@ def history_note(client: Client, agents: Iterable[Mapping[str, Any]]) -> str:
 
 
 def _serves_history(client: Client) -> bool:
-    """For servers whose settings cannot be seen. Consul, and servers without a history, respond with 404."""
+    """Probes whether the servers keep a KV history, for when their configuration cannot be read.
+
+    Consul, and servers without a history, respond with 404.
+    """
     try:
         response = client.request("GET", "/v1/history/", [("facts", ""), ("limit", "1"), ("stale", "")])
     except ClientError:

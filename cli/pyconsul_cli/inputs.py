@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 
 def read_data(context: Context, argument: str, prefix: str) -> bytes:
-    """The bytes of the file, of the standard input, or of the argument itself. Raises CommandError."""
+    """Returns the bytes that an argument stands for: a file for ``@FILE``, stdin for ``-``, or else the argument.
+
+    Raises CommandError, with a message that starts with ``prefix``, if the file cannot be read.
+    """
     from pyconsul.system import text_files
 
     if argument == "-":
@@ -27,9 +30,10 @@ def read_data(context: Context, argument: str, prefix: str) -> bytes:
 
 
 def read_text(context: Context, argument: str, prefix: str, mend: Callable[[str], str] | None = None) -> str:
-    """Like ``read_data``, for text: in any encoding that ``codec.text`` knows, with normalized line ends.
+    """Returns the text that an argument stands for: a file for ``@FILE``, stdin for ``-``, or else the argument.
 
-    Raises CommandError, with file, line and column for undecodable input. ``mend``: see ``decode_text``.
+    The input may be in any encoding that ``codec.text`` knows, and its line ends are normalized. ``mend`` is passed on
+    to ``decode_text``. Raises CommandError for unreadable input, with file, line and column if it cannot be decoded.
     """
     from pyconsul.codec.text import decode_text
     from pyconsul.errors import ConfigError
@@ -45,7 +49,10 @@ def read_text(context: Context, argument: str, prefix: str, mend: Callable[[str]
 
 
 def read_object(context: Context, argument: str, prefix: str) -> dict[str, Any]:
-    """Like ``read_text``, for a JSON object. Raises CommandError, with line and column for a syntax error."""
+    """Parses a JSON object from ``@FILE``, from stdin for ``-``, or from the argument itself.
+
+    Raises CommandError for invalid input, with line and column for a syntax error.
+    """
     from pyconsul.codec.json_text import parse_json, require_object
 
     text = read_text(context, argument, prefix)
@@ -54,7 +61,7 @@ def read_object(context: Context, argument: str, prefix: str) -> dict[str, Any]:
 
 
 def path_to_write(key: str) -> str:
-    """The key's URL path. Raises ClientError for a key that path cleaning would turn into another."""
+    """Returns the URL path for writing a key. Raises ClientError if path normalization would change the key."""
     if key.startswith("/"):
         raise ClientError(f"Invalid key. Key must not begin with a '/': {key}")
     if not {"", ".", ".."}.isdisjoint(key.removesuffix("/").split("/")) and key:

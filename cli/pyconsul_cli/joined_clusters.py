@@ -20,7 +20,7 @@ from pyconsul_cli.hint_tools import TIMEOUT_SECONDS, lookup_client
 
 MEMBERS, PEERS = "/v1/agent/members", "/v1/operator/raft/configuration"
 RECHECK_SECONDS = 3.0
-"""A server that joins or leaves is in gossip, but not in Raft, for a moment."""
+"""The delay before a second look, since a server that joins or leaves is briefly in gossip but not in Raft."""
 SEPARATE = 'Follow "Separate two clusters" in docs/reference/recovery.md.'
 LAN_REMEDY = (
     f'{SEPARATE} If a recovery with peers.json has made two clusters out of one, follow "If the lost servers return" '
@@ -30,7 +30,10 @@ OPEN_PORT = "Open it between all servers. If it is open, the leader's log says w
 
 
 def examine(client: Client, datacenter: str, *, has_wan: bool) -> tuple[list[Finding], list[str]]:
-    """Findings and notes. It needs a leader. ``has_wan``: the agent is a server, and so knows the WAN pool."""
+    """Returns findings and notes about servers that are alive in gossip, but are not Raft peers.
+
+    The cluster must have a leader. ``has_wan`` says that the queried agent is a server, and so knows the WAN pool.
+    """
     try:
         lan, wan, closed = _outsiders(client, datacenter, has_wan)
         if lan or wan or closed:
@@ -54,16 +57,18 @@ def examine(client: Client, datacenter: str, *, has_wan: bool) -> tuple[list[Fin
 
 
 def _outsiders(client: Client, datacenter: str, has_wan: bool) -> tuple[set[str], set[str], set[str]]:
-    """The alive servers of the datacenter that Raft lacks: those in the LAN pool, and those only in the WAN pool.
+    """Describes the datacenter's alive servers that are not Raft peers, in three sets.
 
-    Third, the server ports in the LAN pool that are closed, although this host reaches those of Raft's peers.
+    The first has those in the LAN pool, and the second those that are only in the WAN pool. A LAN server goes into the
+    third set instead if its RPC port is closed, although this host can reach the RPC port of a Raft peer.
     """
     with lookup_client(client) as lookup:
         lan = _servers(lookup.get(MEMBERS).json_objects(), datacenter)
         wan = _servers(lookup.get(MEMBERS, [("wan", "1")]).json_objects(), datacenter) if has_wan else {}
         peers = lookup.get(PEERS).json_object()["Servers"] if lan or wan else []
     ids, addresses = {peer["ID"] for peer in peers}, {peer["Address"] for peer in peers}
-    # The WAN pool takes a minute to notice that a removed server has stopped, and its successor may have its address.
+    # Count a WAN-only server only if it still listens, at an address that no peer has. The WAN pool takes a minute to
+    # notice that a removed server has stopped, and its replacement may have the same address.
     only_wan = [wan[id_] for id_ in wan.keys() - lan.keys() - ids]
     running = [each for each in only_wan if join_host_port(*_rpc_address(each)) not in addresses and _listens(each)]
     closed = {id_ for id_ in lan.keys() - ids if not _listens(lan[id_])}
@@ -74,7 +79,7 @@ def _outsiders(client: Client, datacenter: str, has_wan: bool) -> tuple[set[str]
 
 
 def _servers(members: list[dict[str, Any]], datacenter: str) -> dict[str, Mapping[str, Any]]:
-    """The alive servers of the datacenter, by node ID."""
+    """Returns the gossip members that are alive servers of the datacenter, by node ID."""
     return {
         tags["id"]: member
         for member in members

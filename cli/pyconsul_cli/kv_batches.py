@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 BATCH_KEYS_MAX = 128
 """The most operations that an agent accepts in one transaction."""
 BATCH_BYTES_MAX = 128 * 1024
-"""The size of a batch's keys and values. Encoded as JSON, they stay well below the default ``txn_max_req_len``."""
+"""The maximum size of a batch's keys and values. As JSON, they stay well below the default ``txn_max_req_len``."""
 NOT_IMPLEMENTED = 501
 
 
 class ImportedKey(NamedTuple):
-    """One entry of an export. ``scope``: the query parameters for its namespace and partition in Consul Enterprise."""
+    """One entry of a KV export. ``scope`` holds the query parameters for its Enterprise namespace and partition."""
 
     key: str
     value: bytes
@@ -54,8 +54,9 @@ def write_keys(client: Client, entries: list[ImportedKey]) -> Iterator[list[Impo
 def _batches(entries: list[ImportedKey]) -> Iterator[list[ImportedKey]]:
     """Splits the entries into batches, which may be empty. An entry that needs a PUT is alone in its batch.
 
-    The first entry needs one, to find out whether the agent refuses all PUTs, as it does with ``-namespace`` or if
-    ``/v1/kv`` is blocked. So does a repeated key, so that each of its values gets an index of its own.
+    The first entry is always written by a PUT, to find out whether the agent refuses all PUTs, as it does with
+    ``-namespace`` or if ``/v1/kv`` is blocked. A repeated key is also written by a PUT, so that each of its values gets
+    its own index.
     """
     batch: list[ImportedKey] = []
     batch_bytes = 0
@@ -105,7 +106,7 @@ def _try_transaction(client: Client, batch: list[ImportedKey]) -> bool:
 
 
 def _in_doubt(batch: list[ImportedKey]) -> str:
-    """The message for a transaction whose outcome is unknown."""
+    """Returns the message for a transaction whose outcome is unknown."""
     return (
         f"It is unknown whether the {len(batch)} keys from {batch[0].key} to {batch[-1].key} were written: either all "
         "or none were. The keys after them were not written. To complete the import, run it again."

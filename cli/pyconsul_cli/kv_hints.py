@@ -1,6 +1,7 @@
-"""Hints for the ``kv`` commands: a folder that was taken for a key, and moments that the history does not reach.
+"""Hints for mistakes with the ``kv`` commands, such as treating a folder as a key, or going back beyond the history.
 
-The lookups use the command's token, so a hint shows only what that may see. They raise ClientError.
+The hints query the agent with the command's ACL token, so they reveal only what that token may read. A failed query
+raises ClientError.
 """
 
 from __future__ import annotations
@@ -20,13 +21,13 @@ if TYPE_CHECKING:
     from pyconsul_cli.command import Context
 
 NO_CHANGES = re.compile(rb'"Changes": ?\[\]')
-"""Marks an empty response of the KV history."""
+"""The pattern of a KV history response that lists no changes."""
 NO_HISTORY = "This agent, Consul or an older pyconsul, keeps no history of keys."
 _UNDONE_TO = re.compile(rb'\{\s*"To": ?(\d+)')
 
 
 def of_kv(context: Context, client: Client, response: Answer) -> str:
-    """``response``: the last one of the command. Empty for other commands."""
+    """Returns a hint based on the last response of ``kv get``, ``delete``, ``history`` or ``undo``, otherwise ""."""
     hint = {"kv get": _get, "kv delete": _delete, "kv history": _history, "kv undo": _undo}.get(context.command.name)
     if hint is None or response.status not in (200, 404):
         return ""
@@ -87,7 +88,10 @@ def _undo(context: Context, client: Client, response: Answer, key: str) -> str:
 
 
 def _deleted_beside(context: Context, client: Client, key: str, to: int) -> str:
-    """``kv delete -recurse app`` also deletes ``apple``, which an undo of ``app`` or ``app/`` leaves out."""
+    """Returns a hint if the change that is being undone also deleted keys that the undo does not cover.
+
+    For example, ``kv delete -recurse app`` also deletes ``apple``, which an undo of ``app`` or ``app/`` leaves out.
+    """
     prefix = key.removesuffix("/")
     for change in _changes(client, prefix, [("latest", ""), ("deleted", "")]):
         is_covered = change["Key"].startswith(key) if key.endswith("/") else change["Key"] == key
@@ -98,7 +102,7 @@ def _deleted_beside(context: Context, client: Client, key: str, to: int) -> str:
 
 
 def _folder(key: str) -> str:
-    """With its slash, so that ``-recurse`` does not reach other keys that begin alike."""
+    """Returns the key with a trailing slash, so that ``-recurse`` on ``app`` does not also match ``apple``."""
     return key if key.endswith("/") else f"{key}/"
 
 
@@ -118,7 +122,7 @@ def _last_change(client: Client, prefix: str) -> dict[str, Any] | None:
 
 
 def _changes(client: Client, prefix: str, query: list[tuple[str, str]]) -> list[dict[str, Any]]:
-    """The newest change below a prefix, if there is one."""
+    """Returns the newest change of any key with the prefix, as a list of at most one item."""
     with lookup_client(client) as lookup:
         page = lookup.get(f"/v1/history/{prefix}", [*query, ("recurse", ""), ("facts", ""), ("limit", "1")])
     return list(page.json_object()["Changes"])

@@ -1,9 +1,13 @@
-"""What commands import at first use. The snapshot agent and the Docker plugin preload it (system/lazy_import.py)."""
+"""The list of modules that commands import lazily.
+
+The long-running commands, the snapshot agent and the Docker plugin, preload them at start-up; see
+``pyconsul.system.lazy_import``.
+"""
 
 OF_DAEMONS = (
     "ctypes",
     "difflib",
-    "gc",  # by weakref, at the exit
+    "gc",  # weakref imports gc when the interpreter exits.
     "pyconsul.client.aio",
     "pyconsul.client.http.tls",
     "pyconsul.config.getifaddrs",

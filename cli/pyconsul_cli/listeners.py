@@ -1,4 +1,4 @@
-"""Which listeners of an agent other hosts can reach."""
+"""Determines which of an agent's listening sockets other hosts can reach, for the security checks of ``doctor``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from pyconsul.codec.ip import parse_ip
 HTTP, HTTPS = ("HTTPAddrs",), ("HTTPSAddrs",)
 RPC = ("RPCBindAddr", "RPCAdvertiseAddr")
 GOSSIP = ("SerfBindAddrLAN", "SerfAdvertiseAddrLAN", "SerfBindAddrWAN", "SerfAdvertiseAddrWAN")
-"""Names in ``DebugConfig``. Advertised addresses count, because something forwards them."""
+"""The ``DebugConfig`` fields that hold each listener's addresses.
+
+Advertised addresses are included, because something forwards their traffic to the listener.
+"""
 ALL = (*HTTP, *HTTPS, "DNSAddrs", "GRPCAddrs", "GRPCTLSAddrs", *RPC, *GOSSIP)
 _LISTEN = "0A"
 
@@ -27,7 +30,7 @@ class ListeningSocket(NamedTuple):
 
 
 def is_loopback(host: str) -> bool:
-    """False for a host name."""
+    """Returns whether ``host`` is a loopback IP address. Host names are not resolved, and give False."""
     try:
         return parse_ip(host).is_loopback
     except ValueError:
@@ -35,7 +38,10 @@ def is_loopback(host: str) -> bool:
 
 
 def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[ListeningSocket] | None:
-    """The listeners that are neither on loopback nor Unix sockets; None if ``DebugConfig`` does not name them."""
+    """Returns the listeners in the ``DebugConfig`` fields ``names`` that are neither on loopback nor Unix sockets.
+
+    Returns None if ``config`` lacks the first of these fields, so that the listeners are unknown.
+    """
     if names[0] not in config:
         return None
     found = []
@@ -49,7 +55,7 @@ def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[Listening
 
 
 def has_wildcard_listener(port: int) -> bool:
-    """Whether a process on this host listens at this TCP port on all addresses. True if the system does not say."""
+    """Returns whether a local process listens on this TCP port on all addresses. Assumes so without /proc/net/tcp."""
     tables = [path for path in (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if path.exists()]
     rows = (line.split() for table in tables for line in table.read_text().splitlines()[1:])
     return not tables or any(row[3] == _LISTEN and row[1].lstrip("0") == f":{port:04X}" for row in rows)

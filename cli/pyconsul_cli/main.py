@@ -40,7 +40,8 @@ MISPLACED_FLAGS = (
 def main(argv: Sequence[str] | None = None, io: Io | None = None, environ: Mapping[str, str] | None = None) -> int:
     """Runs one command line (without the program's name) and returns the exit code.
 
-    Without ``argv``, it is the program of this process, and takes care of its signals, name and environment.
+    Without ``argv``, this function acts as the process's entry point: it reads ``sys.argv``, installs signal handlers,
+    and restores the process name and the caller's environment.
     """
     if argv is None:
         with harmless_signals():
@@ -61,7 +62,7 @@ def main(argv: Sequence[str] | None = None, io: Io | None = None, environ: Mappi
 
 
 def _is_broken_pipe(error: OSError) -> bool:
-    """On Windows, the C library reports it as EINVAL."""
+    """Returns whether the error means a closed pipe, which the C library on Windows reports as EINVAL."""
     if IS_WINDOWS and error.errno == errno.EINVAL:
         return not (error.filename or getattr(error, "winerror", None))
     return isinstance(error, BrokenPipeError)
@@ -106,7 +107,7 @@ def _dispatch(words: list[str], io: Io, environ: Mapping[str, str]) -> int:
 
 
 def split_command(words: Sequence[str]) -> tuple[str | None, list[str]]:
-    """The longest known command that the words begin with, and the rest."""
+    """Splits a command line into the longest known command name at its start, or None, and the remaining words."""
     known, at = None, 0
     prefix = ""
     for count, word in enumerate(words, 1):
@@ -170,7 +171,7 @@ def _run(command: CliCommand, words: list[str], io: Io, environ: Mapping[str, st
         _report_error(context, error, words)
         return error.code
     except OSError as error:
-        if _is_broken_pipe(error) or command.raw:  # an agent's log needs the traceback
+        if _is_broken_pipe(error) or command.raw:  # `agent` is a raw command, and its log needs the traceback.
             raise
         where = f"{error.filename}: " if error.filename else ""
         context.err(f"Error: {where}{errno_text(error)}")
@@ -193,7 +194,7 @@ def _report_error(context: Context, error: CommandError, words: list[str]) -> No
     context.err(text)
     if context.io.stderr.isatty():
         if error.with_help and message:
-            context.err(f"\n{message}")  # the help has scrolled it away
+            context.err(f"\n{message}")  # Repeat the message, since the help has scrolled it out of view.
         context.hint(hints.of_error(context, error, words))
 
 

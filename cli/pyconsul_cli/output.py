@@ -1,6 +1,6 @@
-"""Formats output: columns, tabs, JSON, log lines. Widths are counted in bytes, as Consul does.
+"""Formats command output as tables, JSON and log lines. Column widths are counted in bytes, as Consul does.
 
-Cells are untrusted, and can never start a new row.
+Table cells may hold untrusted text, so their line breaks are escaped and cannot start a new row.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def columns(rows: Sequence[Sequence[str]]) -> str:
-    """Cells trimmed, every column but the last padded to its widest cell, joined by two blanks."""
+    """Formats rows as aligned columns, two spaces apart. Cells are trimmed, and the last column is not padded."""
     table = [[one_line(cell).strip() for cell in row] for row in rows]
     widths = [0] * max((len(row) for row in table), default=0)
     for row in table:
@@ -28,7 +28,7 @@ def columns(rows: Sequence[Sequence[str]]) -> str:
 
 
 def tabs(rows: Sequence[Sequence[str]]) -> str:
-    """All cells but the last are as wide as the widest of their column plus 6; the last is not padded."""
+    """Formats rows as aligned columns, six spaces apart. The last column is not padded."""
     rows = [[one_line(cell) for cell in row] for row in rows]
     widths = [0] * max((len(row) - 1 for row in rows), default=0)
     for row in rows:
@@ -70,7 +70,10 @@ def _coloured_line(line: str) -> str:
 
 
 def to_json(value: object, indent: int | str | None = 4) -> str:
-    """JSON as Go writes it: ``& < >`` escaped, keys in the order given; compact without ``indent``."""
+    """Serializes JSON as Go does, with ``& < >`` escaped.
+
+    Keys keep their order. With ``indent=None``, the output is compact.
+    """
     import json
 
     separators = (",", ":") if indent is None else (",", ": ")
@@ -80,13 +83,13 @@ def to_json(value: object, indent: int | str | None = 4) -> str:
 def escape_markup(text: str) -> str:
     """Escapes ``& < >`` and Unicode's line separators in a JSON text, as Go does."""
     for char in "&<>\u2028\u2029":
-        # In JSON, these can only occur inside strings.
+        # Replacing in the whole text is safe: in JSON, these characters occur only inside strings.
         text = text.replace(char, f"\\u{ord(char):04x}")
     return text
 
 
 def log_line(level: str, text: str) -> str:
-    """``2026-11-23T10:19:54.307Z [WARN]  text``."""
+    """Formats a log line with the current time, as in ``2026-11-23T10:19:54.307Z [WARN]  text``."""
     from time import localtime, strftime, time
 
     now = time()

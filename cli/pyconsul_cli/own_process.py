@@ -1,6 +1,7 @@
-"""Makes this process look as its caller started it, although Python, and perhaps a shell, came in between.
+"""Restores the process name, command line and environment with which the user started this program.
 
-All of it needs Linux's ``/proc``. Where that is missing or closed, the program runs as it is.
+The Python interpreter, and perhaps a launcher script, change them at start-up. Restoring them needs Linux's ``/proc``;
+if that is missing or inaccessible, the program runs with the changed values.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ _ARG_START = 45
 
 
 def restore_environment() -> None:
-    """Makes ``os.environ``, and so the environment of all children, the caller's."""
-    if parts := sys._xoptions.get("pyconsul_environ"):  # the copy that packaging/start.sh has made
+    """Resets ``os.environ``, which child processes inherit, to the environment that this program was started with."""
+    if parts := sys._xoptions.get("pyconsul_environ"):  # packaging/start.sh has saved the original environment.
         from binascii import a2b_base64
 
         given = _variables(a2b_base64("".join(os.environ[f"PYCONSUL_ENVIRON_{n}"] for n in range(int(parts)))))
@@ -37,7 +38,7 @@ def restore_environment() -> None:
 
 
 def _variables(block: bytes) -> dict[bytes, bytes]:
-    """Of two with one name the first counts, as for ``getenv``."""
+    """Parses a NUL-separated environment block. If a name occurs twice, the first value wins, as with ``getenv``."""
     entries = (entry.partition(b"=") for entry in reversed(block.split(b"\0")))
     return {name: value for name, equals, value in entries if equals}
 
@@ -59,9 +60,13 @@ def restore_name() -> None:
 
 
 def _overwrite_command_line(line: bytes) -> None:
-    """In the memory from which the kernel shows it. Python has a copy of its own. Raises OSError."""
+    """Overwrites the memory from which the kernel shows this process's command line, if ``line`` fits.
+
+    This is safe because Python has its own copy of the arguments. Raises OSError if /proc is inaccessible.
+    """
     fields = _read("/proc/self/stat").rpartition(b")")[2].split()
-    start, end = map(int, fields[_ARG_START : _ARG_START + 2] or (0, 0))  # old and emulated kernels do not tell
+    # Old and emulated kernels do not report these addresses.
+    start, end = map(int, fields[_ARG_START : _ARG_START + 2] or (0, 0))
     if len(line) <= end - start:
         with open("/proc/self/mem", "r+b", buffering=0) as memory:
             os.pwrite(memory.fileno(), line.ljust(end - start, b"\0"), start)

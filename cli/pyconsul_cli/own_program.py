@@ -1,4 +1,4 @@
-"""The command line that starts this program again."""
+"""Finds the command line that runs this installation of pyconsul, for child processes and systemd units."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ import sys
 
 
 def own_program() -> list[str]:
-    """The single-file executable (built by packaging/), or the installed module."""
+    """Returns the command that runs this program: the single-file executable from packaging/, or ``python -m``."""
     file = sys._xoptions.get("pyconsul")
     return [os.path.abspath(file)] if isinstance(file, str) else [sys.executable, "-m", "pyconsul_cli"]

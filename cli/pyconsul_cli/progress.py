@@ -13,12 +13,15 @@ if TYPE_CHECKING:
 
 TERMINAL_EVERY_SECONDS = 0.2
 CLEAR = b"\r%79s\r" % b"" if IS_WINDOWS else b"\r\x1b[K"
-"""The classic console of Windows would show the escape sequence."""
+"""The bytes that erase the current line. Windows gets spaces, as its classic console would print an escape sequence."""
 _UNITS = ("B", "KB", "MB", "GB", "TB")
 
 
 class ProgressLine:
-    """``log_every_seconds``: the interval between lines if the stream is not a terminal; 0: none."""
+    """A progress display that keeps overwriting one line on a terminal.
+
+    On other streams, it prints a new line at most every ``log_every_seconds``, or nothing if that is 0.
+    """
 
     __slots__ = ("_every_seconds", "_next", "_stream", "_terminal")
 
@@ -29,7 +32,10 @@ class ProgressLine:
         self._next = 0.0 if self._terminal else time.monotonic() + log_every_seconds
 
     def __call__(self, text: str, at_once: bool = False) -> None:
-        """``at_once``: skip the rate limit on a terminal, since no update may follow for a while."""
+        """Shows ``text`` as the current progress, unless the last update was too recent.
+
+        ``at_once`` skips that rate limit on a terminal. Use it when no further update may follow for a while.
+        """
         if not self._every_seconds or (time.monotonic() < self._next and not (at_once and self._terminal)):
             return
         self._next = time.monotonic() + self._every_seconds
@@ -37,7 +43,7 @@ class ProgressLine:
         self._stream.flush()
 
     def clear(self) -> None:
-        """Call this before anything else is printed."""
+        """Erases the progress line from the terminal. Call this before printing anything else."""
         if self._terminal:
             self._stream.write(CLEAR)
             self._stream.flush()
@@ -52,7 +58,7 @@ class ProgressLine:
 
 
 def format_size(size: int) -> str:
-    """In units of 1024, with one decimal unless that is 0."""
+    """Formats a number of bytes in units of 1024, with at most one decimal, as in "1.5KB" or "2MB"."""
     if not size:
         return "0"
     number, unit = float(size), 0

@@ -16,7 +16,10 @@ from pyconsul.system.windows import IS_WINDOWS, needs_unix
 
 
 def as_archive_state(name: str) -> tuple[Meta, Iterator[bytes]]:
-    """Verifies the file, and converts its state to the records of a backup. Raises DecodeError."""
+    """Verifies a server's Raft snapshot file, and returns its metadata and state in the format of a backup archive.
+
+    Raises DecodeError if the file is damaged or unreadable.
+    """
     if IS_WINDOWS:
         raise DecodeError(needs_unix("reading a file of a server's data directory"))
     files, path = Files(), Path(name)

@@ -1,4 +1,4 @@
-"""All commands and their options in Markdown, for docs/reference/cli.md (packaging/reference.py)."""
+"""Renders all commands and their flags as Markdown, which packaging/reference.py puts into docs/reference/cli.md."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def common_options() -> str:
 
 
 def section(command: CliCommand) -> str:
-    """What is said of a command alone."""
+    """Returns one command's reference text: its description, usage, examples, and flags other than the common ones."""
     parts = [wrap(command.about, WIDTH_MAX)]
     usage = [f"{PROGRAM} {command.name} [options] {command.usage}"] if command.usage else []
     parts.append("\n".join([*usage, *(f"$ {PROGRAM} {example}" for example in command.examples)]))

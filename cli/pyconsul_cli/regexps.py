@@ -1,6 +1,6 @@
-"""Regular expressions given as flags, in Go's syntax, as the agent understands them.
+"""Compiles the regular expressions in command-line flags, which use Go's syntax as they do in the agent.
 
-Import it lazily: its library takes longer to load than a whole command takes to run.
+Import this module lazily: its regex library takes longer to load than a whole command takes to run.
 """
 
 from __future__ import annotations
@@ -11,7 +11,10 @@ from pyconsul_cli.command import CommandError
 
 
 def compile_pattern(pattern: str, prefix: str) -> Pattern:
-    """Raises CommandError: ``PREFIX: error parsing regexp: REASON: `PART` ``."""
+    """Compiles a regular expression in Go's syntax.
+
+    Raises CommandError if it is invalid, with the message ``PREFIX: error parsing regexp: REASON: `PART` ``.
+    """
     try:
         return Pattern(pattern)
     except DecodeError as error:

@@ -115,11 +115,11 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "version": ("version", "Show the version of pyconsul and of the Consul API that it implements"),
     "watch": ("watch", "Run a command whenever keys, services, nodes, checks or events change"),
 }
-"""Module below ``pyconsul_cli.commands``, and the purpose in one line."""
+"""Each command's module in ``pyconsul_cli.commands`` and its one-line synopsis, by command name."""
 
 NEED_UNIX = ("agent", "cluster up", "debug wal", "secure", "snapshot drill", "validate")
 NEED_LINUX = ("docker-network", "systemd")
-"""On Windows, these commands only say what they need. The second kind includes its subcommands."""
+"""The commands that on Windows only print which system they need. ``NEED_LINUX`` also covers their subcommands."""
 
 GROUPS: dict[str, tuple[str, str]] = {
     "acl": (
@@ -241,7 +241,7 @@ GROUPS: dict[str, tuple[str, str]] = {
         "Creates TLS certificates that are signed by the cluster's certificate authority (CA).",
     ),
 }
-"""Purpose in one line, and the text of the help."""
+"""Each command group's one-line synopsis and help text, by group name."""
 
 
 def synopsis(name: str) -> str:
@@ -249,7 +249,7 @@ def synopsis(name: str) -> str:
 
 
 def load(name: str) -> CliCommand:
-    """The declaration of a command in COMMANDS; imports its module."""
+    """Imports the module of the command ``name``, a key of COMMANDS, and returns the command's declaration."""
     from importlib import import_module
 
     module = import_module(f"pyconsul_cli.commands.{COMMANDS[name][0]}")

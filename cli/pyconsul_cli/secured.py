@@ -45,9 +45,10 @@ _USE = """\
 
 
 class SecuredDatacenter(msgspec.Struct):
-    """``founders``: its ``bootstrap_expect``; later hosts join the cluster. 0 once a server was removed.
+    """The hosts of one datacenter in a cluster that ``pyconsul secure`` has set up.
 
-    ``hosts`` (servers) and ``clients`` (client agents): addresses by name.
+    ``hosts`` (the servers) and ``clients`` (the client agents) map node names to addresses. ``founders`` is the
+    ``bootstrap_expect`` of the first servers; later servers only join. It becomes 0 once a server is removed.
     """
 
     datacenter: str
@@ -75,7 +76,7 @@ class ClusterFile(msgspec.Struct):
         return [SecuredDatacenter(self.datacenter, self.founders, self.hosts, self.clients), *self.others]
 
     def datacenter_of(self, name: str) -> SecuredDatacenter:
-        """The datacenter of a host."""
+        """Returns the datacenter that contains the host ``name``."""
         return next(each for each in self.datacenters if name in each.all)
 
     @property
@@ -84,6 +85,8 @@ class ClusterFile(msgspec.Struct):
 
 
 class SecuredFolder:
+    """The folder in which ``pyconsul secure`` keeps a cluster's secrets and the files for each host."""
+
     def __init__(self, path: Path, cluster: ClusterFile) -> None:
         self.path = path
         self.cluster = cluster
@@ -92,7 +95,10 @@ class SecuredFolder:
 
     @classmethod
     def open(cls, path: Path) -> SecuredFolder | None:
-        """None if the folder is missing or empty. Raises CommandError."""
+        """Loads the cluster in the folder ``path``, or returns None if the folder is missing or empty.
+
+        Raises CommandError if the folder holds something else, or if ``cluster.json`` is unreadable or damaged.
+        """
         try:
             data = (path / CLUSTER).read_bytes()
         except FileNotFoundError:
@@ -109,12 +115,12 @@ class SecuredFolder:
 
     @classmethod
     def new(cls, path: Path, datacenter: str, hosts: Mapping[str, str]) -> SecuredFolder:
-        """Not written yet."""
+        """Describes a new cluster with a fresh gossip key. No files are created until ``write`` is called."""
         return cls(path, ClusterFile(datacenter, new_key(), len(hosts), dict(hosts)))
 
     @property
     def token(self) -> str:
-        """The operator's token; empty if its file was removed."""
+        """The secret ID of the cluster's management token, or "" if its file was removed."""
         file = self.path / TOKEN
         return file.read_text().strip() if file.exists() else ""
 
@@ -122,13 +128,13 @@ class SecuredFolder:
         return https_url(self.cluster.all[host])
 
     def environ(self, host: str) -> dict[str, str]:
-        """The environment variables that point commands at this host's agent. Without a token file, no token is set."""
+        """Returns the CONSUL_* variables for connecting to a host's agent, with the token file if it exists."""
         here = self.path.absolute()
         found = {"CONSUL_HTTP_ADDR": self.url(host), "CONSUL_CACERT": str(here / CA)}
         return {**found, "CONSUL_HTTP_TOKEN_FILE": str(here / TOKEN)} if self.token else found
 
     def missing(self) -> list[str]:
-        """Names of the hosts whose folders are missing or incomplete."""
+        """Returns the names of the hosts whose files have to be generated: new, replaced or incomplete ones."""
         return [name for name in self.cluster.all if name in self.removed or not (self.path / name / SETTINGS).exists()]
 
     def remove(self, name: str) -> None:
@@ -143,13 +149,17 @@ class SecuredFolder:
                 f"-remove {name}: it is the only server of {part.datacenter}, so a successor would get no data. First "
                 "add a server with another name and address, and start it"
             )
-        if name in part.hosts:  # its successor must not count as a founder, which could bootstrap a second cluster
+        # A replacement server must not get bootstrap_expect, or it could bootstrap a second cluster.
+        if name in part.hosts:
             (cluster if name in cluster.hosts else part).founders = 0
         del (part.hosts if name in part.hosts else part.clients)[name]
         self.removed[name] = part
 
     def without_require_write(self) -> list[str]:
-        """The servers whose files do not mention ``require_write``, as those of older versions. Raises CommandError."""
+        """Returns the servers whose configuration lacks ``key_history.require_write``, which older versions left out.
+
+        Raises CommandError if a file cannot be read.
+        """
         servers = [name for part in self.cluster.datacenters for name in part.hosts]
         try:
             return [
@@ -163,9 +173,10 @@ class SecuredFolder:
             raise CommandError(f"Cannot read {error.filename}: {errno_text(error)}") from error
 
     def write(self, tokens: Mapping[str, str] | None = None) -> None:
-        """Generates what is missing. Raises CommandError.
+        """Saves ``cluster.json``, generates the missing files, and deletes those of removed hosts.
 
-        ``tokens``: by host, the agent tokens of new ``clients`` and the replication tokens of secondary servers.
+        ``tokens`` maps host names to the agent tokens of new client agents, and to the replication tokens of new
+        servers in secondary datacenters. Raises CommandError if the CA is missing or a file cannot be written.
         """
         missing = self.missing()
         is_new = not (self.path / CA).exists()
@@ -185,7 +196,7 @@ class SecuredFolder:
                 self._make_host(name, (tokens or {}).get(name, ""))
 
     def renew(self) -> None:
-        """New certificates for all hosts. Raises CommandError, with nothing changed."""
+        """Replaces the certificates of all hosts. Raises CommandError, before any change, if one cannot be issued."""
         new = {name: self._certificate(name) for name in self.cluster.all}
         with writing(self.path):
             for name, data in new.items():
@@ -203,7 +214,10 @@ class SecuredFolder:
         replace_file(self.path / CLUSTER, msgspec.json.format(msgspec.json.encode(self.cluster), indent=2) + b"\n")
 
     def _make_secrets(self) -> None:
-        """The CA certificate is written last, and marks completion."""
+        """Creates the CA, the management token and ``use.sh``.
+
+        The CA certificate is written last, so its presence shows that all of them are complete.
+        """
         issued = create_ca(CA_DAYS, DOMAIN, "", "", [])
         replace_file(self.path / CA_KEY, issued.key_pem)
         replace_file(self.path / TOKEN, random_uuid().encode() + b"\n")
@@ -218,7 +232,10 @@ class SecuredFolder:
         return _USE.format(path=quote(str((self.path / USE).absolute()))) + "".join(lines)
 
     def _make_host(self, name: str, token: str) -> None:
-        """The settings are written last, and mark completion."""
+        """Generates one host's certificate and configuration files.
+
+        ``secured.hcl`` is written last, so its presence shows that the host's folder is complete.
+        """
         cluster = self.cluster
         part = cluster.datacenter_of(name)
         is_server, is_primary = name in part.hosts, part.datacenter == cluster.datacenter
@@ -245,10 +262,14 @@ class SecuredFolder:
         for path, data in contents.items():
             replace_file(self.path / name / path, data, 0o644 if path in PUBLIC else 0o600)
         for folder, _, _ in os.walk(self.path / name):
-            Path(folder).chmod(0o755)  # scp keeps it, and all users of the host need the CA certificate
+            # scp copies the folder's mode to the host, where all users need to read the CA certificate.
+            Path(folder).chmod(0o755)
 
     def _delete_host(self, name: str) -> None:
-        """Deletes the generated files, but not the user's own. ``use.sh`` may have had the host's address."""
+        """Deletes a host's generated files, but not those that the user added.
+
+        Also rewrites ``use.sh``, which may have pointed at that host.
+        """
         for path in (SETTINGS, CERTIFICATE, GOSSIP_KEY, *PUBLIC):
             (self.path / name / path).unlink(missing_ok=True)
         for folder, _, _ in os.walk(self.path / name, topdown=False):
@@ -257,7 +278,11 @@ class SecuredFolder:
         replace_file(self.path / USE, self._use().encode())
 
     def _certificate(self, name: str) -> bytes:
-        """The certificate with its key, in one file, so that they change atomically. Raises CommandError."""
+        """Issues a host's certificate, and returns it together with its private key in PEM.
+
+        Both go into one file, so that they are replaced atomically. Raises CommandError if the CA is missing or
+        unusable.
+        """
         try:
             ca, key = (self.path / CA).read_bytes(), (self.path / CA_KEY).read_bytes()
         except FileNotFoundError as error:
@@ -274,7 +299,7 @@ class SecuredFolder:
 
 @contextmanager
 def writing(path: Path) -> Iterator[None]:
-    """Errors of the file system become a CommandError."""
+    """Turns an OSError in the ``with`` block into a CommandError that names the file that could not be written."""
     try:
         yield
     except OSError as error:

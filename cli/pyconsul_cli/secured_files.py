@@ -128,11 +128,12 @@ def https_url(address: str) -> str:
 
 
 class SecuredHost(NamedTuple):
-    """The inputs for a host's files.
+    """The values from which one host's configuration files are generated.
 
-    ``joins``: addresses of servers. ``founders``: ``bootstrap_expect``, 0 for an agent that is added later.
-    ``management_token``, ``agent_token``, ``replication_token``: empty where the agent does not need them. ``primary``,
-    ``primary_servers``: the primary datacenter and its servers; ``primary`` is empty there.
+    ``joins`` lists the server addresses for ``retry_join``. ``founders`` is the value of ``bootstrap_expect``, or 0 for
+    an agent that is added later. Each token is empty if the agent does not need it. ``primary`` names the primary
+    datacenter, and is set only for servers in secondary datacenters. ``primary_servers`` lists the addresses of the
+    primary's servers.
     """
 
     name: str
@@ -149,7 +150,7 @@ class SecuredHost(NamedTuple):
 
 
 def files_of_host(host: SecuredHost) -> dict[str, str]:
-    """The files by path; the settings come last."""
+    """Renders a host's configuration files, by path. ``secured.hcl`` comes last, because it must be written last."""
     local = host.address if is_loopback(host.address) else "127.0.0.1"
     tokens = _MANAGEMENT_TOKEN.format(token=host.management_token) if host.management_token else ""
     tokens += _AGENT_TOKEN.format(token=host.agent_token) if host.agent_token else ""

@@ -1,4 +1,4 @@
-"""The hint for a refused connection where there is a secured cluster, whose agents serve only HTTPS."""
+"""The hint for an HTTP connection that was refused because the cluster is secured, and serves only HTTPS."""
 
 from __future__ import annotations
 
@@ -19,12 +19,16 @@ from pyconsul_cli.terminal import INDENT
 HTTP_PORT = 8500
 TIMEOUT_SECONDS = 1.0
 SCRIPTS = ("use.sh", "*/use.sh", "*/secured/use.sh")
-"""Where ``secure`` and ``cluster up -secure`` leave their script, seen from the working directory."""
+"""Glob patterns for the ``use.sh`` of ``secure`` and ``cluster up -secure``, relative to the working directory."""
 HEADS = (b"# Lets the commands of this shell use the cluster", b'# Made by "pyconsul secure"')
 
 
 def of_secured_cluster(settings: Settings, nobody_listens: str) -> str:
-    """Empty if there is no sign of one. ``nobody_listens``: the usual hint, for when only its files are found."""
+    """Returns a hint on how to connect to a secured cluster, or "" if there is no sign of such a cluster.
+
+    The signs are an agent on the HTTPS port, and shell scripts from ``pyconsul secure``. If only scripts are found, the
+    hint begins with ``nobody_listens``, the usual hint for a refused connection.
+    """
     if settings.scheme != "http" or settings.port != HTTP_PORT:
         return ""
     url = f"https://{join_host_port(settings.host, HTTPS_PORT)}"
@@ -38,19 +42,22 @@ def of_secured_cluster(settings: Settings, nobody_listens: str) -> str:
 
 
 def _serves_https(url: str) -> bool:
-    """The request carries no token, because the certificate is not verified."""
+    """Returns whether an agent serves HTTPS at ``url``. Sends no token, because the certificate is not verified."""
     with Client(Settings(url)) as client:
         client.settings.verify = False
         client.timeout_s = TIMEOUT_SECONDS
         try:
             return "x-consul-default-acl-policy" in client.request("GET", "/v1/status/leader").headers
         except RequestError as error:
-            return error_texts.TLS_REFUSED.matches(error)  # it wants a client certificate
+            return error_texts.TLS_REFUSED.matches(error)  # The agent requires a client certificate.
 
 
 def _scripts() -> list[str]:
-    """Only those of this user or root: the user is told to run them."""
-    if IS_WINDOWS:  # its shells cannot run them
+    """Returns the paths of the shell scripts from ``pyconsul secure`` that set the variables for a secured cluster.
+
+    Only scripts owned by this user or root are returned, since the hint tells the user to run them.
+    """
+    if IS_WINDOWS:  # Windows shells cannot run these scripts.
         return []
     found = []
     for path in chain(*(sorted(Path().glob(pattern)) for pattern in SCRIPTS), [Path("/", SHELL)]):
@@ -58,10 +65,13 @@ def _scripts() -> list[str]:
             if path.is_file() and path.stat().st_uid in (0, os.getuid()) and path.read_bytes().startswith(HEADS):
                 found.append(str(path) if path.is_absolute() or _is_plain(path) else f"./{path}")
         except OSError:
-            continue  # another user's folder
+            continue  # The path may be in another user's unreadable folder.
     return [name for name in found if name.isprintable()]
 
 
 def _is_plain(path: Path) -> bool:
-    """A shell looks for a name without a slash in PATH, and takes a dash for an option."""
+    """Returns whether a shell can source the relative path without a leading "./".
+
+    A shell searches PATH for a name without a slash, and takes a leading dash for an option.
+    """
     return len(path.parts) > 1 and not path.parts[0].startswith("-")

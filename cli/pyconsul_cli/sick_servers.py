@@ -1,4 +1,4 @@
-"""Puts the problems of failed and sick servers into words, with their remedies, for ``doctor``."""
+"""Reports for ``doctor`` the servers that have failed, or that are sick: running, but too slow or unable to serve."""
 
 from __future__ import annotations
 
@@ -29,14 +29,17 @@ TWO_SERVERS = Finding(
     'Add a third, as in "Add a server or a client agent" in docs/reference/operator.md.',
 )
 READ_LOG = f"Read its log, and stop no other server meanwhile. {SEE}"
-"""For a kind of problem that only a later version knows."""
+"""The fallback remedy, for a kind of problem that a newer server reports and this version does not know."""
 SILENT_NS_MAX = 5 * SECOND
-"""A server that has not responded to the leader for longer has failed, whatever gossip says."""
+"""The time without contact to the leader after which a server counts as failed, even if gossip lists it as alive."""
 NEW_LEADER_PAUSES_SECONDS = (0.25, 0.25, 0.5, 1.0, 2.0)
-"""A new leader lists no servers until autopilot has checked them, which usually takes less than half a second."""
+"""The pauses between retries while a new leader's health report lists no servers.
+
+It lists none until autopilot has checked them, which usually takes less than half a second.
+"""
 NOT_CHECKED = "Whether all servers are healthy is unknown: the new leader has not checked them yet. Run doctor again."
 BACKUP_SECONDS_MAX = 26 * 3600
-"""As in the alert PyconsulBackupOverdue."""
+"""The age at which a backup counts as overdue, the same as in the alert PyconsulBackupOverdue."""
 REMEDIES = {
     DISK_FULL: f"Make room in its data directory, or raise its limit of open files if its log says so. {SEE}",
     DISK_STALLED: f"Check its disk, and what else writes to it. Stop no other server meanwhile. {SEE}",
@@ -49,10 +52,13 @@ REMEDIES = {
 def missing(
     members: Sequence[Mapping[str, Any]], *, has_leader: bool, sees_all: bool = True, peers: int = 0
 ) -> Iterator[Finding]:
-    """Findings from gossip, which needs no leader. ``sees_all``: ACLs hide no member. ``peers``: the servers in Raft.
+    """Yields findings about servers that have failed or left, based on gossip, which works without a leader.
 
-    Autopilot soon marks a failed server as left, and gossip does not tell which of those were replaced. So they count
-    unless the others are an odd number, and at least a known ``bootstrap_expect``. Only a leader can add one again.
+    ``sees_all`` says that ACLs hide no member. ``peers`` is the number of servers in the Raft configuration.
+
+    Autopilot soon marks a failed server as left, and gossip does not tell whether it was replaced. So servers that have
+    left are reported, unless the number of remaining servers is odd and reaches a known ``bootstrap_expect``. They are
+    not reported without a leader, since only a leader can add a server again.
     """
     servers = [member for member in members if (member.get("Tags") or {}).get("role") == "consul"]
     alive, failed, left = ([each for each in servers if each["Status"] == status] for status in (ALIVE, FAILED, LEFT))
@@ -72,9 +78,10 @@ def missing(
 
 
 def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tuple[list[Finding], list[str]]:
-    """Findings and notes from the leader's view.
+    """Returns findings and notes from autopilot's health report: sick or silent servers, capacity and backups.
 
-    Reported already are: with ``differing``, the servers that are out of service; and the members ``not_alive``.
+    Problems that the caller has reported already are left out: the silence of the members in ``not_alive``, and, with
+    ``differing``, servers that are out of service because their state differs.
     """
     try:
         health = _read_health(client)
@@ -99,7 +106,10 @@ def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tupl
 
 
 def _read_health(client: Client) -> dict[str, Any]:
-    """Waits for a new leader's first check of the servers. Raises ClientError."""
+    """Fetches autopilot's health report, retrying while a new leader has not yet checked the servers.
+
+    Raises ClientError if a request fails.
+    """
     with lookup_client(client) as lookup:
         for pause_seconds in (0.0, *NEW_LEADER_PAUSES_SECONDS):
             time.sleep(pause_seconds)
@@ -111,7 +121,10 @@ def _read_health(client: Client) -> dict[str, Any]:
 
 
 def _backup_notes(last: Mapping[str, Any] | None) -> Iterator[str]:
-    """No finding: the interval of the backups may be longer on purpose."""
+    """Yields a note if the snapshot agent's backup is overdue.
+
+    This does not count as a problem, since a long backup interval may be intended.
+    """
     see = (
         "Run pyconsul snapshot save FILE now, and read the snapshot agent's log. "
         'More: "A backup is overdue" in docs/reference/repair.md.'

@@ -1,4 +1,4 @@
-"""The signals of commands: those with which a user stops one, and those that must do no harm."""
+"""Signal handling for commands: stopping on SIGINT and SIGTERM, and surviving signals that should not end a command."""
 
 from __future__ import annotations
 
@@ -13,15 +13,19 @@ if TYPE_CHECKING:
 
 
 HARMLESS = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGIO", "SIGPWR", "SIGXCPU")
-"""With the real-time signals, those that end a process by default and that Go programs, such as Consul, survive."""
+"""The signals that end a process by default, but that Go programs such as Consul survive.
+
+The real-time signals are treated the same way.
+"""
 
 
 @contextmanager
 def harmless_signals() -> Iterator[None]:
-    """For the whole life of a process: these signals do nothing, unless a command installs a handler of its own.
+    """Keeps signals such as SIGUSR1 from ending the process. The ``with`` block should span the whole program.
 
-    They are caught, not ignored, because children would inherit that. In the end they are ignored: while Python exits,
-    it gives caught signals their default action back.
+    A command may still install its own handlers. Inside the block, the signals are caught rather than ignored, because
+    child processes would inherit SIG_IGN. After the block they are ignored, because Python resets caught signals to
+    their default action while it exits.
     """
     numbers = [getattr(signal, name) for name in HARMLESS if hasattr(signal, name)]
     if hasattr(signal, "SIGRTMIN"):
@@ -37,7 +41,7 @@ def harmless_signals() -> Iterator[None]:
 
 @contextmanager
 def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
-    """Installs ``handler`` for both signals, and restores the previous handlers afterwards."""
+    """Installs ``handler`` for SIGINT and SIGTERM, and restores the previous handlers afterwards."""
     before = {number: signal.signal(number, handler) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield
@@ -48,9 +52,10 @@ def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator
 
 @contextmanager
 def outlasting_the_terminal() -> Iterator[None]:
-    """For work that must not stop halfway. After SIGHUP it goes on, and its output to a terminal is discarded.
+    """Keeps the ``with`` block running if the terminal closes, for work that must not stop halfway.
 
-    SIGTERM raises KeyboardInterrupt, so that it can say how far it came.
+    After SIGHUP, output to the terminal is discarded. SIGTERM raises KeyboardInterrupt, so that the block can report
+    how far it got.
     """
 
     def on_hangup(number: int, frame: FrameType | None) -> None:
@@ -59,7 +64,7 @@ def outlasting_the_terminal() -> Iterator[None]:
                 os.dup2(nowhere.fileno(), descriptor)
 
     terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
-    hangup = getattr(signal, "SIGHUP", None)  # not on Windows
+    hangup = getattr(signal, "SIGHUP", None)  # Windows has no SIGHUP.
     before = signal.signal(hangup, on_hangup) if hangup else None
     try:
         with on_end_signals(signal.default_int_handler):

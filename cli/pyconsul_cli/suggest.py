@@ -14,7 +14,7 @@ SYNONYMS = (
     ("put", "set", "write", "create", "add", "new", "register"),
     ("get", "read", "cat", "show"),
 )
-"""Synonyms, as other programs and our own commands use them."""
+"""Groups of subcommand names that mean the same, in other programs or in pyconsul."""
 ALIASES = {
     "kv list": "kv get -keys",
     "kv watch": "kv follow",
@@ -35,18 +35,18 @@ ALIASES = {
     "restore": "snapshot restore",
     "leader": "operator raft list-peers",
 }
-"""Likely guesses whose command has a different name."""
+"""Command names that users are likely to guess, mapped to the real command to suggest."""
 
 
 def suggestion(word: str, group: str, behind: Sequence[str] = ()) -> str:
-    """The message for an unknown command, with a suggestion. ``behind``: the words that follow it."""
+    """Returns the message for the unknown command ``word``, with a suggestion. ``behind`` holds the words after it."""
     typed = f"{group} {word}".strip()
     found = " ".join([*group.split(), *behind, "-h"]) if word == "help" else _closest(word.lower(), group)
     return f"There is no command {typed}." + (f" Did you mean: pyconsul {found}?" if found else "")
 
 
 def _closest(word: str, group: str) -> str:
-    """Empty when no command looks like the word."""
+    """Returns the command that the user probably meant by ``word``, or "" if none is similar."""
     from difflib import get_close_matches
 
     prefix = f"{group} " if group else ""

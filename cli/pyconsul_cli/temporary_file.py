@@ -1,4 +1,4 @@
-"""Anonymous temporary files."""
+"""Anonymous temporary files, such as for snapshots, whose IO errors are reported as a CommandError."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from pyconsul_cli.command import CommandError
 
 @contextmanager
 def temporary_file() -> Iterator[BinaryIO]:
-    """Raises CommandError when it cannot be created or written, for example because the disk is full."""
+    """Opens an anonymous temporary file for the ``with`` block.
+
+    Raises CommandError if the file cannot be created or written, for example because the disk is full.
+    """
     try:
         with tempfile.TemporaryFile() as file:
             yield file

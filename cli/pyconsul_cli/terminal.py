@@ -15,16 +15,16 @@ WIDTH_MAX = 100
 """The maximum width of prose, and the width of help that goes to a file."""
 WIDTH_MIN = 40
 INDENT = "    "
-"""Commands to copy begin with this: such lines are never wrapped."""
+"""The indentation that marks a line as a command for the user to copy. Such lines are never wrapped."""
 
 _ESCAPES = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n"}
 _ESCAPES |= {code: f"\\u{code:04x}" for code in (*range(0x2028, 0x202F), *range(0x2066, 0x206A))}
-"""Control characters, Unicode's line separators, and those that change the direction of text."""
+"""The escape sequences for control characters, Unicode's line separators, and bidirectional text controls."""
 _ONE_LINE_ESCAPES = {code: escaped(chr(code)) for code in (*_ESCAPES, *b"\t\n")}
 
 
 def width_of(stream: BinaryIO, environ: Mapping[str, str]) -> int:
-    """The line width for this stream. ``COLUMNS`` overrides the terminal's size."""
+    """Returns the width at which to wrap text for this stream. ``COLUMNS`` overrides the terminal's size."""
     if not stream.isatty():
         return WIDTH_MAX
     given = environ.get("COLUMNS", "")
@@ -71,12 +71,15 @@ def visible(data: bytes) -> bytes:
 
 
 def one_line(text: str) -> str:
-    """Like ``visible``, for a name or a row, also in a pipe: tabs and line breaks are escaped, too."""
+    """Escapes control characters, including tabs and line breaks, so that an untrusted name or row stays on one line.
+
+    Unlike ``visible``, this is also meant for output that goes to a pipe.
+    """
     return text if text.isprintable() else text.translate(_ONE_LINE_ESCAPES)
 
 
 def is_binary(data: bytes) -> bool:
-    """Whether the data is unfit for a terminal."""
+    """Returns whether the data looks binary: it has a NUL byte, or both invalid UTF-8 and control characters."""
     if b"\0" in data:
         return True
     try:

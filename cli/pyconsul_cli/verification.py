@@ -1,4 +1,4 @@
-"""Puts the result of a verification of the servers' state into words, for ``operator raft verify`` and ``doctor``."""
+"""Formats the result of comparing the servers' replicated state, for ``operator raft verify`` and ``doctor``."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ REMEDY = f"Remove no other server, and run pyconsul operator raft verify to see 
 LEADERLESS_REMEDY = f"Start all stopped servers, and remove none: a repair needs a leader. {MORE}"
 
 VerificationJson = Mapping[str, Any]
-"""The response of PATH."""
+"""The parsed JSON response of ``/v1/operator/raft/verify``."""
 
 
 def is_unsupported(response: Answer) -> bool:
-    """Whether it comes from Consul or an older version. Those of another datacenter cause a 501 or a 500."""
+    """Returns whether the response shows that the servers cannot verify their state, being Consul or an older version.
+
+    The status is 404, or 501 or 500 if such servers are in another datacenter.
+    """
     return response.status in (404, 501) or (response.status == 500 and error_texts.TOO_OLD.matches(response.body))
 
 
@@ -41,7 +44,7 @@ def table(result: VerificationJson) -> list[tuple[str, ...]]:
 
 
 def summary(result: VerificationJson) -> list[str]:
-    """The lines below the table. The last one says what follows."""
+    """Returns the lines to print below the table of servers. The last line gives the conclusion or the next step."""
     lines = [*notes(result), *differences(result)]
     if result["Status"] == DIFFERS:
         return [*lines, REMEDY]
@@ -51,7 +54,10 @@ def summary(result: VerificationJson) -> list[str]:
 
 
 def differences(result: VerificationJson) -> Iterator[str]:
-    """A sentence for each server that differs. After a restart, one that is out of service may not know its tables."""
+    """Yields a sentence for each server whose state differs, naming the differing tables if they are known.
+
+    A quarantined server may no longer know these tables after a restart.
+    """
     for server in _servers(result):
         if server["Status"] == DIFFERS:
             tables = [f'"{name}"' for name in server["Tables"]]
@@ -60,13 +66,13 @@ def differences(result: VerificationJson) -> Iterator[str]:
 
 
 def notes(result: VerificationJson) -> Iterator[str]:
-    """On servers that were not compared, and on those that keep a copy of a former state."""
+    """Yields notes about servers that were not compared, and about servers that keep a copy of their former state."""
     for server in _servers(result):
         node = server["Node"]
         if server["Status"] == UNVERIFIED:
             yield f"The state of {node} was not compared: {server['Detail']}."
         if server["Copies"]:
-            # The copy is saved first, so a repair that is unfinished or has failed leaves one, too.
+            # A server saves the copy before it is repaired, so a copy does not prove that the repair succeeded.
             what = "has saved its state for a repair" if server["Status"] == DIFFERS else "was repaired"
             copy = "Its former state"
             if PurePath(server["Copies"][-1]).name.startswith(DISPUTE_COPY):

@@ -8,7 +8,10 @@ from pyconsul_cli.command import CommandError, Context
 
 
 def print_log(context: Context, folder: str) -> int:
-    """Exit code 1 when something is damaged. Raises CommandError when the directory cannot be read."""
+    """Prints the WAL segments, snapshots and damage in a Raft directory. Returns the exit code, which is 1 for damage.
+
+    Raises CommandError if the directory cannot be read.
+    """
     with_records = context.flags.boolean("records")
     counts: dict[str, int] = {}
     problems = 0

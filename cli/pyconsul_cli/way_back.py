@@ -22,12 +22,19 @@ _TEXTS = {
 
 
 def way_back(stored: Mapping[str, Any]) -> str:
-    """``stored``: the field ``StoredData`` of autopilot's state."""
+    """Describes to which version, and for how long, the cluster can be downgraded.
+
+    ``stored`` is the field ``StoredData`` of autopilot's state.
+    """
     return _TEXTS.get(stored["State"], _TEXTS[NEWEST]).format_map(stored)
 
 
 def way_back_notes(client: Client) -> list[str]:
-    """None if the data has the newest format, or the servers do not report it: Consul's, and those before 0.4.0."""
+    """Returns a note for ``doctor`` if the data format still allows a downgrade, or cannot be read.
+
+    There is no note if the data has the newest format, or if the servers do not report the format, as with Consul and
+    versions before 0.4.0.
+    """
     try:
         with lookup_client(client) as lookup:
             response = lookup.request("GET", PATH)

@@ -15,14 +15,17 @@ assert sys.platform == "win32"
 
 CREATE_SUSPENDED = 4
 TERMINATED = 1
-"""The exit code that ``Popen.terminate`` gives, too."""
+"""The exit code of the processes in a terminated job, the same as with ``Popen.terminate``."""
 
 _kernel32, _ntdll = ctypes.WinDLL("kernel32"), ctypes.WinDLL("ntdll")
 _kernel32.CreateJobObjectW.restype = ctypes.c_void_p
 
 
 class JobProcess(subprocess.Popen[bytes]):
-    """It starts suspended, so that it has no children before it is in the job."""
+    """A child process in its own Windows job object, so that it can be killed together with its descendants.
+
+    The process starts suspended, so that it cannot create children before it is in the job.
+    """
 
     def __init__(self, command: str | list[str], **options: Any) -> None:
         self._job = ctypes.c_void_p(_kernel32.CreateJobObjectW(None, None))
@@ -39,9 +42,12 @@ class JobProcess(subprocess.Popen[bytes]):
         return super().wait(timeout)
 
     def end(self, grace_seconds: float) -> int:
-        """Kills all that is left after the grace period, and returns the child's exit code."""
+        """Kills all processes left in the job once the child exits or the grace period ends.
+
+        Returns the child's exit code.
+        """
         with suppress(subprocess.TimeoutExpired):
             self.wait(grace_seconds)
         _kernel32.TerminateJobObject(self._job, TERMINATED)
-        self.kill()  # in case Windows has refused the job
+        self.kill()  # Windows may have refused to put the child into the job.
         return self.wait()
