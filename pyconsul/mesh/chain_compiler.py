@@ -23,7 +23,7 @@ ROUTER, SPLITTER, RESOLVER = "service-router", "service-splitter", "service-reso
 HASHING = ("ring_hash", "maglev")
 CONNECT_TIMEOUT_NS = 5 * SECOND
 SPLITS_MAX = 2_000
-"""The limit for all splitters of a chain together: nested splits multiply."""
+"""The maximum number of splits in all splitters of a chain together. Nested splitters multiply their splits."""
 
 _FLOAT = Struct("f")
 _NOT_BY_DEFAULT = ("Redirect", "LoadBalancer")
@@ -56,7 +56,10 @@ class CompileRequest(NamedTuple):
 
 
 class DiscoveryTarget(NamedTuple):
-    """A discovery target. ``datacenter``: empty for a peer's service."""
+    """A discovery target: a service or a subset of it, in a datacenter or at a cluster peer.
+
+    ``datacenter`` is empty for a peer's service.
+    """
 
     service: str
     subset: str = ""
@@ -71,7 +74,7 @@ class DiscoveryTarget(NamedTuple):
 
 
 def compile_chain(find: Find, wanted: CompileRequest) -> Fields:
-    """The compiled chain, as a JSON object. Raises ChainError."""
+    """Compiles a service's discovery chain and returns it as a JSON object. Raises ChainError."""
     try:
         return _Compiler(find, wanted).compiled()
     except RecursionError:
@@ -79,11 +82,13 @@ def compile_chain(find: Find, wanted: CompileRequest) -> Fields:
 
 
 def _qualified(service: str) -> str:
-    """The name with its namespace and partition."""
+    """Returns the service name with its namespace and partition appended."""
     return f"{service}.default.default"
 
 
 class _Compiler:
+    """The state of one compilation: the nodes and targets of the discovery chain that have been built so far."""
+
     def __init__(self, find: Find, wanted: CompileRequest) -> None:
         self._find = find
         self._request = wanted
@@ -95,7 +100,7 @@ class _Compiler:
         self._is_routed = False
         """Whether the chain has a router or a splitter."""
         self._overrides: Fields = {}
-        """The overrides that took effect."""
+        """The overrides of the request that took effect. The chain's ``CustomizationHash`` is computed from them."""
 
     def compiled(self) -> Fields:
         wanted = self._request
@@ -138,7 +143,10 @@ class _Compiler:
     # Routers and splitters
 
     def _rule(self, kind: str, service: str) -> Fields | None:
-        """The config entry of a router or splitter. It is skipped if the protocol is overridden with an L4 one."""
+        """Returns the service's router or splitter config entry, or None if it has none.
+
+        The entry is ignored if the request overrides the protocol with an L4 protocol.
+        """
         found = self._find(kind, service)
         if found is not None and self._request.protocol and self._request.protocol not in HTTP_PROTOCOLS:
             self._overrides["OverrideProtocol"] = self._request.protocol
@@ -146,7 +154,7 @@ class _Compiler:
         return found
 
     def _router(self) -> str:
-        """The key of the router node; empty if the service has no router."""
+        """Adds the router node and returns its key, or an empty string if the service has no router."""
         service = self._request.service
         rule = self._rule(ROUTER, service)
         if rule is None:
@@ -169,7 +177,7 @@ class _Compiler:
         return self._splitter(service) or self._resolver(self._target_ref(service))
 
     def _splitter(self, service: str) -> str:
-        """The key of the splitter node; empty if the service has no splitter."""
+        """Adds the splitter node if needed and returns its key, or an empty string if the service has no splitter."""
         key = f"splitter:{_qualified(service)}"
         if key in self._nodes:
             return key
@@ -178,7 +186,8 @@ class _Compiler:
             return ""
         self._is_routed = True
         splits: list[Fields] = []
-        self._add("splitter", _qualified(service), Splits=splits)  # before its successors, which may lead back here
+        # The node is added before its successors, because they may lead back to it.
+        self._add("splitter", _qualified(service), Splits=splits)
         for split in rule.get("Splits", ()):
             name, subset = split.get("Service") or service, split.get("ServiceSubset", "")
             next_node = "" if subset or name == service else self._splitter(name)
@@ -202,7 +211,7 @@ class _Compiler:
         return self._target_refs.setdefault(ref.id, ref)
 
     def _redirected(self, ref: DiscoveryTarget, to: Fields) -> DiscoveryTarget:
-        """The target after a redirect or failover. The subset is dropped if the service changes."""
+        """Returns the target that a redirect or failover leads to. The old subset is dropped if the service changes."""
         service = to.get("Service") or ref.service
         subset = to.get("ServiceSubset") or (ref.subset if service == ref.service else "")
         return self._target_ref(service, subset, to.get("Datacenter") or ref.datacenter, to.get("Peer", ""))
@@ -227,7 +236,7 @@ class _Compiler:
         return key
 
     def _follow_redirects(self, ref: DiscoveryTarget) -> DiscoveryTarget:
-        """The target after following redirects and default subsets."""
+        """Follows redirects and default subsets, and returns the final target."""
         seen: dict[str, None] = {}
         while f"resolver:{ref.id}" not in self._nodes:
             if not ref.peer:
@@ -247,7 +256,7 @@ class _Compiler:
         return ref
 
     def _failover_targets(self, ref: DiscoveryTarget, rule: Fields) -> tuple[list[str], Fields | None]:
-        """The failover targets of a target, and the failover policy."""
+        """Adds the failover targets of ``ref`` to the chain, and returns their IDs and the failover policy."""
         failovers = rule.get("Failover", {})
         failover = failovers.get(ref.subset, failovers.get("*"))
         if failover is None:
@@ -331,7 +340,7 @@ class _Compiler:
         return [edge["NextNode"] for edge in node.get("Routes") or node.get("Splits") or ()]
 
     def _reject_cycles(self, start: str) -> None:
-        """Raises ChainError for a cycle. Only splitters can form one."""
+        """Checks that the chain has no cycle, and raises ChainError if it has one. Only splitters can form a cycle."""
         path: dict[str, None] = {}
         acyclic: set[str] = set()
         todo = [(start, False)]

@@ -17,7 +17,7 @@ _UNSUPPORTED = {
     "sameness-group": ("sameness-groups are an enterprise-only feature", 500),
 }
 
-"""The prefix of decoding errors from ``entry_of``."""
+"""The kinds of config entries that cannot be written, each with its error message and HTTP status."""
 
 
 class UndecodableEntryError(InvalidError):
@@ -25,9 +25,9 @@ class UndecodableEntryError(InvalidError):
 
 
 def decode(given: dict[str, Any], by_hand: bool = False) -> tuple[str, dict[str, Any]]:
-    """The kind of an entry, and its fields under their canonical names. Raises DecodeError.
+    """Decodes a config entry, and returns its kind and its fields under their canonical names.
 
-    ``by_hand``: it comes from a handwritten file (``config_fields.read``).
+    ``by_hand`` says that the entry comes from a handwritten file (see ``config_fields.read``). Raises DecodeError.
     """
     kind = given.get("Kind", given.get("kind"))
     if kind is None:
@@ -39,19 +39,19 @@ def decode(given: dict[str, Any], by_hand: bool = False) -> tuple[str, dict[str,
 
 
 def serialize_config_entry(entry: ConfigEntry) -> dict[str, Any]:
-    """The entry as a JSON object, in which some fields appear even if they are empty."""
+    """Returns the entry as a JSON object, in which some fields appear even if they are empty."""
     indexes = {"CreateIndex": entry.create_index, "ModifyIndex": entry.modify_index}
     return whole(entry.kind, {"Kind": entry.kind, "Name": entry.name, **entry.fields, **indexes})
 
 
 def entry_of(given: dict[str, Any]) -> ConfigEntry:
-    """The entry that a request describes. Raises CallerError."""
+    """Decodes and validates the config entry in a request body. Raises CallerError."""
     entry = unvalidated_entry(given)
     return validated_entry(entry.kind, entry.name, entry.fields)
 
 
 def unvalidated_entry(given: dict[str, Any]) -> ConfigEntry:
-    """The same before the rules of its kind are applied."""
+    """Decodes the config entry in a request body, without applying the validation rules of its kind."""
     try:
         kind, fields = decode(given)
     except DecodeError as error:
@@ -73,20 +73,24 @@ def unvalidated_entry(given: dict[str, Any]) -> ConfigEntry:
 
 def validated_entry(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry:
     """Normalizes and validates the fields, and returns the entry. Raises CallerError."""
-    from pyconsul.mesh.config_rules.by_kind import RULES  # large, and most agents never need it
+    # The rules are imported lazily: they are large, and most agents never need them.
+    from pyconsul.mesh.config_rules.by_kind import RULES
 
     raise_first(RULES[kind](name, fields))
     return ConfigEntry(kind, name, fields)
 
 
 def raise_first(errors: Errors) -> None:
-    """Raises CallerError for the first error, if there is any."""
+    """Turns the first validation error into a CallerError and raises it. Does nothing if there are no errors."""
     for error in errors:
         raise CallerError(error, 500)
 
 
 def _without_legacy(sources: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Only the legacy intention endpoints, which find an intention by its ID, may set these fields."""
+    """Drops the ``Legacy*`` fields of intention sources. Raises CallerError if ``LegacyMeta`` is set.
+
+    Only the legacy intention endpoints, which find an intention by its ID, may set these fields.
+    """
     for at, source in enumerate(sources):
         if source.get("LegacyMeta"):
             raise CallerError(f"Sources[{at}].LegacyMeta must be omitted", 500)

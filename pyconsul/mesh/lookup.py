@@ -7,4 +7,4 @@ from typing import Any
 
 Fields = dict[str, Any]
 Find = Callable[[str, str], Fields | None]
-"""The fields of the config entry of this kind and name, such as ``ConfigEntries.fields``."""
+"""A function that returns the fields of a config entry, given its kind and name, such as ``ConfigEntries.fields``."""

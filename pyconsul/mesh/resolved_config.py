@@ -44,14 +44,14 @@ _EVEN_EMPTY = {"limits": "Limits", "passive_health_check": "PassiveHealthCheck"}
 
 
 class Upstream(NamedTuple):
-    """``peer``: the cluster peer that exports it; empty for a local service."""
+    """An upstream service of a proxy. ``peer`` is the cluster peer that exports it, or empty for a local service."""
 
     name: str
     peer: str = ""
 
 
 class ProxyRequest(NamedTuple):
-    """The proxy to resolve for, with the settings from its registration."""
+    """A proxy whose central config is to be resolved, with the settings from its registration."""
 
     service: str
     mode: str = ""
@@ -60,9 +60,10 @@ class ProxyRequest(NamedTuple):
 
 
 class ResolvedConfig(NamedTuple):
-    """``fields``: the settings by name. ``config``: the opaque proxy config.
+    """The central config that applies to one proxy.
 
-    ``upstreams``: the opaque config of each upstream; ``*`` stands for all that are not named.
+    ``fields`` holds the settings by name, and ``config`` the opaque proxy config. ``upstreams`` holds the opaque config
+    of each upstream, where ``*`` stands for all upstreams that are not listed.
     """
 
     fields: Fields

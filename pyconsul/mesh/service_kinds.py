@@ -1,4 +1,7 @@
-"""Validation rules for each kind of service. docs/reference/http/catalog.md, "Kinds of services"."""
+"""Validates service registrations according to their kind, such as a proxy or a gateway.
+
+The rules are in docs/reference/http/catalog.md, "Kinds of services".
+"""
 
 from __future__ import annotations
 
@@ -36,13 +39,14 @@ _SAME_UPSTREAM = (
 """The fields that identify an upstream, with their names in the error message."""
 
 Rule = tuple[object, str]
-"""Whether the rule is violated, and the error message."""
+"""An evaluated validation rule: a value that is true if the rule is violated, and the error message."""
 
 
 def kind_errors(service: Service, sidecar: dict[str, Any] | None = None) -> str:
-    """All errors as one text, in Consul's order and formatted like Go's multierror; empty if there are none.
+    """Validates a service against the rules of its kind, and returns all errors as one string, empty if it is valid.
 
-    ``sidecar``: the definition in ``Connect.SidecarService``, as fields of AGENT_SERVICE.
+    The errors are in Consul's order and formatted like Go's multierror. ``sidecar`` is the definition in
+    ``Connect.SidecarService``, as fields of AGENT_SERVICE.
     """
     kind, proxy, nested = service.kind, service.proxy or {}, sidecar or {}
     unreachable = not service.port and not service.socket_path
@@ -76,7 +80,10 @@ def kind_errors(service: Service, sidecar: dict[str, Any] | None = None) -> str:
 
 
 def socket_dir_errors(config: dict[str, Any] | None) -> Iterator[str]:
-    """Envoy creates Unix sockets in this directory, and their paths must be short."""
+    """Yields an error if the directory for metrics sockets in a proxy config has too long a path.
+
+    Envoy creates Unix sockets in this directory, and their paths must be short.
+    """
     folder = (config or {}).get(_SOCKET_DIR)
     length = len(folder.encode("utf-8", "surrogatepass")) if isinstance(folder, str) else 0
     if length > _SOCKET_DIR_BYTES_MAX:
@@ -84,13 +91,13 @@ def socket_dir_errors(config: dict[str, Any] | None) -> Iterator[str]:
 
 
 def sidecar_of(given: dict[str, Any]) -> dict[str, Any] | None:
-    """The sidecar in a service definition, both as fields of AGENT_SERVICE."""
+    """Returns the sidecar definition nested in a service definition, or None. Both have the fields of AGENT_SERVICE."""
     sidecar: dict[str, Any] | None = given.get("connect", {}).get("SidecarService")
     return sidecar
 
 
 def _upstream_errors(upstreams: Sequence[dict[str, Any]]) -> Iterator[str]:
-    """The first error of each upstream."""
+    """Validates a proxy's upstreams, and yields the first error of each."""
     known, bound = set(), set()
     for upstream in upstreams:
         given = upstream.get

@@ -1,4 +1,4 @@
-"""Rules for ``api-gateway``, and for the routes and certificates that belong to it."""
+"""Validates ``api-gateway`` config entries, and the routes and certificates that belong to them."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def inline_certificate(name: str, fields: Fields) -> Errors:
         yield "failed to parse private key PEM"
     if "-----BEGIN " not in certificate:
         yield "failed to parse certificate PEM"
-    from cryptography import x509  # slow to import
+    from cryptography import x509  # The library is slow to import, so it is loaded only when needed.
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
     from cryptography.hazmat.primitives.serialization import load_pem_private_key

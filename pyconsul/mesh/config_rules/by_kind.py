@@ -27,4 +27,4 @@ RULES: dict[str, Callable[[str, Fields], Errors]] = {
     "service-splitter": chains.service_splitter,
     "tcp-route": api_gateways.tcp_route,
 }
-"""Each gets the name of an entry and its other fields."""
+"""The validation function of each kind. It takes the name of an entry and its other fields, and yields errors."""

@@ -1,4 +1,4 @@
-"""Rules for the entries of discovery chains: ``service-router``, ``service-splitter`` and ``service-resolver``."""
+"""Validates the entries of discovery chains: ``service-router``, ``service-splitter`` and ``service-resolver``."""
 
 from __future__ import annotations
 
@@ -44,7 +44,8 @@ def service_splitter(name: str, fields: Fields) -> Errors:
         yield "no splits configured"
     seen = set()
     for split in splits:
-        if {"RequestHeaders", "ResponseHeaders"} & split.keys():  # those may differ
+        # Splits with header modifiers may share a destination, because their modifiers may differ.
+        if {"RequestHeaders", "ResponseHeaders"} & split.keys():
             continue
         where = (
             split.get("Service", name),
@@ -107,7 +108,7 @@ def _enterprise(target: Fields) -> Errors:
 
 
 def _own_subset(name: str, target: Fields, subsets: Fields) -> bool:
-    """False if the target names a subset of this service that is not defined."""
+    """Returns whether a target's subset is valid: a subset of the resolver's own service must be in ``subsets``."""
     subset = target.get("ServiceSubset", "")
     return not subset or target.get("Service", name) != name or subset in subsets
 

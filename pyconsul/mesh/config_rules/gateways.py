@@ -1,4 +1,4 @@
-"""Rules for ``ingress-gateway`` and ``terminating-gateway``."""
+"""Validates ``ingress-gateway`` and ``terminating-gateway`` config entries."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyconsul.mesh.config_rules.parts import (
 )
 
 _NO_LIMITS = {"MaxConnections": 0, "MaxPendingRequests": 0, "MaxConcurrentRequests": 0}
-"""Clients read these fields of an ingress gateway's defaults without checking that they exist."""
+"""Fields that an ingress gateway's defaults always get, because clients read them without checking that they exist."""
 
 
 def ingress_gateway(name: str, fields: Fields) -> Errors:

@@ -1,4 +1,4 @@
-"""Rules for ``service-intentions``: who may connect to a service."""
+"""Validates ``service-intentions`` config entries, which say who may connect to a service."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ACTIONS = ("allow", "deny")
 
 
 def service_intentions(name: str, fields: Fields) -> Errors:
-    """``name``: of the destination. The sources are stored by precedence."""
+    """Validates the intentions of the destination service ``name``, and sorts their sources by precedence."""
     if partial_wildcard(name):
         yield f"Name: {NO_PARTIAL_WILDCARD}"
     yield from _jwt_requirement(fields)

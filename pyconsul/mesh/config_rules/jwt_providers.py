@@ -1,4 +1,4 @@
-"""Rules for ``jwt-provider``: an issuer of the JWTs that requests carry."""
+"""Validates ``jwt-provider`` config entries, which describe an issuer of the JWTs that requests carry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules about parts that entries of several kinds have."""
+"""Validation rules that several kinds of config entries share, such as those for TLS settings and HTTP matches."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ def within(where: str, errors: Iterable[str]) -> Errors:
 
 
 def multierror(errors: Iterable[str]) -> Errors:
-    """Combines all errors into one multierror."""
+    """Combines all errors into one message in the format of Go's multierror. Yields nothing if there are none."""
     found = list(errors)
     if found:
         yield error_list(found)
 
 
 def count(part: Fields, names: Iterable[str]) -> int:
-    """How many of the fields are set."""
+    """Returns how many of the named fields are set in ``part``."""
     return sum(name in part for name in names)
 
 
@@ -117,11 +117,11 @@ def extensions(fields: Fields) -> Errors:
 
 
 def is_domain(name: str) -> bool:
-    """Whether its labels and its length fit DNS. The characters are not checked."""
+    """Returns whether the name and its labels have lengths that DNS allows. The characters are not checked."""
     labels = [len(label.encode()) for label in name.removesuffix(".").split(".")]
     return all(0 < length < 64 for length in labels) and sum(labels) + len(labels) <= 256
 
 
 def beyond_wildcard(host: str) -> bool:
-    """Whether it has a ``*`` elsewhere than as its first label."""
+    """Returns whether the host name has a ``*`` anywhere other than as its first label."""
     return "*" in host.removeprefix("*.")

@@ -1,4 +1,4 @@
-"""Rules for ``service-defaults``, ``proxy-defaults``, ``mesh`` and ``exported-services``."""
+"""Validates ``service-defaults``, ``proxy-defaults``, ``mesh`` and ``exported-services`` config entries."""
 
 from __future__ import annotations
 

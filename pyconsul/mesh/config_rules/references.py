@@ -1,4 +1,4 @@
-"""Rules about references between config entries."""
+"""Checks that writing or deleting a config entry does not conflict with the other stored entries."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _OTHER_GATEWAY = {INGRESS: TERMINATING, TERMINATING: INGRESS}
 
 
 def write_conflicts(entries: ConfigEntries, new: ConfigEntry) -> Errors:
-    """Conflicts of a new or replaced entry with the existing ones."""
+    """Yields an error for each conflict between a new or replaced config entry and the stored entries."""
     other = _OTHER_GATEWAY.get(new.kind, "")
     if other and entries.get(other, new.name) is not None:
         yield (
@@ -41,7 +41,7 @@ def delete_conflicts(entries: ConfigEntries, kind: str, name: str) -> Errors:
 
 
 def _providers(intentions: Fields) -> Iterator[str]:
-    """The names of the JWT providers that a service's intentions refer to."""
+    """Yields the names of the JWT providers that a service's intentions refer to."""
     permissions = (each for source in intentions["Sources"] for each in source.get("Permissions") or ())
     for part in (intentions, *permissions):
         for provider in (part.get("JWT") or {}).get("Providers") or ():
