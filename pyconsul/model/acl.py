@@ -1,7 +1,7 @@
 """The ACL records, each with its table of fields: tokens, policies, roles, auth methods and binding rules.
 
-Links between records are IDs. One whose target is gone counts for nothing. Times are in nanoseconds since 1970.
-A record's ``hash`` covers its content: replication and tools compare it to see whether anything has changed.
+Records link to each other by ID, and a link to a deleted record is ignored. Times are in nanoseconds since 1970. A
+record's ``hash`` covers its content: replication and tools compare it to see whether anything has changed.
 """
 
 from collections.abc import Iterable, Iterator
@@ -32,12 +32,12 @@ from pyconsul.codec.fields import (
 from pyconsul.model.common import READ_ONLY_INDEXES, TIME, ZERO_TIME
 
 WEAK, FOLLOWS, UNREADABLE = "weak", "follows", "unreadable"
-"""Claims of rules that do not stand for themselves (``pyconsul.acl.merging``)."""
+"""Values of ``Rule.claim``, which mark rules that are treated specially when merged (``pyconsul.acl.merging``)."""
 
 
 _IGNORED = (Field("Namespace", "", ANY), Field("Partition", "", ANY))
 _NO_HASH, _NO_CREATE_TIME = Field("Hash", "", ANY), Field("CreateTime", "", ANY)
-"""Clients may send them with any record."""
+"""Fields that are accepted and ignored, because clients may send them with any ACL record."""
 _HASH = Field("Hash", "hash", BYTES, read_only=True)
 
 
@@ -46,12 +46,12 @@ def _hash(*parts: str) -> bytes:
 
 
 def _links(ids: Iterable[str]) -> list[dict[str, str]]:
-    """Only the API knows the names."""
+    """Serializes policy or role IDs as links. The names stay empty, because only the API layer knows them."""
     return [{"ID": id_, "Name": ""} for id_ in ids]
 
 
 def _linked_ids(links: Any) -> list[str]:
-    """Each ID once."""
+    """Returns the IDs in a list of policy or role links, without duplicates."""
     return list(dict.fromkeys(TEXT.read(an_object(as_json(link)).get("ID")) for link in a_list(links)))
 
 
@@ -60,16 +60,21 @@ LINKS = list_of(nested(Field("ID", "id", TEXT), Field("Name", "name", TEXT)))._r
     to_msgpack=_links,
     from_msgpack=_linked_ids,
 )
-"""The IDs of policies or roles."""
+"""The field type for links to policies or roles, which are stored as a list of IDs."""
 
 
 class Rule(msgspec.Struct, array_like=True, frozen=True):
-    """Gives a level (``deny``, ``read``, ``list`` or ``write``) on the resources of a kind with this name, or, if
-    ``prefix`` is set, with names that begin so. Kinds without names, such as ``operator``, have an empty one.
+    """An ACL rule, which sets the access level (``deny``, ``read``, ``list`` or ``write``) for resources of one kind.
 
-    ``claim``: how it stands beside other rules for the same name. Empty: it counts fully. ``WEAK``: any other goes
-    before it. ``FOLLOWS``: it only follows from the permission for a service. ``UNREADABLE``: it stands for a text that
-    cannot be read, and denies everything.
+    It applies to the resource ``name`` or, if ``prefix`` is set, to all names that begin with ``name``. For kinds
+    without names, such as ``operator``, ``name`` is empty.
+
+    ``claim`` says how the rule is merged with other rules for the same name:
+
+    - Empty: the rule has the normal precedence.
+    - ``WEAK``: any other rule takes precedence.
+    - ``FOLLOWS``: the rule is only implied by the permission for a service.
+    - ``UNREADABLE``: the rule stands for a policy that cannot be parsed, and denies everything.
     """
 
     kind: str
@@ -80,8 +85,12 @@ class Rule(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Policy(msgspec.Struct, array_like=True, frozen=True, tag=1):
-    """``text``: the rules as they were written. ``rules``: what they meant then; they keep this meaning in every later
-    version. ``datacenters``: where they hold; empty: everywhere."""
+    """An ACL policy: a named set of rules.
+
+    ``text`` is the source of the rules. ``rules`` is the result of parsing it when the policy was written, so the
+    policy keeps its meaning in every later version. ``datacenters`` lists where the policy applies; empty means
+    everywhere.
+    """
 
     id: str
     name: str
@@ -110,19 +119,22 @@ POLICY = table_of(
     *_IGNORED,
     not_carried=["rules"],
 )
-"""``pyconsul.acl.rules.policy_from_msgpack`` also parses the rules."""
+"""The fields of a policy, without its parsed rules. ``pyconsul.acl.rules.policy_from_msgpack`` adds those."""
 LISTED_POLICY = POLICY.view(without=["Rules"], Datacenters={"omit": False})
 
 
 class ServiceIdentity(msgspec.Struct, array_like=True, frozen=True):
-    """The permissions that an instance of a service needs. ``datacenters``: as in Policy."""
+    """An ACL service identity, which grants the permissions that an instance of the service needs.
+
+    ``datacenters`` lists where it applies; empty means everywhere.
+    """
 
     name: str
     datacenters: list[str] = []
 
 
 class NodeIdentity(msgspec.Struct, array_like=True, frozen=True):
-    """The permissions that the agent of a node needs."""
+    """An ACL node identity, which grants the permissions that the node's agent needs."""
 
     name: str
     datacenter: str
@@ -175,10 +187,10 @@ ROLE = table_of(
 
 
 class Token(msgspec.Struct, array_like=True, frozen=True, tag=3):
-    """``secret`` is what requests carry; ``accessor`` names the token to everybody else.
+    """An ACL token. Requests carry its ``secret``; everywhere else it is identified by its ``accessor``.
 
-    ``management``: of a type that Consul had up to 1.10, stored for archives. ``auth_method``: whose login made it.
-    ``expires_ns`` 0: never.
+    ``management`` marks the legacy token type that Consul had up to 1.10, and is stored for snapshot archives.
+    ``auth_method`` names the auth method if a login created the token. ``expires_ns`` is 0 if the token never expires.
     """
 
     accessor: str
@@ -197,7 +209,7 @@ class Token(msgspec.Struct, array_like=True, frozen=True, tag=3):
     modify_index: int = 0
 
     def __repr__(self) -> str:
-        """Tracebacks and logs may contain it, so it leaves out the secret."""
+        """Shows only the accessor ID, to keep the secret out of tracebacks and logs."""
         return f"Token({self.accessor!r})"
 
     def is_expired(self, now_ns: int) -> bool:
@@ -236,8 +248,11 @@ TOKEN_REQUEST = (*TOKEN, Field("ExpirationTTL", "ttl_ns", DURATION))
 
 
 class AuthMethod(msgspec.Struct, array_like=True, frozen=True, tag=4):
-    """A method of logging in. ``config``: as its kind defines it. ``ttl_ns``: how long its tokens live; 0: for ever.
-    ``locality``: ``local`` or ``global`` tokens."""
+    """An ACL auth method, which issues tokens to clients that log in.
+
+    The keys of ``config`` depend on ``kind``. ``ttl_ns`` is the lifetime of the issued tokens, or 0 if they never
+    expire. ``locality`` says whether they are ``local`` or ``global``.
+    """
 
     name: str
     kind: str
@@ -275,7 +290,11 @@ LOGIN = (
 
 
 class BindingRule(msgspec.Struct, array_like=True, frozen=True, tag=5):
-    """What a login gets. ``selector``: an expression over its claims; empty: always. ``bind_name`` may name them."""
+    """An ACL binding rule, which decides what permissions a login through an auth method gets.
+
+    ``selector`` is an expression over the login's claims; an empty one matches every login. ``bind_name`` may refer to
+    the claims.
+    """
 
     id: str
     auth_method: str

@@ -14,14 +14,17 @@ IPV4, IPV6 = "ipv4", "ipv6"
 ANY_FAMILY = (IPV6, IPV4)
 
 Tagged = Mapping[str, Any] | None
-"""A node's tagged addresses are strings, a service's are objects with address and port."""
+"""Tagged addresses by tag. A node's are strings, and a service's are objects with an address and a port."""
 
 TRANSLATES_TAG = "translate_wan_addrs"
-"""The gossip tag of an agent that has this setting, from format 5 on."""
+"""The gossip tag by which an agent announces that ``translate_wan_addrs`` is set, from data format 5 on."""
 
 
 def choose_address(main: str, tagged: Tagged, families: tuple[str, ...], *, wan: bool) -> str:
-    """The address of the first family that has one, else the main one. ``wan``: as seen from another datacenter."""
+    """Returns the tagged address of the first address family that has one, or else the ``main`` address.
+
+    With ``wan``, the address is chosen for a client in another datacenter.
+    """
     if not tagged:
         return main
     for tag in _tags(families, wan):
@@ -34,19 +37,19 @@ def choose_address(main: str, tagged: Tagged, families: tuple[str, ...], *, wan:
 
 @cache
 def _tags(families: tuple[str, ...], wan: bool) -> tuple[str, ...]:
-    """In Consul's order: even the LAN address of a family comes before the WAN address without one."""
+    """Returns the address tags to try, in Consul's order: even ``lan_ipv4`` and ``lan_ipv6`` come before ``wan``."""
     tags = tuple(f"{side}_{family}" for family in families for side in (("wan", "lan") if wan else ("lan",)))
     return (*tags, "wan") if wan else tags
 
 
 def wan_port(main: int, tagged: Tagged) -> int:
-    """A service's port as seen from another datacenter."""
+    """Returns the port at which other datacenters reach a service."""
     found = (tagged or {}).get("wan")
     return (found.get("Port") if isinstance(found, dict) else 0) or main
 
 
 def translated(health: Health) -> Health:
-    """An instance as seen from another datacenter."""
+    """Returns a copy of a service instance with the addresses and the port at which other datacenters reach it."""
     node, service, checks = health
     of_node = choose_address(node.address, node.tagged_addresses, ANY_FAMILY, wan=True)
     address = choose_address(service.address, service.tagged_addresses, ANY_FAMILY, wan=True)

@@ -18,7 +18,7 @@ from pyconsul.model.format_status import FormatStatus
 from pyconsul.model.server_health import Problem
 
 _DURATION_TEXT = DURATION._replace(read=lambda value: format_duration(DURATION.read(value)), serialize=None)
-"""Stored in Go's notation."""
+"""The field type for a duration that is stored as a string in Go's notation, such as ``200ms``."""
 
 _SETTINGS: dict[str, tuple[Kind, bool | int | str]] = {
     "CleanupDeadServers": (FLAG, True),
@@ -31,15 +31,15 @@ _SETTINGS: dict[str, tuple[Kind, bool | int | str]] = {
     "UpgradeVersionTag": (TEXT, ""),
 }
 DEFAULTS = {name: default for name, (_, default) in _SETTINGS.items()}
-"""A new cluster has these settings unless its first leader is configured otherwise. An update resets what it leaves
-out."""
+"""The default autopilot settings. A new cluster has them unless its first leader is configured otherwise. An update
+resets the settings that it leaves out to these values."""
 _FIELDS = tuple(Field(name, name, kind) for name, (kind, _) in _SETTINGS.items())
 AUTOPILOT = (*_FIELDS, *INDEXES)
 AUTOPILOT_REQUEST = (*_FIELDS, *(field._replace(attribute="") for field in INDEXES))
 
 
 class AutopilotConfig(msgspec.Struct, array_like=True, frozen=True):
-    """``config``: the fields of the JSON object by their names."""
+    """The stored autopilot configuration. ``config`` holds the settings under their JSON names."""
 
     config: dict[str, bool | int | str]
     create_index: int = 0
@@ -50,9 +50,14 @@ class AutopilotConfig(msgspec.Struct, array_like=True, frozen=True):
 
 
 class AutopilotServer(msgspec.Struct, array_like=True, frozen=True):
-    """One Raft peer. ``node_status``: alive, left, failed or none (gossip does not know it). ``stable_since_ns``: when
-    ``healthy`` last changed, in nanoseconds since 1970. ``meta``: of the node in the catalog, None: not registered.
-    ``format``, ``release``: what it can read, and pyconsul's version (formats.py); 0 and empty from older leaders."""
+    """Autopilot's view of one Raft peer.
+
+    - ``node_status`` is alive, left or failed, or none if gossip does not know the server.
+    - ``stable_since_ns`` is when ``healthy`` last changed, in nanoseconds since 1970.
+    - ``meta`` is the node's metadata in the catalog, or None if the node is not registered.
+    - ``format`` is the data format that the server can read, and ``release`` is its pyconsul version (formats.py). They
+      are 0 and empty in reports from older leaders.
+    """
 
     id: str
     name: str
@@ -73,15 +78,18 @@ class AutopilotServer(msgspec.Struct, array_like=True, frozen=True):
 
 
 class AutopilotSummary(msgspec.Struct, array_like=True, frozen=True):
-    """What every server reports of autopilot's state in its metrics. The default is that without a leader."""
+    """The part of autopilot's state that every server reports in its metrics. The defaults apply without a leader."""
 
     healthy: bool = False
     failure_tolerance: int = 0
 
 
 class PlainAutopilotState(msgspec.Struct, array_like=True, frozen=True):
-    """``servers`` in the order of the Raft configuration. ``failure_tolerance``: how many voters may fail from now on
-    without the cluster losing its majority. Servers before format 5 exchange only this much."""
+    """Autopilot's view of the cluster, limited to the fields that servers exchange before data format 5.
+
+    ``servers`` is in the order of the Raft configuration. ``failure_tolerance`` is how many more voters may fail
+    without the cluster losing its quorum.
+    """
 
     healthy: bool
     failure_tolerance: int
@@ -89,7 +97,11 @@ class PlainAutopilotState(msgspec.Struct, array_like=True, frozen=True):
 
 
 class AutopilotState(PlainAutopilotState, frozen=True):
-    """``problems``: what the sick servers report, by their IDs, the cause first. ``stored``: of the data."""
+    """Autopilot's complete view of the cluster.
+
+    ``problems`` holds what each unhealthy server reports, by server ID, with the root cause first. ``stored`` describes
+    the format of the stored data.
+    """
 
     problems: dict[str, list[Problem]] = {}
     stored: FormatStatus | None = None

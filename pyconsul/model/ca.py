@@ -26,17 +26,20 @@ from pyconsul.model.common import (
 )
 
 PROVIDER = "consul"
-"""The built-in CA is the only one that is served."""
+"""The name of the built-in CA provider, which is the only one supported."""
 ROOT_NAME = "Consul CA Primary Cert"
 
 
 class Root(msgspec.Struct, array_like=True, frozen=True):
-    """A root certificate, with its private key as long as it signs.
+    """A root certificate of the CA, with its private key for as long as it is used for signing.
 
-    ``id``: the SHA-1 fingerprint; ``key_id``: of its key, both as pairs of digits with colons. Certificates and keys
-    are in PEM. ``intermediates``: this root, signed by the one before it. Times are in seconds since 1970;
-    ``retired``: when another root took over, 0 for the active one. ``signer``: in a secondary datacenter, the
-    certificate that signs in place of the root; ``private_key`` and ``key_id`` are its.
+    Certificates and keys are in PEM, and times are in seconds since 1970.
+
+    - ``id`` is the certificate's SHA-1 fingerprint, and ``key_id`` identifies its key. Both are colon-separated hex.
+    - ``intermediates`` holds this root, cross-signed by the previous root.
+    - ``retired`` is when another root took over, or 0 for the active root.
+    - ``signer`` is the intermediate certificate that signs in place of the root in a secondary datacenter. There,
+      ``private_key`` and ``key_id`` belong to the signer.
     """
 
     id: str
@@ -83,11 +86,11 @@ ROOT = table_of(
     msgpack_only=[Field("RotatedOutAt", "retired", _SECONDS)],
     not_carried=["private_key", "signer"],
 )
-"""Archives have the key and the signer in the record of the provider's state."""
+"""The fields of a CA root. Snapshot archives keep its private key and signer in the provider state record instead."""
 
 
 class CaState(msgspec.Struct, array_like=True, frozen=True):
-    """``config``: as operators gave it. ``roots``: the active one first."""
+    """The stored state of the CA: its ``config`` as operators wrote it, and its ``roots``, the active one first."""
 
     cluster_id: str
     config: dict[str, Any]
@@ -100,7 +103,7 @@ class CaState(msgspec.Struct, array_like=True, frozen=True):
         return f"{self.cluster_id}.consul"
 
     def published_roots(self, convert: Callable[[Root], dict[str, Any]]) -> list[dict[str, Any]]:
-        """The roots as Consul has them: with the cluster's ID, and with the signer as the last intermediate."""
+        """Serializes the roots as Consul does: with the cluster's ID, and with the signer as the last intermediate."""
         return [
             convert(msgspec.structs.replace(root, intermediates=[*root.intermediates, *filter(None, [root.signer])]))
             | {"ExternalTrustDomain": self.cluster_id}
@@ -109,8 +112,11 @@ class CaState(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Certificate(msgspec.Struct, array_like=True, frozen=True):
-    """A leaf certificate. ``chain``: in PEM, followed by what leads to roots of before. ``index``: larger than that
-    of every certificate before it."""
+    """A leaf certificate that the CA has issued.
+
+    ``chain`` is the certificate in PEM, followed by the intermediates that link it to earlier roots. ``index`` is
+    larger than the index of every certificate issued before.
+    """
 
     serial: str
     chain: str

@@ -1,4 +1,4 @@
-"""How large a server's state is, and whether it may grow."""
+"""Records that describe how large a server's state is, and whether its quota and its disk allow it to grow."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ import msgspec
 
 
 class Capacity(msgspec.Struct, frozen=True):
-    """``state_bytes``: the keys and tables, which ``quota_bytes`` limits unless it is 0.
+    """A server's report on the size of its state and the space that is left for it.
 
-    ``free_bytes``: of the data disk; None if it is unknown. ``needed_bytes``: how many of them the next snapshot
-    needs, with a margin. ``refusal``: the error for growth if the state is at its limit; otherwise empty.
-    ``snapshot_error``, ``measurement_error``: why the last snapshot, or the last measurement of the disk, failed; empty
-    if it did not.
+    - ``state_bytes`` is the size of the KV store and the tables. ``quota_bytes`` is its limit, or 0 for no limit.
+    - ``free_bytes`` is the free space on the data disk, or None if that is unknown.
+    - ``needed_bytes`` is the disk space that the next snapshot needs, with a margin.
+    - ``refusal`` is the error for writes that would grow the state. It is empty unless the state is at its limit.
+    - ``snapshot_error`` and ``measurement_error`` say why the last snapshot or the last measurement of the disk failed.
+      They are empty after a success.
     """
 
     state_bytes: int
@@ -24,10 +26,12 @@ class Capacity(msgspec.Struct, frozen=True):
 
 
 class DiskLimit(msgspec.Struct, array_like=True, frozen=True):
-    """``state_bytes``: the largest state for which a server's disk has room.
+    """The limit that a server's disk puts on the size of the replicated state.
 
-    ``is_dedicated``: other files take little of that disk, so it is the state that fills it.
-    ``is_exhausted``: its next snapshot does not fit, and the log is about to take the rest.
+    - ``state_bytes`` is the size of the largest state for which the disk has room.
+    - ``is_dedicated`` means that other files take little of the disk, so it is the state that fills it.
+    - ``is_exhausted`` means that the next snapshot does not fit, and the Raft log is about to use up the remaining
+      space.
     """
 
     state_bytes: int

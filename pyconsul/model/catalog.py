@@ -41,17 +41,17 @@ SERF_CHECK_NAME = "Serf Health Status"
 SERF_ALIVE_OUTPUT = "Agent alive and reachable"
 SERF_FAILED_OUTPUT = "Agent not live or unreachable"
 NODE_MAINTENANCE, SERVICE_MAINTENANCE = "_node_maintenance", "_service_maintenance:"
-"""The ID of the critical check that marks a node's maintenance, and the prefix of those for instances."""
+"""The ID of the critical check that marks a node's maintenance mode, and the ID prefix of such checks for services."""
 CONSUL_SERVICE = "consul"
 SNAPSHOT_SERVICE, LAST_SNAPSHOT = "consul-snapshot", "last-snapshot"
-"""The program that takes snapshots, and the key in its ``Meta`` with the time of the last good one."""
+"""The service name of the snapshot agent, and the key in its ``Meta`` with the time of the last successful snapshot."""
 
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
 _SEVERITY = {PASSING: 0, WARNING: 1}
 
 
 class Node(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A node. None and {} of the maps are both stored, because JSON has the difference."""
+    """A node in the catalog. Its maps keep None and {} apart, because JSON responses show the difference."""
 
     id: str
     node: str
@@ -84,7 +84,7 @@ NODE = table_of(
     _PEER_NAME,
 )
 REGISTERED_NODE = NODE.view(Meta={"name": "NodeMeta"})
-"""In a registration, which is also how archives have nodes."""
+"""The fields of a node in a catalog registration. Snapshot archives store nodes in this form, too."""
 
 
 class Service(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -109,7 +109,7 @@ class Service(msgspec.Struct, array_like=True, frozen=True, gc=False):
     modify_index: int = 0
     locality: dict[str, str] | None = None
     is_sidecar: bool = False
-    """Registered together with another service, and removed with it."""
+    """Whether the service is a sidecar that was registered together with another service, and is removed with it."""
 
     @property
     def weights(self) -> dict[str, int]:
@@ -157,7 +157,7 @@ SERVICE = table_of(
     not_carried=["node"],
 )
 _OWN_FIELDS = tuple(field for field in SERVICE if field.attribute and not field.name.endswith("Index"))
-"""What a service has before it is in the catalog."""
+"""The fields that a service has before it is in the catalog: all stored ones except the Raft indexes."""
 
 LOCAL_SERVICE = reordered(
     (
@@ -168,7 +168,7 @@ LOCAL_SERVICE = reordered(
     "Kind ID Service Tags Meta Port Address SocketPath TaggedAddresses Weights EnableTagOverride ContentHash Proxy "
     "Connect Datacenter Locality",
 )
-"""In responses of ``/v1/agent``."""
+"""The fields of a service in responses of ``/v1/agent``."""
 
 
 class Instance(NamedTuple):
@@ -196,11 +196,11 @@ INSTANCE = tuple(
     for part, table in (("node", NODE_IN_INSTANCE), ("service", SERVICE_IN_INSTANCE))
     for field in table
 )
-"""In responses of ``/v1/catalog/service``: the fields of node and service in one object."""
+"""The fields in responses of ``/v1/catalog/service``, which combine a node and a service in one object."""
 
 
 class Check(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A health check. ``definition`` is stored as its JSON object, with durations as texts."""
+    """A health check. ``definition`` is stored as its JSON object, with durations as strings."""
 
     node: str
     check_id: str
@@ -220,7 +220,7 @@ class Check(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 def severity(check: Check) -> int:
-    """0 if the check passes, and the larger the worse its status is."""
+    """Ranks a check's status: 0 for passing, 1 for warning, and 2 for anything else."""
     return _SEVERITY.get(check.status, 2)
 
 
@@ -250,7 +250,7 @@ DEFINITION = (
     Field("AliasService", "alias_service", TEXT, 16),
     Field("TTL", "ttl_ns", NANOSECONDS, 17),
 )
-"""How a check finds its status; the attributes are those of ``local.definitions.CheckDefinition``."""
+"""The fields that define how a check is run. Their attributes are those of ``local.definitions.CheckDefinition``."""
 
 _read_definition = Reader(
     (
@@ -259,11 +259,13 @@ _read_definition = Reader(
     ),
     strict=False,
 )
-"""Clients of transactions write ``IntervalDuration``, too."""
+"""Parses a check definition. It also accepts names like ``IntervalDuration``, which clients send in transactions."""
 
 
 def _stored_definition(value: Any) -> dict[str, Any]:
-    """The catalog never runs a definition. It stores the fields that are not empty, as JSON has them."""
+    """Parses a check definition, and returns its non-empty fields in JSON form. The catalog stores but never runs
+    it.
+    """
     given = _read_definition(value)
     return {
         field.name: field.kind.serialize(item) if field.kind.serialize else item
@@ -318,11 +320,14 @@ HEALTH = (
     Field("Checks", "checks", list_of(nested(*CHECK)), 3),
 )
 write_health = protobuf_message(HEALTH)
-"""Writes its JSON object as ``hashicorp.consul.internal.service.CheckServiceNode``, for subscriptions."""
+"""Encodes an instance's JSON object as ``hashicorp.consul.internal.service.CheckServiceNode``, for subscriptions."""
 
 
 class Coordinate(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Where a node is in the round-trip space; ``vec``, ``error``, ``adjustment`` and ``height`` in seconds."""
+    """A node's network coordinate, from which round-trip times are estimated.
+
+    ``vec``, ``error``, ``adjustment`` and ``height`` are in seconds.
+    """
 
     node: str
     vec: list[float]
@@ -336,7 +341,7 @@ class Coordinate(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 def _as_go_numbers(value: Any) -> Any:
-    """Go writes whole numbers without a decimal point."""
+    """Converts whole floats to integers, because Go writes them to JSON without a decimal point."""
     if isinstance(value, list):
         return [_as_go_numbers(item) for item in value]
     return int(value) if value.is_integer() else value

@@ -1,4 +1,4 @@
-"""Fields and kinds that several records have."""
+"""Field declarations and field types that the tables of several records share, such as Raft indexes and times."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ INDEXES = (Field("CreateIndex", "create_index", UNSIGNED), Field("ModifyIndex", 
 READ_ONLY_INDEXES = tuple(field._replace(read_only=True) for field in INDEXES)
 NAMESPACE = Field("Namespace", "", ANY)
 PARTITION = Field("Partition", "", TEXT)
-"""Sent by clients of Consul Enterprise, too; they have no meaning here."""
+"""Namespace and partition are accepted, because clients of Consul Enterprise send them, but they have no effect."""
 
 ZERO_TIME = "0001-01-01T00:00:00Z"
 _PACKED_ZERO_TIME = b"\x01" + bytes(12) + b"\xff\xff"
-"""Go's time that is not set."""
+"""Go's zero time, which means "not set", in its binary encoding."""
 
 
 def numbered_indexes(number: int) -> tuple[Field, ...]:
-    """``INDEXES`` of a record that is sent in protobuf, where they are a nested message with this number."""
+    """Returns the ``INDEXES`` fields for protobuf, where they form a nested message with this field number."""
     return tuple(field._replace(number=(number, at)) for at, field in enumerate(INDEXES, 1))
 
 
@@ -30,7 +30,7 @@ def time_from_msgpack(value: str | bytes | None) -> int:
 
 
 def time_to_json(value: str | bytes | None) -> str | None:
-    """None for a time that is not set."""
+    """Converts a time from Go's binary encoding to its JSON string, or to None if it is not set."""
     return format_time(ns) if (ns := time_from_msgpack(value)) else None
 
 
@@ -43,13 +43,15 @@ TIME = Kind(
     json_to_msgpack=time_to_msgpack,
     msgpack_to_json=time_to_json,
 )
-"""Nanoseconds since 1970; 0: not set. A field that is serialized even then has ``empty=ZERO_TIME``."""
+"""The field type for times, which are stored as nanoseconds since 1970, or 0 if not set. A field that is serialized
+even when it is not set has ``empty=ZERO_TIME``."""
 
 
 def named_fields(names: str, **kinds: Kind) -> tuple[Field, ...]:
-    """The table of an object that is not stored. A name that ends in ``?`` is left out while it is empty.
+    """Builds a field table from space-separated field names, for an object that is not a stored record.
 
-    ``kinds``: of the fields that are not the same in JSON and MessagePack.
+    A field whose name ends in ``?`` is omitted when empty. ``kinds`` gives the types of the fields whose values differ
+    between JSON and MessagePack.
     """
     fields = []
     for written in names.split():

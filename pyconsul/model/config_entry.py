@@ -1,4 +1,4 @@
-"""Configuration of the service mesh, as operators write it."""
+"""The stored form of config entries, which configure the service mesh, and functions that interpret their fields."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -13,7 +13,7 @@ WILDCARD = "*"
 
 
 class ConfigEntry(msgspec.Struct, array_like=True, frozen=True):
-    """``fields``: the other fields of the JSON object, by their names."""
+    """A stored config entry. ``fields`` is its JSON object without the kind, the name and the indexes."""
 
     kind: str
     name: str
@@ -23,7 +23,10 @@ class ConfigEntry(msgspec.Struct, array_like=True, frozen=True):
 
 
 def protocol_of(find: Callable[[str, str], dict[str, Any] | None], service: str) -> str:
-    """The protocol of a service, from service-defaults or proxy-defaults. ``find``: fields by kind and name."""
+    """Returns the protocol of a service, from its service-defaults or else from proxy-defaults.
+
+    ``find`` returns the fields of a config entry, given its kind and name.
+    """
     own = find(SERVICE_DEFAULTS, service)
     if own is None:
         own = {"Protocol": ((find("proxy-defaults", "global") or {}).get("Config") or {}).get("protocol")}
@@ -31,14 +34,15 @@ def protocol_of(find: Callable[[str, str], dict[str, Any] | None], service: str)
 
 
 def is_destination(entry: ConfigEntry | None) -> bool:
-    """Whether the entry describes a service by addresses outside the catalog."""
+    """Returns whether the entry defines a destination: a service with addresses outside the catalog."""
     return entry is not None and entry.kind == SERVICE_DEFAULTS and bool(entry.fields.get("Destination"))
 
 
 def listed_services(entry: ConfigEntry) -> Iterator[tuple[str, dict[str, Any]]]:
-    """The services that a gateway's entry lists, wildcards included, each with the settings of its link.
+    """Yields the services that a gateway's config entry lists, wildcards included, with the settings for each.
 
-    The state machine calls it, so it must not raise, also not for the unvalidated entries of early versions.
+    The state machine calls this function, so it must never raise, even for the unvalidated entries that early versions
+    stored.
     """
     if entry.kind == TERMINATING:
         for service in _objects(entry.fields.get("Services")):
@@ -56,5 +60,8 @@ def _objects(value: object) -> list[dict[str, Any]]:
 
 
 def intention_precedence(source: str, destination: str) -> int:
-    """Exact names win over wildcards; the destination weighs more than the source."""
+    """Returns the precedence of an intention. Of the intentions that match, the one with the highest number applies.
+
+    Exact names win over wildcards; the destination weighs more than the source.
+    """
     return (6 if destination == "*" else 9) - (source == "*")

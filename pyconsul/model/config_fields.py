@@ -1,8 +1,8 @@
-"""What config entries hold: one table for requests, for responses and for Consul's archives.
+"""The schema of config entries, and its decoder. One schema serves requests, responses and snapshot archives.
 
-A name alone is a text. ``Name:type`` is of another type: one of ``_PLAIN``, or a line of ``_PARTS``. ``[type]`` is a
-list, ``{type}`` an object whose names are anybody's. What is empty is the same as nothing, but for parts, and numbers
-with ``!``.
+Each line of the schema lists the fields of an object. A name alone declares a string. In ``Name:type``, the type is a
+key of ``_PLAIN`` (scalars) or of ``_PARTS`` (nested objects). ``[type]`` is a list, and ``{type}`` is a map with
+arbitrary keys. An empty or zero value counts as absent, except for nested objects and for numbers marked with ``!``.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from pyconsul.errors import DecodeError
 _KINDS = {
     "api-gateway": "Listeners:[APIListener] Status:Status",
     "bound-api-gateway": "Listeners:[BoundListener]",
-    "control-plane-request-limit": "",  # refused today, but older versions took it: it can be deleted
+    # This kind cannot be written. It is listed so that entries which older versions accepted can be deleted.
+    "control-plane-request-limit": "",
     "exported-services": "Services:[Exported]",
     "http-route": "Parents:[Resource] Rules:[HTTPRule] Hostnames:[text] Status:Status",
     "ingress-gateway": "TLS:GatewayTLS Listeners:[IngressListener] Defaults:IngressDefaults",
@@ -57,7 +58,7 @@ _KINDS = {
     "terminating-gateway": "Services:[LinkedService]",
 }
 _PARTS = {
-    # of several kinds
+    # Nested objects that several kinds of entries use
     "Mode": "Mode",
     "Named": "Name",
     "Headers": "Add:{text} Set:{text} Remove:[text]",
@@ -70,7 +71,7 @@ _PARTS = {
     "ExposedPath": "ListenerPort:integer Path LocalPathPort:integer Protocol ParsedFromCheck:flag",
     "Extension": "Name Required:flag Arguments:{any} ConsulVersion EnvoyVersion",
     "FailoverPolicy": "Mode Regions:[text]",
-    # gateways and their routes
+    # Nested objects of gateways and their routes
     "Resource": "Kind Name SectionName",
     "Status": "Conditions:[Condition]",
     "Condition": "Type Status Reason Message Resource:Resource LastTransitionTime:time",
@@ -96,7 +97,7 @@ _PARTS = {
         "MaxConnections:count MaxPendingRequests:count MaxConcurrentRequests:count PassiveHealthCheck:HealthCheck"
     ),
     "LinkedService": "Name CAFile CertFile KeyFile SNI",
-    # exported-services, mesh, proxy-defaults, service-defaults
+    # Nested objects of exported-services, mesh, proxy-defaults and service-defaults
     "Exported": "Name Namespace Consumers:[Consumer]",
     "Consumer": "Partition Peer SamenessGroup",
     "MeshProxies": "MeshDestinationsOnly:flag",
@@ -112,7 +113,7 @@ _PARTS = {
         "PassiveHealthCheck:HealthCheck MeshGateway:Mode BalanceOutboundConnections"
     ),
     "UpstreamLimits": "MaxConnections:integer! MaxPendingRequests:integer! MaxConcurrentRequests:integer!",
-    # jwt-provider
+    # Nested objects of jwt-provider
     "KeySet": "Local:LocalKeys Remote:RemoteKeys",
     "LocalKeys": "JWKS Filename",
     "RemoteKeys": (
@@ -129,7 +130,7 @@ _PARTS = {
     "TokenHeader": "Name ValuePrefix Forward:flag",
     "Forwarding": "HeaderName PadForwardPayloadHeader:flag",
     "TokenCache": "Size:integer",
-    # service-intentions
+    # Nested objects of service-intentions
     "Source": (
         "Name Action Permissions:[Permission] Precedence:integer LegacyID Type Description LegacyMeta:{text} "
         "LegacyCreateTime:time LegacyUpdateTime:time Peer SamenessGroup"
@@ -140,7 +141,7 @@ _PARTS = {
     "TokenCheck": "Providers:[TokenProvider]",
     "TokenProvider": "Name VerifyClaims:[Claim]",
     "Claim": "Path:[text] Value",
-    # service-resolver, service-router, service-splitter
+    # Nested objects of service-resolver, service-router and service-splitter
     "Subset": "Filter OnlyPassing:flag",
     "Target": "Service ServiceSubset Namespace Partition Datacenter Peer SamenessGroup",
     "Failover": (
@@ -189,16 +190,19 @@ _SERIALIZED_EMPTY: dict[str, dict[str, Any]] = {
     "PathMatch": {"Match": "", "Value": ""},
     "HTTPService": {"Filters": {}},
 }
-"""What responses have even if nobody gave it."""
+"""The fields that responses include even when they were not set, with their empty values."""
 _MEANT_NS = 1_000_000
-"""Nobody writes a shorter duration than a millisecond as a number of nanoseconds."""
+"""The smallest bare number that is plausibly meant as nanoseconds (1 ms). A smaller duration has lost its unit."""
 
 ONLY_NAMES = {"proxy-defaults": "global", "mesh": "mesh"}
-"""Kinds of which there is one entry. Its name need not be given."""
+"""The kinds that have only one entry, each with that entry's name. Requests may omit the name."""
 
 
 def _by_written(line: str) -> dict[str, tuple[str, str]]:
-    """Names and types of fields by the name in small letters and without underscores, as files may have it."""
+    """Parses a line of the schema into the name and type of each field, keyed by the name in lower case.
+
+    Files may spell a field in any case and with underscores, so lookups normalize the name to this key.
+    """
     fields = (field.partition(":") for field in line.split())
     return {name.lower(): (name, type_ or "text") for name, _, type_ in fields}
 
@@ -216,7 +220,7 @@ KINDS = tuple(_KINDS)
 
 
 def selectors(part: str) -> list[Field]:
-    """The fields by which filters select serialized entries of a kind, or their parts."""
+    """Returns the fields that filter expressions can select in a kind of config entry, or in a nested object."""
     plain = {"text": TEXT, "[text]": TEXTS, "{text}": TEXT_MAP, "flag": FLAG}
     plain |= dict.fromkeys(("integer", "count", "nanoseconds"), INTEGER)
 
@@ -229,18 +233,18 @@ def selectors(part: str) -> list[Field]:
 
 
 def check_kind(kind: str) -> None:
-    """Raises DecodeError."""
+    """Checks that ``kind`` is a known kind of config entry, and raises DecodeError if not."""
     if kind not in _KINDS:
         raise DecodeError(f"invalid config entry kind: {visible(kind)}")
 
 
 def in_order(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """The fields of an entry, or of a part of one, as Consul orders them."""
+    """Returns the fields of a config entry, or of an object nested in one, in Consul's order."""
     return {name: fields[name] for name, _ in _FIELDS[kind].values() if name in fields}
 
 
 def whole(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """The same with the empty fields that Consul's responses have, at every depth."""
+    """Returns the fields in Consul's order, adding at every depth the empty fields that Consul's responses have."""
     found = in_order(kind, {**_SERIALIZED_EMPTY.get(kind, {}), **fields})
     for name, inner in _FIELDS[kind].values():
         part, value = inner.strip("[]"), found.get(name)
@@ -250,9 +254,10 @@ def whole(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def read(kind: str, given: Any, by_hand: bool = False) -> dict[str, Any]:
-    """The fields of an entry, or of a part of one, as responses have them. Raises DecodeError, for unknown names too.
+    """Decodes a config entry, or an object nested in one, into the form that JSON responses have.
 
-    ``by_hand``: somebody wrote it, so that a duration of 15 is no 15 nanoseconds but lacks its unit.
+    ``by_hand`` says that a person wrote the entry. A duration such as 15 is then rejected for lacking a unit, instead
+    of being read as nanoseconds. Raises DecodeError for invalid values and unknown fields.
     """
     reading = _Decoder(as_json=True)
     try:
@@ -268,7 +273,7 @@ def read(kind: str, given: Any, by_hand: bool = False) -> dict[str, Any]:
 
 
 def without_unit(given: dict[str, Any]) -> list[str]:
-    """The durations of an entry that somebody wrote as a number, each with its remedy."""
+    """Returns a message for each duration in a config entry that appears to lack its unit, saying how to fix it."""
     reading = _Decoder(as_json=True, strict=False)
     kind = given.get("Kind", given.get("kind"))
     if kind in _KINDS:
@@ -277,12 +282,18 @@ def without_unit(given: dict[str, Any]) -> list[str]:
 
 
 def from_record(kind: str, record: Any) -> dict[str, Any]:
-    """The same from an archive. What later versions have added is passed over."""
+    """Converts a config entry from its MessagePack form, as in snapshot archives, to its JSON form.
+
+    Unknown fields, which later versions may have added, are ignored.
+    """
     return _Decoder(as_json=True).fields(kind, record, "")
 
 
 def to_record(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """For an archive. Without what cannot be read: older versions took it, and now it must not stop all backups."""
+    """Converts a config entry from its JSON form to its MessagePack form, as in snapshot archives.
+
+    Fields that cannot be decoded are dropped: older versions accepted them, and they must not make every backup fail.
+    """
     return _Decoder(as_json=False, strict=False).fields(kind, fields, "")
 
 
@@ -292,10 +303,11 @@ def _unknown_key(unknown: str) -> str:
 
 
 class _Decoder:
-    """``as_json``: durations and times become what responses have, else what archives have.
-    Either of them is read.
+    """A decoder that converts the fields of a config entry according to the schema.
 
-    ``strict``: a field that cannot be read raises DecodeError. Otherwise it is left out.
+    It accepts durations and times both as JSON responses and as snapshot archives have them. It produces the JSON form
+    if ``as_json`` is set, and otherwise the archive form. An invalid field raises DecodeError if ``strict`` is set, and
+    is otherwise dropped.
     """
 
     def __init__(self, as_json: bool, strict: bool = True) -> None:
@@ -328,10 +340,11 @@ class _Decoder:
             return [self._value(type_[1:-1], item, f"{where}[{at}]") for at, item in enumerate(items)]
         if type_ == "any":
             return _plain(given)
-        if isinstance(given, list) and len(given) == 1:  # a block in HCL
+        if isinstance(given, list) and len(given) == 1:  # HCL parses a block as a list of one object.
             given = unwrap_blocks(given) if type_ == "{any}" else given[0]
         if type_[0] == "{":
-            if isinstance(given, list) and all(isinstance(item, dict) for item in given):  # several blocks
+            # Repeated HCL blocks are merged into one map.
+            if isinstance(given, list) and all(isinstance(item, dict) for item in given):
                 given = {name: item for block in given for name, item in block.items()}
             named = _named(given, where)
             return a_map({name: self._value(type_[1:-1], item, f"{where}[{shortened(name)}]") for name, item in named})
@@ -356,7 +369,7 @@ def _named(given: Any, where: str) -> list[tuple[str, Any]]:
 
 
 def _plain(value: Any) -> Any:
-    """The value as JSON has it."""
+    """Normalizes a value for JSON, at every depth: bytes become strings, and whole floats become integers."""
     if isinstance(value, bytes):
         return to_text(value)
     if isinstance(value, list):
@@ -366,7 +379,7 @@ def _plain(value: Any) -> Any:
     return int(value) if isinstance(value, float) and value.is_integer() and abs(value) <= WHOLE_MAX else value
 
 
-# Plain types. Like Consul, all of them take numbers and truth values in texts, and the other way round.
+# Parsers of scalar types. Like Consul, they accept strings for numbers and booleans, and the other way round.
 
 
 def _text(value: Any) -> str:
@@ -384,7 +397,7 @@ def _flag(value: Any) -> bool:
 
 
 def _number(value: Any) -> float:
-    """Whole numbers stay whole."""
+    """Parses a number. An integer is returned as an int, not converted to a float."""
     value = _plain(value)
     if isinstance(value, str):
         return parse_int_literal(value, signed=True) if value else 0
@@ -404,7 +417,7 @@ def _whole(least: int, most: int) -> Callable[[Any], int]:
 
 
 def _share(value: Any) -> Any:
-    """A share of all requests, in percent, down to hundredths."""
+    """Parses the weight of a split: a percentage of all requests, rounded to two decimals."""
     share = round(float(_text(value)), 2)
     if not isfinite(share):
         raise DecodeError(f"{share} is no number")
@@ -417,7 +430,8 @@ def _duration(value: Any) -> int:
 
 
 def _time(value: Any) -> bytes | None:
-    is_packed = isinstance(value, bytes) and value[:1] == b"\x01"  # archives of older versions have it as text
+    # Snapshot archives of older versions store times as strings, not in Go's binary encoding.
+    is_packed = isinstance(value, bytes) and value[:1] == b"\x01"
     return value if is_packed else pack_time(parse_time(_text(value)))
 
 
@@ -436,4 +450,4 @@ _PLAIN: dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
     "nanoseconds": (_duration, _same),
     "time": (_time, lambda value: format_time(unpack_time(value))),
 }
-"""How each is read, as archives have it, and how responses serialize that."""
+"""For each scalar type: its parser, which returns the form for snapshot archives, and a converter from that to JSON."""

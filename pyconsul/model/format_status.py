@@ -1,4 +1,4 @@
-"""The format that a cluster's data has, and when it changes: whether a downgrade is still possible."""
+"""The status of a cluster's data format and of its next upgrade, which shows whether a downgrade is still possible."""
 
 from typing import Any
 
@@ -8,25 +8,28 @@ from pyconsul.codec.duration import format_seconds
 from pyconsul.formats import RELEASES
 
 NEWEST = "newest"
-"""The leader knows no newer format."""
+"""The state in which the data has the newest format that the leader knows."""
 DELAY = "delay"
-"""The delay of the format's upgrade is running."""
+"""The state in which the format will be upgraded once ``format_upgrade_delay`` has passed."""
 OLDER_SERVERS = "older-servers"
-"""A server reads no newer format, or gossip does not know it."""
+"""The state in which a server blocks the upgrade: it cannot read a newer format, or is unknown to gossip."""
 HISTORY_DISABLED = "history-disabled"
 OLDER_LEADER = "older-leader"
-"""The leader may take a newer format, but its version does not report when."""
+"""The state in which the leader may upgrade the format, but runs a version that does not report when."""
 
 PINNED = (
     "key_history.enabled = false also pins an old data format. So streams and views cannot tell a rebuilt or restored "
     "cluster from the former one, checks have no status history, and a log entry that stops a server is dropped at "
     'its restart. Unless you need the way back, also set format_upgrade_delay = "24h" on all servers'
 )
-"""What a cluster in the state ``HISTORY_DISABLED`` lacks."""
+"""The message that tells operators which features a cluster lacks in the state ``HISTORY_DISABLED``."""
 
 
 class FormatStatus(msgspec.Struct, array_like=True, frozen=True):
-    """``state``: one of the constants above. ``next_format`` and ``seconds_left`` are set for ``DELAY``."""
+    """A cluster's current data format, and the state of its upgrade to the next one.
+
+    ``state`` is one of this module's constants. ``next_format`` and ``seconds_left`` are set in the state ``DELAY``.
+    """
 
     current_format: int
     state: str

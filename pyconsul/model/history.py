@@ -1,4 +1,4 @@
-"""The records of the key history. Design: docs/design/history.md."""
+"""The records of the key history, which keeps earlier values of KV keys. The design is in docs/design/history.md."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import msgspec
 
 
 class Author(msgspec.Struct, array_like=True, frozen=True):
-    """Who changed a key: the token's accessor ID and description, and the client's address. All may be empty.
+    """The author of a change to a key: the ACL token's accessor ID and description, and the client's address.
 
-    ``way``: how it was changed, as the HTTP API reports it.
+    ``way`` says how the key was changed, as the HTTP API reports it. All fields may be empty.
     """
 
     accessor: str = ""
@@ -18,10 +18,11 @@ class Author(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Change(msgspec.Struct, array_like=True, gc=False):
-    """A change of a key, with what it was before. The next change, or the key itself, has what it became.
+    """A change of a key, which records the key's previous state.
 
-    ``count`` quick changes in a row are one: from ``first_index`` to ``index``. Times are in milliseconds since 1970.
-    Only the newest change of a key is ever changed itself (state/history/key_history.py).
+    The new state is found in the next change, or in the current key. Changes in quick succession are coalesced: one
+    record covers ``count`` of them, from ``first_index`` to ``index``. Times are in milliseconds since 1970. Only the
+    newest record of a key is ever mutated (state/history/key_history.py).
     """
 
     key: bytes
@@ -30,31 +31,31 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     by: bytes
     """An ``Author`` in msgpack; may be empty."""
     was: bytes | None
-    """None: there was no key, or the value is too large to be stored."""
+    """The previous value. It is None if the key did not exist, or if the value is too large to be stored."""
     size: int
-    """Bytes of the value before; -1: there was no key."""
+    """The size of the previous value in bytes, or -1 if the key did not exist."""
     flags: int
     create_index: int
     modify_index: int
-    """What the key had before."""
+    """``flags``, ``create_index`` and ``modify_index`` are the values that the key had before the change."""
     count: int
     first_index: int
     first_at: int
     pace: int
-    """How many changes have followed each other quickly."""
+    """How many changes of the key have come in quick succession. From a threshold on, further ones are coalesced."""
     gone: bool
-    """It deleted the key."""
+    """Whether the change deleted the key."""
 
 
 DROPPED, EXCLUDED, DAMAGED = "dropped", "excluded", "damaged"
-"""Causes of a gap. Only the last one can differ between servers."""
+"""The causes of a gap in the history. Only ``DAMAGED`` gaps can differ between servers."""
 FOREVER = 2**63 - 1
 
 
 class Gap(msgspec.Struct, array_like=True, frozen=True):
-    """For keys with this prefix, the history is complete only after the index ``up_to``, whose time is ``at``.
+    """A gap in the key history: for keys with this prefix, the history is complete only after the index ``up_to``.
 
-    While a prefix is ``EXCLUDED``, both are ``FOREVER``.
+    ``at`` is the time of that index. While a prefix is ``EXCLUDED``, ``up_to`` and ``at`` are both ``FOREVER``.
     """
 
     prefix: bytes
@@ -64,7 +65,10 @@ class Gap(msgspec.Struct, array_like=True, frozen=True):
 
 
 class HistoryRow(msgspec.Struct, array_like=True, frozen=True):
-    """A piece of the history in snapshots. ``index`` and ``at``: the largest in it."""
+    """A chunk of the key history, as snapshots store it.
+
+    In a row that holds a page of changes, ``index`` and ``at`` are the largest index and time in the page.
+    """
 
     kind: int
     index: int

@@ -40,5 +40,5 @@ serialize_entry = KV_ENTRY.serialize
 
 
 def encode_entries(entries: Iterable[KVEntry]) -> bytes:
-    """A list of KV entries as JSON."""
+    """Encodes KV entries as a JSON array."""
     return encode(list(map(serialize_entry, entries)))

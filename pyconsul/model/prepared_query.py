@@ -1,7 +1,7 @@
-"""Prepared queries: searches for a service that are stored under a name.
+"""The records of prepared queries, which are service lookups stored under a name.
 
-The records have Consul's names, so they are their own JSON and MessagePack, and the table is derived from them. None
-and [] or {} are both stored, because JSON has the difference.
+The records use Consul's field names, so they serialize directly to JSON and MessagePack, and the field table is derived
+from them. They keep None apart from [] and {}, because JSON responses show the difference.
 """
 
 from types import UnionType
@@ -24,11 +24,11 @@ from pyconsul.codec.fields import (
 )
 
 HIDDEN = "<hidden>"
-"""Serialized in place of a token."""
+"""The placeholder that responses show instead of a query's ACL token."""
 
 
 class Template(Struct, frozen=True, rename="pascal"):
-    """``type``: "" for a query that is no template."""
+    """The template options of a prepared query. ``type`` is empty if the query is not a template."""
 
     type: str = ""
     regexp: str = ""
@@ -36,14 +36,14 @@ class Template(Struct, frozen=True, rename="pascal"):
 
 
 class Target(Struct, frozen=True, rename="pascal"):
-    """A failover target: one of the two."""
+    """A failover target of a prepared query: either a cluster peer or a datacenter."""
 
     peer: str = ""
     datacenter: str = ""
 
 
 class Failover(Struct, frozen=True, rename="pascal"):
-    """``nearest_n``: so many of the nearest datacenters."""
+    """The failover options of a prepared query. ``nearest_n`` is how many of the nearest datacenters are tried."""
 
     nearest_n: int = 0
     datacenters: list[str] | None = None
@@ -51,7 +51,7 @@ class Failover(Struct, frozen=True, rename="pascal"):
 
 
 class ServiceQuery(Struct, frozen=True, rename="pascal"):
-    """Which instances are wanted. ``tags``: a tag after ``!`` must not be there."""
+    """The criteria by which a prepared query selects service instances. A tag prefixed with ``!`` must be absent."""
 
     service: str = ""
     sameness_group: str = ""
@@ -67,14 +67,17 @@ class ServiceQuery(Struct, frozen=True, rename="pascal"):
 
 
 class DnsOptions(Struct, frozen=True):
-    """``ttl``: a duration as it was written."""
+    """The DNS options of a prepared query. ``ttl`` is a duration string, exactly as the client wrote it."""
 
     ttl: str = field(default="", name="TTL")
 
 
 class PreparedQuery(Struct, frozen=True, rename="pascal"):
-    """``session``: the query is deleted when this session ends. ``token``: the secret of the token that it is executed
-    with; "" for that of whoever executes it."""
+    """A stored prepared query.
+
+    If ``session`` is set, the query is deleted when that session ends. ``token`` is the secret of the ACL token with
+    which the query is executed; if it is empty, the caller's token is used.
+    """
 
     id: str = field(default="", name="ID")
     name: str = ""
@@ -92,7 +95,11 @@ class PreparedQuery(Struct, frozen=True, rename="pascal"):
 
     @property
     def resource(self) -> str | None:
-        """The name on which permissions are needed. None: the ID is a secret, and its holder may do everything."""
+        """The name against which ACL rules for this query are checked.
+
+        It is None for an unnamed query that is not a template. The ID of such a query acts as a secret, and whoever
+        knows it has full access.
+        """
         return self.name if self.name or self.is_template else None
 
 
@@ -114,7 +121,7 @@ def _table(record: type[Struct]) -> tuple[Field, ...]:
 
 
 def _kind(annotation: Any) -> Kind:
-    if isinstance(annotation, UnionType):  # with None
+    if isinstance(annotation, UnionType):  # Every union here has the form `X | None`.
         return _kind(get_args(annotation)[0])
     if annotation in _GO_NAMES:
         return nested(*_table(annotation), go=_GO_NAMES[annotation])

@@ -1,4 +1,4 @@
-"""The ``Proxy`` object of a service. It is stored as JSON has it, so these tables are its only declaration."""
+"""The fields of a service's ``Proxy`` object. It is stored in JSON form, so there is no record class for it."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from pyconsul.codec.field_table import NOT_IN_PROTOBUF
 from pyconsul.codec.fields import FLAG, INTEGER, OBJECT, TEXT, Field, Kind, list_of, nested
 
 NO_PROXY: dict[str, Any] = {"Mode": "", "MeshGateway": {}, "Expose": {}}
-"""Serialized for a service that is no proxy. A proxy has these fields also when they are empty."""
+"""The ``Proxy`` object in responses for a service that is not a proxy. A proxy has these fields even when empty."""
 NO_UPSTREAM: dict[str, Any] = {"DestinationType": "", "DestinationName": "", "Datacenter": "", "MeshGateway": {}}
-"""The same for each of a proxy's upstreams."""
+"""The fields that each upstream of a proxy has even when they are empty."""
 
 
 def _object(always: dict[str, Any] | None = None, /, **kinds: tuple[Kind, int]) -> Kind:
-    """An object with these fields, each with its kind and protobuf number, however a request spells them.
+    """Declares a nested object from its fields, each given with its type and protobuf field number.
 
-    Empty fields are left out, but for those in ``always``.
+    Parsing normalizes the spelling of field names, and drops empty fields except those in ``always``.
     """
     fields = [Field(name, name, kind, number, omit=True, underscored=True) for name, (kind, number) in kinds.items()]
     given = nested(*fields, underscored=True)
@@ -28,7 +28,7 @@ def _object(always: dict[str, Any] | None = None, /, **kinds: tuple[Kind, int]) 
 
 
 def in_order(kind: Kind, found: dict[str, Any]) -> dict[str, Any]:
-    """The fields of an object in the order in which Consul serializes them."""
+    """Returns the fields of an object in the order in which Consul serializes them."""
     return {field.name: found[field.name] for field in kind.inner if field.name in found}
 
 

@@ -6,8 +6,12 @@ POLICIES, TOKENS = "policies", "tokens"
 
 
 class ReplicationStatus(msgspec.Struct, array_like=True, frozen=True):
-    """``source``: the primary datacenter. ``kind``: TOKENS if tokens are replicated, too; else POLICIES. Indexes are
-    those of the primary. Times are in nanoseconds since 1970; 0: never."""
+    """The progress of ACL replication in a secondary datacenter.
+
+    ``source`` is the primary datacenter. ``kind`` is TOKENS if tokens are replicated, too, and otherwise POLICIES.
+    ``policies``, ``roles`` and ``tokens`` are Raft indexes of the primary. Times are in nanoseconds since 1970, or 0
+    for never.
+    """
 
     source: str
     kind: str

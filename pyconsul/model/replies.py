@@ -1,4 +1,7 @@
-"""Objects in RPC replies that are no stored records, but have fields of another type in JSON than in MessagePack."""
+"""Field tables for objects in RPC replies that are not stored records.
+
+These objects need tables because some of their fields have different types in JSON and in MessagePack.
+"""
 
 from __future__ import annotations
 

@@ -5,21 +5,25 @@ from __future__ import annotations
 import msgspec
 
 NO_LEADER, BEHIND, OUT_OF_SERVICE = "no-leader", "behind", "out-of-service"
-"""The kinds of problems with reads."""
+"""The kinds of problems that keep a server from serving fresh reads."""
 
 DISK_FULL, DISK_STALLED, STARVED = "disk-full", "disk-stalled", "starved"
-"""The kinds of problems with storing entries. A starved server gets almost no processor time."""
+"""The kinds of problems that keep a server from storing log entries. A starved server gets almost no CPU time."""
 
 SLOWNESS = (BEHIND, DISK_STALLED, STARVED)
 """The kinds of problems with which a server may still do all its work, only late."""
 
 WARNING_KINDS = "refusal", "disk", "memory", "quota", "snapshot", "data-dir"
-"""The kinds of capacity warnings. They are no problems: the server stays healthy."""
+"""The kinds of capacity warnings. Unlike a problem, a warning leaves the server healthy."""
 REFUSAL, DISK, MEMORY, QUOTA, SNAPSHOT, DATA_DIR = WARNING_KINDS
 
 
 class Problem(msgspec.Struct, array_like=True, frozen=True):
-    """``reason``: a clause in lower case, which names no node and no data. ``since_ns``: by the server's wall clock."""
+    """A problem that makes a server unhealthy.
+
+    ``reason`` is a clause in lower case that reveals no node names and no stored data. ``since_ns`` is when the problem
+    began, by the server's wall clock.
+    """
 
     kind: str
     reason: str
@@ -27,9 +31,10 @@ class Problem(msgspec.Struct, array_like=True, frozen=True):
 
 
 class HealthReport(msgspec.Struct, array_like=True, frozen=True):
-    """``reads``: why its own state cannot serve fresh reads. ``storage``: why it cannot store entries in time.
+    """A server's report on its own health.
 
-    ``staleness_ms``: how long ago its state was last known to be current.
+    ``reads`` says why it cannot serve fresh reads from its own state, and ``storage`` why it cannot store log entries
+    in time. ``staleness_ms`` is how long ago its state was last known to be current.
     """
 
     reads: Problem | None = None
@@ -38,5 +43,5 @@ class HealthReport(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def problem(self) -> Problem | None:
-        """The problem that is nearest to the cause; None if the server is healthy."""
+        """The problem closest to the root cause (storage before reads), or None if the server is healthy."""
         return self.storage or self.reads

@@ -22,16 +22,17 @@ from pyconsul.model.common import INDEXES
 
 
 class ServiceCheckRef(msgspec.Struct, array_like=True, frozen=True):
-    """A check of a service, by check id; the namespace is stored as given and has no meaning here."""
+    """A session's reference to a service check, by check ID. The namespace is stored as given, but has no effect."""
 
     id: str
     namespace: str = ""
 
 
 class Session(msgspec.Struct, array_like=True, frozen=True):
-    """A session as stored. ``lock_delay_ns`` in nanoseconds, ``ttl`` as spelt by the client.
+    """A stored session.
 
-    ``node_checks``, ``service_checks``: None and [] are both stored, because JSON has the difference.
+    ``ttl`` is the duration string as the client wrote it. ``node_checks`` and ``service_checks`` keep None and []
+    apart, because JSON responses show the difference.
     """
 
     id: str
@@ -48,11 +49,11 @@ class Session(msgspec.Struct, array_like=True, frozen=True):
 
 
 _SECONDS_BELOW = 1000
-"""A LockDelay below this many nanoseconds was meant in seconds."""
+"""A ``LockDelay`` below this number is interpreted as seconds instead of nanoseconds."""
 
 
 def _lock_delay(value: Any) -> int:
-    """Nanoseconds from a duration or a number; other types count as 0."""
+    """Parses a ``LockDelay``, given as a duration string or a number, into nanoseconds. Other types count as 0."""
     if isinstance(value, str):
         delay_ns = parse_duration(value)
     elif isinstance(value, (int, float)) and not isinstance(value, bool):

@@ -1,6 +1,6 @@
-"""How an agent tells others that it cannot sync its services and checks to the catalog."""
+"""The gossip tag and the statistic by which an agent reports that it cannot sync its services and checks."""
 
 SYNC_REFUSED_TAG = "sync_refused"
-"""The gossip tag of an agent while the servers refuse one of its changes."""
+"""The gossip tag that an agent sets while the servers refuse one of its changes to the catalog."""
 SYNC_ERROR = "sync_error"
-"""The statistic in the section ``agent`` that has the cause. It is missing while there is none."""
+"""The key in the ``agent`` section of the statistics that says why the sync fails. It is absent without an error."""

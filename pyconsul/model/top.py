@@ -1,6 +1,7 @@
-"""The report of ``/v1/operator/top``. Servers exchange it as the same JSON.
+"""The records of the load report of ``/v1/operator/top``.
 
-docs/reference/http/operator.md has the fields.
+Servers exchange the report in the same JSON form that the endpoint returns. docs/reference/http/operator.md describes
+the fields.
 """
 
 from __future__ import annotations
@@ -8,14 +9,18 @@ from __future__ import annotations
 import msgspec
 
 KEY, SERVICE, NODE = "key", "service", "node"
-"""The kinds of names in a report. They are also the resources of the ACL rules that protect those."""
+"""The kinds of resources that a report names. Each is also the kind of ACL rule that protects such names."""
 
 
 SECONDS_MIN, SECONDS_MAX = 0.01, 30
 
 
 class TopOptions(msgspec.Struct, array_like=True, frozen=True):
-    """``prefix``: keys are grouped by the folder that follows it. ``with_state``: also measure tables and prefixes."""
+    """The options of a load measurement.
+
+    Keys are grouped by the path segment that follows ``prefix``. With ``with_state``, the sizes of tables and key
+    prefixes are measured, too.
+    """
 
     seconds: float
     prefix: bytes = b""
@@ -23,7 +28,10 @@ class TopOptions(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Load(msgspec.Struct, rename="pascal", gc=False):
-    """What requests have cost. ``error_status``: the HTTP status of one of the last errors; 0 if that has none."""
+    """The total cost of a group of requests.
+
+    ``error_status`` is the HTTP status of one of the latest errors, or 0 if that error has no status.
+    """
 
     requests: int = 0
     cpu_seconds: float = msgspec.field(default=0.0, name="CPUSeconds")
@@ -44,7 +52,7 @@ class Load(msgspec.Struct, rename="pascal", gc=False):
 
 
 class LoadClient(msgspec.Struct, rename="pascal", frozen=True, gc=False):
-    """``datacenter``: only of a remote server."""
+    """A client in the load report. ``datacenter`` is set only if the client is a server of another datacenter."""
 
     protocol: str
     address: str
@@ -53,21 +61,21 @@ class LoadClient(msgspec.Struct, rename="pascal", frozen=True, gc=False):
 
 
 class LoadToken(msgspec.Struct, rename="pascal", frozen=True, gc=False):
-    """``accessor_id``: empty if no token has the secret."""
+    """An ACL token in the load report. ``accessor_id`` is empty if the request's secret belongs to no token."""
 
     accessor_id: str = msgspec.field(name="AccessorID")
     description: str
 
 
 class LoadResource(msgspec.Struct, rename="pascal", frozen=True, gc=False):
-    """A key, a prefix, a service or a node. ``name``: None if the reader may not know it."""
+    """A key, prefix, service or node in the load report. ``name`` is None if ACLs hide it from the report's reader."""
 
     kind: str
     name: str | None
 
 
 class LoadRow(Load, gc=False):
-    """The load of the requests that agree in the fields that are not None."""
+    """The load of all requests with the same client, token, route or resource. Fields not grouped by are None."""
 
     client: LoadClient | None = None
     token: LoadToken | None = None
@@ -82,13 +90,17 @@ class SizeRow(msgspec.Struct, rename="pascal", gc=False):
 
 
 class PrefixRow(SizeRow, gc=False):
-    """``growth``: in bytes, during the measurement."""
+    """The size of the keys under one prefix. ``growth`` is its change during the measurement, in bytes."""
 
     growth: int = 0
 
 
 class ServerLoad(msgspec.Struct, rename="pascal"):
-    """``cpu_seconds``: of the whole process. ``buffers``: bytes by name. ``error``: why there are no figures."""
+    """One server's totals in the load report.
+
+    ``cpu_seconds`` covers the whole process. ``buffers`` holds the size of each buffer in bytes, by name. ``error``
+    says why the server has no figures.
+    """
 
     node: str
     error: str = ""
@@ -100,7 +112,7 @@ class ServerLoad(msgspec.Struct, rename="pascal"):
 
 
 class TopReport(msgspec.Struct, rename="pascal"):
-    """``by``: the heaviest rows of each grouping."""
+    """The response of ``/v1/operator/top``. ``by`` holds the rows with the most load for each grouping of requests."""
 
     seconds: float
     servers: list[ServerLoad]

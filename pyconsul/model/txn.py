@@ -9,7 +9,7 @@ from pyconsul.model.kv import KVEntry
 
 
 class KVOp(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_fields=True, gc=False, tag=1):
-    """A KV operation of a transaction; ``verb`` as in the HTTP reference (set, cas, lock, …, or an unknown one)."""
+    """A KV operation of a transaction. ``verb`` is as in the HTTP API (set, cas, lock, …), and may be unknown."""
 
     verb: str
     key: bytes
@@ -44,8 +44,10 @@ TxnOp = Union[KVOp, NodeOp, ServiceOp, CheckOp]  # noqa: UP007
 
 
 class KVResult(msgspec.Struct, array_like=True, tag=1):
-    """``with_value``: whether the response has the value (get, get-tree) or null. Then it is left out here, too, as
-    results travel between servers.
+    """The result of a KV operation in a transaction.
+
+    ``with_value`` says whether the response includes the key's value, as for get and get-tree. If not, the value is
+    dropped from ``entry``, too, because results are sent between servers.
     """
 
     entry: KVEntry
@@ -72,14 +74,14 @@ OpResult = Union[KVResult, NodeResult, ServiceResult, CheckResult]  # noqa: UP00
 
 
 class OpError(msgspec.Struct, array_like=True):
-    """``op_index`` counts from 0; ``what`` is Consul's text."""
+    """The error of one operation in a transaction. ``op_index`` counts from 0, and ``what`` is Consul's message."""
 
     op_index: int
     what: str
 
 
 class TxnResult(msgspec.Struct, array_like=True):
-    """Either ``errors`` is empty and ``results`` count, or nothing was changed."""
+    """The outcome of a transaction. If there are ``errors``, nothing was changed; otherwise ``results`` is valid."""
 
     results: list[OpResult]
     errors: list[OpError]

@@ -16,8 +16,12 @@ REGISTRATION = "service"
 
 
 class FeatureUse(NamedTuple):
-    """``kind``: of a config entry, or REGISTRATION. ``field``: a path, in which ``*`` is any key and lists are skipped;
-    empty for every record of the kind. ``value``: what the field is set to; empty for anything.
+    """A pattern for the config entries or service registrations that need an unsupported feature.
+
+    - ``kind`` is the kind of a config entry, or REGISTRATION.
+    - ``field`` is a dotted path, in which ``*`` matches any key and lists are searched item by item. If it is empty,
+      every record of the kind matches.
+    - ``value`` is the value that the field must have. If it is empty, the field only has to be set.
     """
 
     kind: str
@@ -88,12 +92,12 @@ MISSING_FEATURES = (
 
 
 def entry_warnings(entry: ConfigEntry) -> list[str]:
-    """A warning for each missing feature that the config entry needs."""
+    """Returns a warning for each unsupported feature that the config entry needs."""
     return _warnings(entry.kind, entry.name, entry.fields)
 
 
 def service_warnings(service: Service | None) -> list[str]:
-    """The same for the registration of a proxy or gateway."""
+    """Returns a warning for each unsupported feature that the registration of a proxy or gateway needs."""
     if service is None or not service.kind:
         return []
     return _warnings(

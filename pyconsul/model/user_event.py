@@ -20,8 +20,11 @@ EVENT_PREFIX = "consul:event:"
 
 
 class UserEvent(msgspec.Struct, frozen=True):
-    """``node_filter``, ``service_filter``, ``tag_filter``: regular expressions, "" for none. ``lamport_time`` is
-    Serf's and not part of the payload (0: being fired)."""
+    """A user event, which gossip broadcasts to the agents.
+
+    The three filters are regular expressions, or empty for no filter. ``lamport_time`` comes from Serf and is not part
+    of the payload; it is 0 while the event is being fired.
+    """
 
     id: str
     name: str
@@ -61,7 +64,7 @@ _decoder = msgspec.msgpack.Decoder(_Wire)
 
 
 def encode_user_event(event: UserEvent) -> bytes:
-    """The payload of the Serf event."""
+    """Encodes a user event as the payload of a Serf event."""
     return _encoder.encode(
         _Wire(
             event.id, event.name, event.version, event.payload or None,
@@ -71,7 +74,7 @@ def encode_user_event(event: UserEvent) -> bytes:
 
 
 def decode_user_event(data: bytes, lamport_time: int) -> UserEvent:
-    """Raises DecodeError."""
+    """Decodes a user event from the payload of a Serf event. Raises DecodeError."""
     try:
         wire = _decoder.decode(data)
     except (msgspec.MsgspecError, RecursionError) as error:

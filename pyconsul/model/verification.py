@@ -5,15 +5,18 @@ import msgspec
 AGREES, DIFFERS, UNVERIFIED = "agrees", "differs", "unverified"
 
 REPAIR_COPY, DISPUTE_COPY = "state", "disputed"
-"""How the file names of ``ServerVerdict.copies`` begin."""
+"""The prefixes of the file names in ``ServerVerdict.copies``."""
 
 
 class ServerVerdict(msgspec.Struct, array_like=True, frozen=True):
-    """What was found out about one server.
+    """The result of comparing one server's replicated state with that of the other servers.
 
-    ``status``: AGREES, DIFFERS, or UNVERIFIED if it was not compared. ``tables``: those that differ.
-    ``detail``: why it was not compared, or what is done about the difference. ``in_service``: whether it serves.
-    ``copies``: files on that server, each with the state that it had before a repair, or in a dispute.
+    - ``status`` is AGREES, DIFFERS, or UNVERIFIED if the server was not compared.
+    - ``tables`` lists the tables that differ.
+    - ``detail`` says why the server was not compared, or what is being done about the difference.
+    - ``in_service`` says whether the server serves requests.
+    - ``copies`` names files on that server with the state that it had before a repair, or during a dispute (a
+      difference without a majority).
     """
 
     id: str
@@ -26,7 +29,10 @@ class ServerVerdict(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Verification(msgspec.Struct, array_like=True, frozen=True):
-    """``index``: the log entry at which the states were compared. ``at_ns``: when, in nanoseconds since 1970."""
+    """The result of comparing the replicated state of all servers.
+
+    ``index`` is the log entry at which the states were compared, and ``at_ns`` the time, in nanoseconds since 1970.
+    """
 
     index: int
     at_ns: int
@@ -34,6 +40,6 @@ class Verification(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def status(self) -> str:
-        """The worst of any server."""
+        """The worst status of any server: DIFFERS, else UNVERIFIED, else AGREES."""
         found = {server.status for server in self.servers}
         return next((status for status in (DIFFERS, UNVERIFIED) if status in found), AGREES)
