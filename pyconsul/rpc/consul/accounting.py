@@ -1,4 +1,4 @@
-"""Names the calls of Consul's RPC for the load meter and for the metric of request limits."""
+"""Labels the calls of Consul's RPC, so that the load meter and the rate limit metrics can attribute them."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ _HEAD_BYTES_MAX = 4096
 
 
 def operation_of(call: Call) -> str:
-    """The RPC method that Consul has for a call; its route if there is none."""
+    """Returns the name of the Consul RPC method that corresponds to an API request, or its route if there is none."""
     route = call.access_rules.route
-    with suppress(CallerError):  # the handler would reject it
+    with suppress(CallerError):  # An invalid request is left for its handler to reject.
         for binding in METHODS.by_endpoint.get(route, ()):
             if binding.forwards(call):
                 return binding.method
@@ -34,7 +34,10 @@ def operation_of(call: Call) -> str:
 
 
 def label_of(call: RpcCall, address: str) -> RequestLabel:
-    """A call counts for the HTTP route that serves it, as the same request of a pyconsul agent does."""
+    """Returns the label under which the load meter counts an RPC call.
+
+    The call is attributed to the HTTP route that serves it, like the same request from a pyconsul agent.
+    """
     secret = ""
     try:
         argument = argument_of(call.argument)
@@ -52,7 +55,7 @@ def label_of(call: RpcCall, address: str) -> RequestLabel:
 def counting(
     done: Callable[[bytes | bytearray], None], time_slices: MeteredSlices
 ) -> Callable[[bytes | bytearray], None]:
-    """Counts the encoded reply, and passes it to ``done``."""
+    """Wraps the reply callback ``done``, so that the load meter records the size and any error of the reply."""
 
     def count(reply: bytes | bytearray) -> None:
         time_slices.count_sent(len(reply))

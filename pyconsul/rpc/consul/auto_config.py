@@ -29,7 +29,7 @@ _unsafe = re.compile(r"[`'\"\s]")
 
 
 class AutoConfigRequest(NamedTuple):
-    """An agent's request. ``token``: its intro token, a JWT."""
+    """An agent's request for its initial configuration. ``token`` is its intro token, a JWT."""
 
     datacenter: str
     node: str
@@ -39,7 +39,7 @@ class AutoConfigRequest(NamedTuple):
 
 
 def decode_auto_config_request(message: bytes) -> AutoConfigRequest:
-    """Raises DecodeError."""
+    """Decodes the protobuf request of ``AutoConfig.InitialConfiguration``. Raises DecodeError."""
     fields = read(message)
     texts = (fields.get(number, b"") for number in (1, 2, 5, 7))
     return AutoConfigRequest(*(to_text(each) if isinstance(each, bytes) else "" for each in texts))
@@ -48,9 +48,10 @@ def decode_auto_config_request(message: bytes) -> AutoConfigRequest:
 async def initial_configuration(
     api: Api, given: AutoConfigRequest, gossip_key: Callable[[], str], ca_roots: Any, roots: list[str]
 ) -> bytes:
-    """``ca_roots``: the CA's roots as JSON; None without a CA. ``roots``: the servers' CA certificates.
+    """Authorizes an ``auto_config`` request, and returns the agent's configuration as a protobuf message.
 
-    Raises CallerError.
+    ``ca_roots`` holds the roots of the service mesh's CA as JSON, or None if there is no such CA. ``roots`` holds the
+    servers' own CA certificates. Raises CallerError.
     """
     config, (datacenter, node, token, request) = api.config, given
     if not config.introductions.enabled:
@@ -65,7 +66,8 @@ async def initial_configuration(
             "Datacenter": config.datacenter,
             "PrimaryDatacenter": config.primary_datacenter,
             "NodeName": node,
-            "ACL": await _acl_config(api, config, node),  # last of what may fail: retries would leak tokens
+            # Creating the ACL token is the last step that may fail. Otherwise each retry would leak a token.
+            "ACL": await _acl_config(api, config, node),
             "Gossip": {
                 "RetryJoinLAN": [
                     join_host_port(member.address, member.port)
@@ -87,7 +89,7 @@ async def initial_configuration(
 
 
 async def _authorize(api: Api, token: str, node: str) -> None:
-    """Raises CallerError unless the JWT is valid for this node."""
+    """Checks that the JWT is valid for this node, and raises CallerError if not."""
     if not node or _unsafe.search(node):
         raise CallerError(f"Invalid request field. node = `{node}`", 500)
     settings = api.config.introductions
@@ -100,7 +102,7 @@ async def _authorize(api: Api, token: str, node: str) -> None:
 
 
 async def _acl_config(api: Api, config: RuntimeConfig, node: str) -> dict[str, Any]:
-    """The ACL settings, with a new agent token for this node."""
+    """Returns the agent's ACL settings. If ACLs are enabled, it creates an agent token for the node and includes it."""
     acl = config.acl
     found = {
         "Enabled": acl.enabled,
@@ -156,7 +158,7 @@ async def _certificate(api: Api, request: str, node: str) -> dict[str, Any]:
 
 
 def _time(number: int, value: str | int) -> bytes:
-    """A protobuf Timestamp from a JSON time or Unix seconds."""
+    """Encodes a JSON time or Unix seconds as a protobuf Timestamp field."""
     seconds = parse_time(value) // SECOND if isinstance(value, str) else value
     return sized(number, integer(1, seconds)) if seconds > 0 else b""
 

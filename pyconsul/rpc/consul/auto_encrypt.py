@@ -25,7 +25,11 @@ SIGN, CONFIGURE = "AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"
 
 
 class AutoEncrypt(msgspec.Struct):
-    """The settings. ``roots``: the servers' CA certificates, in PEM. ``gossip_key``: the primary key, or empty."""
+    """The server's settings for answering ``auto_encrypt`` and ``auto_config`` requests.
+
+    ``roots`` holds the servers' CA certificates, in PEM. ``gossip_key`` returns the primary gossip encryption key, or
+    an empty string if there is none.
+    """
 
     allowed: bool = False
     roots: list[str] = []
@@ -34,7 +38,7 @@ class AutoEncrypt(msgspec.Struct):
 
 
 class InsecureHandlers:
-    """Serves agents without a certificate, which may call no other methods."""
+    """The call handler for agents without a client certificate. It serves only ``auto_encrypt`` and ``auto_config``."""
 
     def __init__(self, endpoints: RpcEndpoints, settings: AutoEncrypt) -> None:
         self._endpoints = endpoints
@@ -82,7 +86,7 @@ class InsecureHandlers:
         }
 
     async def _roots(self, time_slices: TimeSlices) -> Any:
-        """The CA's roots, as JSON."""
+        """Returns the roots of the service mesh's CA, as decoded JSON."""
         response = await response_of(
             self._endpoints.request(time_slices, EndpointRequest("GET /v1/connect/ca/roots"), b"", b"")
         )

@@ -1,4 +1,8 @@
-"""Config entries in RPC: packed as bytes that begin with the kind, because it determines the fields."""
+"""Encodes and decodes config entries in RPC calls and replies.
+
+Consul sends an entry as a byte string of MessagePack values. The kind precedes the entry, because it determines the
+fields.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ QueryMeta = dict[str, Any]
 
 
 def get_reply(entry: Any, meta: QueryMeta) -> bytes:
-    """An entry, or that there is none."""
+    """Encodes the reply of ``ConfigEntry.Get``. A missing entry is sent as an empty kind."""
     if entry is None:
         return pack("") + pack(meta)
     return pack(entry["Kind"]) + pack(_record(entry)) + pack(meta)
@@ -25,7 +29,7 @@ def list_reply(entries: list[Any], meta: QueryMeta) -> bytes:
 
 
 def list_all_reply(entries: list[Any], meta: QueryMeta) -> bytes:
-    """Their number, for each its kind and itself, and the query meta."""
+    """Encodes the reply of ``ConfigEntry.ListAll``: the count, each entry after its kind, and the query metadata."""
     packed = b"".join([pack(entry["Kind"]) + pack(_record(entry)) for entry in entries])
     return pack(len(entries)) + packed + pack(meta)
 
@@ -43,21 +47,25 @@ def _record(entry: dict[str, Any]) -> Any:
 
 
 def entry_in(argument: Argument) -> Argument:
-    """The entry that a call writes or deletes. Raises DecodeError."""
+    """Returns the config entry that a call writes or deletes. Raises DecodeError."""
     check_kind(argument.text("Kind"))
-    entry = argument.fields.get("Entry")  # that of proxy-defaults is packed
+    entry = argument.fields.get("Entry")  # A proxy-defaults entry arrives as nested MessagePack bytes.
     return Argument(next(iter(unpack_all(entry)), None) if isinstance(entry, str) else entry)
 
 
 def body_of(argument: Argument) -> dict[str, Any]:
-    """The same as a JSON body."""
+    """Converts the config entry that a call writes to the JSON body of the equivalent HTTP request."""
     kind, entry = argument.text("Kind"), entry_in(argument)
     fields = {name: item for name, item in entry.fields.items() if name not in ("CreateIndex", "ModifyIndex")}
     return {**from_record(kind, fields), "Kind": kind, "Name": entry.text("Name")}
 
 
 def argument_of(value: Any) -> Argument:
-    """Reads the argument of a call. For a config entry's write it is bytes: kind, then fields. Raises DecodeError."""
+    """Wraps the argument of any RPC call in an ``Argument``. Raises DecodeError.
+
+    Most arguments are maps. A call that writes a config entry sends bytes instead: the packed kind, then the packed
+    fields.
+    """
     if not isinstance(value, str):
         return Argument(value)
     values = unpack_all(value)
@@ -67,7 +75,7 @@ def argument_of(value: Any) -> Argument:
 
 
 def packed_argument(fields: dict[str, Any]) -> str:
-    """The argument of such a write, as ``argument_of`` reads it."""
+    """Encodes the argument of a call that writes a config entry. It is the inverse of ``argument_of``."""
     return as_wire_string(
         pack(fields["Kind"]) + pack({name: value for name, value in fields.items() if name != "Kind"})
     )

@@ -21,13 +21,14 @@ from pyconsul.rpc.wire.calls import CallReader
 from pyconsul.system.time_slices import TimeSlices
 
 UNREAD_BYTES = 1024 * 1024
-"""With more unread bytes than this, the connection's calls are paused."""
+"""A connection's calls are paused while more than this many bytes of replies wait for the peer to read them."""
 EXEMPT_BYTES_MAX = BYTES_MAX // 2
-"""This much of one reply does not count: other calls must not wait while a long list crosses a slow link."""
+"""How much of one large reply is exempt from ``UNREAD_BYTES``, so that other calls need not wait while a long list
+crosses a slow link."""
 
 
 class Multiplexer(Protocol):
-    """A stream multiplexer, like yamux.Session."""
+    """The interface of a stream multiplexer, such as ``YamuxSession``."""
 
     unsent_bytes: int
     moves: int
@@ -44,7 +45,7 @@ class Multiplexer(Protocol):
 
 
 class SingleStream:
-    """No multiplexing: the connection is the only stream."""
+    """A ``Multiplexer`` for connections without multiplexing, where the whole connection is one stream."""
 
     unsent_bytes = moves = 0
     ended = False
@@ -58,13 +59,13 @@ class SingleStream:
         return [(0, data)]
 
     def take(self, number: int, size: int) -> None:
-        """There is no window."""
+        """Does nothing, because a single stream has no flow-control window to update."""
 
     def send(self, number: int, data: Reply) -> None:
         self._out.append(data)
 
     def reset(self, number: int) -> None:
-        """Any further data is an error."""
+        """Marks the stream as ended, so that any further data is an error."""
         self.ended = True
 
     def to_send(self) -> bytes:
@@ -74,7 +75,7 @@ class SingleStream:
 
 
 class _Stream:
-    """A stream has one call at a time: the next one waits for the reply."""
+    """The state of one stream. It serves one call at a time: the next call waits until the reply has been sent."""
 
     __slots__ = ("is_busy", "reader", "received", "serving")
 
@@ -106,7 +107,7 @@ class CallConnection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._streams: dict[int, _Stream] = {}
         self._refused: set[int] = set()
-        """Streams that were reset during this read, which may contain more of their data."""
+        """The streams that were reset during the current socket read. Their remaining data in that read is ignored."""
         self._waiting: dict[int, int] = {}
         """Streams that wait for the rest of a call, each with a unique serial number."""
         self._waiting_bytes = self._serial = self._unread = self._exempt = 0
@@ -131,7 +132,8 @@ class CallConnection(asyncio.Protocol):
         if not data or self._closed:
             return
         self._refused.clear()
-        self._flush_scheduled = True  # flushed below, with all immediate replies
+        # No flush needs to be scheduled: this method flushes at its end, with all the replies that are ready by then.
+        self._flush_scheduled = True
         try:
             for number, chunk in self._session.feed(data):
                 if chunk is None:
@@ -238,7 +240,7 @@ class CallConnection(asyncio.Protocol):
             data = self._session.to_send()
             if data:
                 self._transport.write(data)
-        except Exception:  # a part of the byte stream may be lost
+        except Exception:  # Some outgoing bytes may be lost, so the connection cannot go on.
             self._transport.abort()
             raise
         unread = self._session.unsent_bytes
@@ -263,7 +265,7 @@ class CallConnection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._full = False
-        self._unread = -1  # forces another report
+        self._unread = -1  # This makes the next flush call `unread_changed` again.
         self._transport.resume_reading()
         self._apply_backpressure()
         self._flush_soon()

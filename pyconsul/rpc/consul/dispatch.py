@@ -31,15 +31,15 @@ from pyconsul.telemetry.names import RPC_REQUEST, RPC_REQUEST_ERROR
 
 Reply = bytes | bytearray
 OnReply = Callable[[Reply], None]
-"""Takes the encoded reply; called once, perhaps at once."""
+"""A callback that takes the encoded reply. It is called once, possibly before ``begin`` returns."""
 
 _TOKEN_METHODS = ("ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve")
-"""Served by the primary datacenter if this one stores no tokens."""
+"""The methods that are forwarded to the primary datacenter if this datacenter stores no ACL tokens."""
 
 
 class CallHandler(Protocol):
     def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
-        """Returns what can be cancelled; None if ``done`` has been called."""
+        """Starts serving a call. Returns a handle that cancels it, or None if ``done`` has already been called."""
 
 
 class RpcDispatcher:
@@ -104,7 +104,7 @@ class RpcDispatcher:
         return pending
 
     def _admit(self, method: str) -> None:
-        """Raises CallerError if the call exceeds its request limit."""
+        """Applies the request rate limit to a call, and raises CallerError if it is exceeded."""
         if (limits := self._endpoints.api.request_limits).is_on:
             limits.admit(declaration_of(method).request_limit, method)
 
@@ -121,7 +121,10 @@ class RpcDispatcher:
         return _reply_in_task(call, build, time_slices, done)
 
     def relay(self, call: RpcCall, result: Any, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
-        """Replies with another server's result, or its PyconsulError. Returns as ``begin`` does."""
+        """Replies to a forwarded call with the other server's result, or with its PyconsulError.
+
+        Returns a handle that cancels the reply, or None if ``done`` has already been called.
+        """
         if isinstance(result, PyconsulError):
             done(encode_reply(call, EMPTY_RESULT, FORWARDED_PREFIX + without_rpc_prefix(str(result))))
             return None
@@ -136,7 +139,10 @@ class RpcDispatcher:
         time_slices: TimeSlices,
         done: OnReply,
     ) -> Deferred:
-        """Forwards the call unchanged, but for its token. Raises CallerError if no server there is reachable."""
+        """Forwards a call to a remote datacenter, changing nothing but its ACL token.
+
+        Raises CallerError if no server of that datacenter is reachable.
+        """
 
         def on_reply(result: Any) -> None:
             if (relaying := self.relay(call, result, time_slices, done)) is not None:
@@ -157,8 +163,8 @@ def _resolves_token(method: str, argument: Argument) -> bool:
 
 
 def reply_later(call: RpcCall, work: Callable[[], Awaitable[Any]], time_slices: TimeSlices, done: OnReply) -> Deferred:
-    """Replies with the result of ``work``."""
-    time_slices.end()  # it begins in the next iteration of the event loop
+    """Runs ``work`` in a task, and replies to the call with its result or error."""
+    time_slices.end()  # The task can only start in the next iteration of the event loop.
 
     async def reply() -> bytes:
         return encode_reply(call, pack(await work()))

@@ -47,7 +47,7 @@ ALL_ROUTES = (
     service_dump.AT_ADDRESS,
     service_dump.FOR_OTHERS,
 )
-"""Those of HTTP, and those that only RPC reaches."""
+"""The routes of the HTTP API, and the internal routes that only RPC can reach."""
 ENDPOINTS = {
     f"{method.decode()} {route.template}": endpoint
     for route in ALL_ROUTES
@@ -56,9 +56,10 @@ ENDPOINTS = {
 
 
 class EndpointRequest(NamedTuple):
-    """A request to an endpoint. ``endpoint``: method and path. ``body``: bytes, or a value for JSON.
+    """A request to an API endpoint that does not go through HTTP.
 
-    ``node``, ``client``: the name of the calling agent and the address of its client, for prepared queries.
+    ``endpoint`` is the HTTP method and the path template. ``body`` is bytes, or a value to encode as JSON. ``node`` is
+    the name of the calling agent and ``client`` the address of that agent's client; prepared queries use both.
     """
 
     endpoint: str
@@ -71,7 +72,7 @@ class EndpointRequest(NamedTuple):
 
 
 class RpcEndpoints:
-    """The endpoints of a server."""
+    """The interface through which RPC calls reach this server's API endpoints."""
 
     def __init__(self, publisher: Publisher, datacenter: str, router: WanRouter | None = None) -> None:
         self.router = router
@@ -93,9 +94,10 @@ class RpcEndpoints:
         stream: AsyncIterator[bytes] | None = None,
         body_format: BodyFormat = JSON,
     ) -> Response | Deferred:
-        """``secret``: of the token. ``stream``: a body of any length.
+        """Invokes an endpoint, and returns its response or a ``Deferred`` for it.
 
-        Raises DecodeError if the body cannot be encoded as JSON.
+        ``secret`` is the caller's ACL token. ``stream`` is a streamed request body of any length. Raises DecodeError if
+        ``request.body`` cannot be encoded as JSON.
         """
         endpoint = ENDPOINTS[request.endpoint]
         self._queries.total += isinstance(endpoint, Read)
@@ -114,7 +116,10 @@ class RpcEndpoints:
 
 
 def _json(value: Any) -> bytes:
-    """Go's strings are any bytes: agents truncate a check's output inside a character. They pass, as over HTTP."""
+    """Encodes a request body as JSON, passing invalid UTF-8 through, as the HTTP API allows.
+
+    Go's strings may hold any bytes. For example, agents may truncate a check's output in the middle of a character.
+    """
     try:
         try:
             return encode(value)
@@ -125,7 +130,7 @@ def _json(value: Any) -> bytes:
 
 
 async def chunks_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
-    """The body in chunks, with a pause after each. Each chunk of a long JSON list is a list."""
+    """Yields a response body in chunks, pausing after each. Each chunk of a long JSON array is itself an array."""
     if not isinstance(response, StreamedResponse):
         yield response.body
         return
@@ -137,19 +142,19 @@ async def chunks_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
 
 
 def rows_in(chunk: bytes) -> Iterator[list[msgspec.Raw]]:
-    """The items of a list, in batches that fit a time slice."""
+    """Yields the undecoded items of a JSON array, in batches that are small enough for one time slice."""
     rows = raw_items(chunk)
     for begin in range(0, len(rows), BATCH_ROWS):
         yield rows[begin : begin + BATCH_ROWS]
 
 
 async def whole_body(response: Response, time_slices: TimeSlices) -> bytes:
-    """The body of a response that is no long list."""
+    """Reads a whole response body by concatenating its chunks. A chunked JSON array needs ``joined_body`` instead."""
     return b"".join([chunk async for chunk in chunks_of(response, time_slices.next)])
 
 
 async def joined_body(response: Response, time_slices: TimeSlices) -> bytes:
-    """The same, also of a long list."""
+    """Reads a whole response body. The chunks of a long JSON array are merged into one array."""
     chunks = [chunk async for chunk in chunks_of(response, time_slices.next)]
     if len(chunks) < 2 or not response.is_json or not all(chunk.startswith(b"[") for chunk in chunks):
         return b"".join(chunks)
@@ -157,17 +162,20 @@ async def joined_body(response: Response, time_slices: TimeSlices) -> bytes:
 
 
 def has_value(response: Response) -> bool:
-    """Some errors come as a JSON value, such as those of a transaction."""
+    """Returns whether a response carries an RPC result rather than an error message.
+
+    An error response with a JSON body, such as that of a failed transaction, counts as a result.
+    """
     return response.status < 400 or response.is_json
 
 
 def error_of(response: Response) -> str:
-    """The RPC error for a response without a value. Client agents add the prefix themselves."""
+    """Returns the RPC error message for a failed response, without the ``rpc error`` prefix that client agents add."""
     return without_rpc_prefix(to_text(response.body)) or f"status {response.status}"
 
 
 def query_meta(info: ResponseInfo) -> dict[str, Any]:
-    """Consul's ``QueryMeta``. A page of keys may add ``NextAfter``."""
+    """Returns Consul's ``QueryMeta`` fields for a response. A paginated KV listing may also have ``NextAfter``."""
     return {
         "Index": info.index or 0,
         "KnownLeader": info.known_leader is not False,

@@ -21,16 +21,16 @@ from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.system.time_slices import TimeSlices
 
 UNREAD_BYTES = 65_536
-"""Reading pauses while more than this waits to be parsed."""
+"""Reading from the socket pauses while more than this many bytes wait to be parsed."""
 
 _REPLY_HEADERS = header_block(((":status", "200"), ("content-type", "application/grpc"), *META))
 
 
 class GrpcConnection(asyncio.Protocol):
-    """Moves bytes between the socket and a GrpcSession, and starts its requests.
+    """A server connection that moves bytes between the socket and a ``GrpcSession``, and starts the session's requests.
 
-    It parses and writes in turns, which wait in ``time_slices``. All that its streams write before a turn goes out in
-    one system call.
+    It parses and writes in short turns, which ``time_slices`` schedules. Everything that its streams have written
+    before a turn is sent in one system call.
     """
 
     def __init__(
@@ -86,9 +86,9 @@ class GrpcConnection(asyncio.Protocol):
                 return
             if not self._full and (data := session.to_send()):
                 self._transport.write(data)
-        except Exception:  # the state of the streams is unknown
+        except Exception:  # The streams are in an unknown state, so the connection cannot go on.
             self._transport.abort()
-            raise  # the event loop logs it
+            raise  # The event loop logs the exception.
         self._has_turn = False
         if not self._full and (self._has_input or session.can_send):
             self._wake()
@@ -150,10 +150,10 @@ class GrpcConnection(asyncio.Protocol):
             request.stream.end(error.code, str(error))
         except Exception:
             request.stream.end(UNKNOWN, INTERNAL_ERROR)
-            raise  # the event loop logs it
+            raise  # The event loop logs the exception.
 
     def _reply(self, request: GrpcRequest) -> None:
-        """Raises GrpcStatusError."""
+        """Starts serving a request, as a subscription or as a unary call. Raises GrpcStatusError."""
         if request.body[:1] != b"\0" or len(request.body) < PREFIX_BYTES:
             raise GrpcStatusError(INVALID, "unreadable request")
         path, message = request.headers[b":path"], request.body[PREFIX_BYTES:]

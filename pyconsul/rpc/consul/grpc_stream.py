@@ -1,4 +1,4 @@
-"""The reply to one gRPC request, as the code that serves the request sees it."""
+"""The interface through which the handler of a gRPC request writes its response stream."""
 
 from __future__ import annotations
 
@@ -11,10 +11,15 @@ from pyconsul.rpc.wire.grpc_status import INTERNAL_ERROR, OK, UNKNOWN, GrpcStatu
 
 
 class GrpcStream(Protocol):
-    """Writing never waits. The writer bounds ``unsent_bytes``: it pauses until ``on_drain``, or ends the stream."""
+    """The response stream of one gRPC request.
+
+    Writing never blocks, so the writer has to keep ``unsent_bytes`` bounded: it either pauses until ``on_drain`` is
+    called, or ends the stream.
+    """
 
     unsent_bytes: int
-    """Written, and held back by flow control or a busy socket. A small write that fits the windows never counts."""
+    """The written bytes that flow control or a busy socket holds back. A small write that fits the flow-control windows
+    is never counted."""
     on_drain: Callable[[], None] | None
     """Called when ``unsent_bytes`` has fallen to 0 again, never from inside ``write``."""
     on_close: Callable[[], None] | None
@@ -24,7 +29,7 @@ class GrpcStream(Protocol):
         """Queues framed messages. Streams may share ``data``, which is not copied. Ignored once closed."""
 
     def end(self, code: int, message: str) -> None:
-        """Sends the status, after what was written. Ignored once closed."""
+        """Ends the stream with a gRPC status, after all written data. Does nothing if the stream is closed."""
 
 
 def send_in_task(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None:
@@ -37,7 +42,7 @@ def send_in_task(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> Non
     def cancel() -> None:
         task.cancel()
 
-    stream.on_close = cancel  # also keeps the task alive
+    stream.on_close = cancel  # This reference also keeps the task from being garbage-collected.
 
 
 async def _send(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None:
@@ -54,6 +59,6 @@ async def _send(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None
         stream.end(error.code, str(error))
     except Exception:
         stream.end(UNKNOWN, INTERNAL_ERROR)
-        raise  # the event loop logs it
+        raise  # The event loop logs the exception.
     else:
         stream.end(OK, "")

@@ -19,7 +19,7 @@ from pyconsul.system.time_slices import TimeSlices
 
 _PEERINGS = b"/hashicorp.consul.internal.peering.PeeringService/"
 _READS = (_PEERINGS + b"PeeringList", _PEERINGS + b"PeeringRead")
-"""These need ``peering:read``."""
+"""The peering methods that need the permission ``peering:read``."""
 _EMPTY_REPLIES = {
     **dict.fromkeys((_PEERINGS + name for name in (b"PeeringList", b"PeeringRead", b"PeeringDelete")), b""),
     _PEERINGS + b"TrustBundleRead": b"",
@@ -39,7 +39,7 @@ class UnaryRequest(NamedTuple):
 
 
 async def unary_reply(request: UnaryRequest, endpoints: RpcEndpoints, time_slices: TimeSlices) -> bytes:
-    """Raises GrpcStatusError."""
+    """Serves a unary gRPC request, and returns the encoded response message. Raises GrpcStatusError."""
     if request.path in _EMPTY_REPLIES:
         asked = EndpointRequest(
             "GET /v1/peerings" if request.path in _READS else f"GET {FROM_PEERS}", options=_options(request)
@@ -62,7 +62,10 @@ async def unary_reply(request: UnaryRequest, endpoints: RpcEndpoints, time_slice
 
 
 def _options(request: UnaryRequest) -> ReadOptions:
-    """The blocking query options, from the headers. Without peerings, a stale read is always right."""
+    """Parses the blocking query options from the request headers.
+
+    The read is always stale, which is safe because there are never any peerings.
+    """
     try:
         index = parse_uint(to_text(request.headers.get(b"min-query-index", b"0")))
         return ReadOptions(ReadMode.STALE, index, parse_duration(to_text(request.headers.get(b"max-query-time", b"0"))))

@@ -1,4 +1,7 @@
-"""Handlers of the RPC methods that no endpoint serves, because over HTTP each agent does their work itself."""
+"""Handlers for the RPC methods that have no matching API endpoint on the server.
+
+When such an operation is requested over HTTP, the agent that receives the request does the work itself.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ from pyconsul.server.backend import ReadMode, resolve_token
 from pyconsul.system.time_slices import TimeSlices
 
 Handler = Callable[[Api, Argument], Awaitable[Any]]
-"""Returns the result. Raises PyconsulError."""
+"""A function that serves an RPC method. It returns the result, or raises PyconsulError."""
 
 
 async def ping(api: Api, argument: Argument) -> Any:
@@ -35,7 +38,7 @@ async def ping(api: Api, argument: Argument) -> Any:
 
 
 async def fire_event(api: Api, argument: Argument) -> Any:
-    """The event is encoded already."""
+    """Serves ``Internal.EventFire``: broadcasts a user event, which the caller has already encoded."""
     name = argument.text("Name")
     if api.resolver is not None:
         (await resolve_token(api.resolver, argument.token)).require("event:write", name)
@@ -56,8 +59,11 @@ async def sign_intermediate(api: Api, argument: Argument) -> Any:
 
 
 async def legacy_intentions(api: Api, argument: Argument) -> Any:
-    """Intentions outside of config entries: there are none. A new secondary datacenter of Consul uses no intentions
-    until it has seen that, and has replicated the config entries up to this index."""
+    """Lists the legacy intentions, which are those stored outside config entries. The list is always empty.
+
+    A new secondary datacenter of Consul uses no intentions until it has seen the empty list, and has replicated the
+    config entries up to the returned index.
+    """
     check_enabled(api)
     await api.consensus.read(ReadMode.DEFAULT)
     index = api.consensus.store.config_entries.index
@@ -65,7 +71,7 @@ async def legacy_intentions(api: Api, argument: Argument) -> Any:
 
 
 async def local_keyring(api: Api, argument: Argument) -> Any:
-    """Operates on this datacenter's LAN keyring, for the server that calls all datacenters."""
+    """Runs a keyring operation on this datacenter's LAN pool, for a server that sends it to all datacenters."""
     operation = argument.text("Operation")
     if api.resolver is not None:
         permission = "keyring:read" if operation == "list" else "keyring:write"
@@ -86,7 +92,10 @@ async def local_keyring(api: Api, argument: Argument) -> Any:
 
 
 async def whole_request(time_slices: TimeSlices, api: Api, argument: Argument) -> Any:
-    """A request to an endpoint for which Consul has no method, from a server of another datacenter."""
+    """Serves ``Pyconsul.Request``, with which a server of another datacenter forwards a whole HTTP request.
+
+    The method exists for the endpoints for which Consul has no RPC method.
+    """
     endpoint = ENDPOINTS.get(argument.text("Endpoint"))
     if endpoint is None or endpoint.agent_local or isinstance(endpoint, StreamRead):
         raise CallerError("this server is too old for it", 501)
@@ -101,7 +110,7 @@ async def whole_request(time_slices: TimeSlices, api: Api, argument: Argument) -
 
 
 class HandledMethod(NamedTuple):
-    """Declares what an ``RpcBinding`` does, for a method without an endpoint."""
+    """The handler, rate limit and forwarding rules of an RPC method that has no endpoint, and so no ``RpcBinding``."""
 
     handler: Handler | None
     request_limit: str
@@ -123,17 +132,21 @@ _UNKNOWN = HandledMethod(None, EXEMPT)
 _DECLARATIONS: dict[str, RpcBinding | HandledMethod] = {
     **{method: rows[0] for method, rows in METHODS.by_method.items() if isinstance(rows[0], RpcBinding)},
     **HANDLERS,
-    REQUEST: HandledMethod(None, EXEMPT, primary_may_serve=True),  # the endpoint that it names applies its own limit
+    # This method is exempt because the endpoint that the call names applies its own rate limit.
+    REQUEST: HandledMethod(None, EXEMPT, primary_may_serve=True),
 }
 
 
 def declaration_of(method: str) -> RpcBinding | HandledMethod:
-    """How calls are forwarded and limited before their argument is read. Of several rows, the first one counts."""
+    """Returns the forwarding and rate limit rules of a method, which apply before a call's argument is read.
+
+    If the method has several rows in the method table, the first one is used.
+    """
     return _DECLARATIONS.get(method, _UNKNOWN)
 
 
 def handler_for(method: str, argument: Argument, time_slices: TimeSlices) -> Handler | None:
-    """None: the method table has it."""
+    """Returns the dedicated handler for a call, or None if the call is to be looked up in the method table."""
     if method == REQUEST:
         return partial(whole_request, time_slices)
     if method == "Internal.KeyringOperation" and argument.flag("Forwarded"):

@@ -1,7 +1,8 @@
-"""Bounds the memory of large replies. A MessagePack array begins with its length, so each is built in full.
+"""Bounds the memory that large RPC replies take.
 
-They are built one at a time, and each waits until enough of the earlier ones has been read. So agents that read get
-backpressure, and only those that do not read lose their connection (``net/buffer_budget.py``).
+A MessagePack array begins with its length, so each reply has to be built in full before it is sent. Large replies are
+built one at a time, and each waits until the peers have read enough of the earlier ones. So agents that read their
+replies get backpressure, and only those that do not read lose their connection (``net/buffer_budget.py``).
 """
 
 from __future__ import annotations
@@ -17,20 +18,24 @@ from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
 QUEUED_FROM_BYTES = 256 * 1024
-"""Smaller replies do not wait for others."""
+"""The size from which a reply counts as large, and has to queue behind other large replies."""
 RESERVE_BYTES = 8 * 1024 * 1024
 """This much of the limit for unread replies is reserved for small ones."""
 WAIT_SECONDS, POLL_SECONDS = 5.0, 0.02
 PROGRESS_BYTES = 4 * 1024 * 1024
-"""While the unread replies shrink by this much in WAIT_SECONDS, they are on a slow link, and not stalled."""
+"""How many bytes the peers must read within WAIT_SECONDS to count as being on a slow link, rather than stalled."""
 
 Pause = Callable[[], Awaitable[None]]
 Fill = Callable[[bytearray, Pause], Awaitable[None]]
-"""Appends a result to the buffer, with a pause after each step."""
+"""A function that appends an encoded result to the buffer, and awaits the given pause after each step."""
 
 
 class LargeReplies:
-    """One per server. ``unread_bytes``: the total of all its connections. ``bytes_max``: the limit for that."""
+    """A server's queue for building large RPC replies, one at a time and within a memory limit.
+
+    ``unread_bytes`` returns the size of the replies that peers have not read yet, over all connections. ``bytes_max``
+    is the limit for that total.
+    """
 
     def __init__(self, unread_bytes: Callable[[], int] = int, bytes_max: int = BYTES_MAX) -> None:
         self._unread_bytes = unread_bytes
@@ -38,14 +43,18 @@ class LargeReplies:
         self._building = asyncio.Lock()
 
     async def build(self, head: bytes, fill: Fill, time_slices: TimeSlices) -> bytearray:
-        """Returns when the reply may be sent. Raises CallerError as soon as it is too large."""
+        """Builds a reply from ``head`` and what ``fill`` appends, and returns it once there is room to send it.
+
+        Raises CallerError as soon as the reply grows too large.
+        """
         reply, is_queued = bytearray(head), False
 
         async def pause() -> None:
             nonlocal is_queued
             self._check(len(reply))
             if is_queued:
-                await next_step()  # a connection's time slices are paused under backpressure
+                # Backpressure pauses a connection's time slices, so waiting for one here would block the whole queue.
+                await next_step()
             elif len(reply) < QUEUED_FROM_BYTES:
                 await time_slices.next()
             else:
@@ -65,10 +74,13 @@ class LargeReplies:
             raise CallerError(f"{why}: ask for less at a time, or use the HTTP API of a server", 500)
 
     async def _room_for(self, size: int) -> None:
-        """Waits until the reply fits beside the unread ones, or those have made no progress for WAIT_SECONDS."""
+        """Waits until a reply of this size fits within the limit for unread replies.
+
+        It stops waiting if the peers make too little progress for WAIT_SECONDS.
+        """
         polls, unread = 0, self._bytes_max
         while (polls := polls + 1) <= WAIT_SECONDS / POLL_SECONDS:
-            await asyncio.sleep(0)  # the last reply is counted when it is sent
+            await asyncio.sleep(0)  # The previous reply counts as unread only once it has been sent.
             if self._unread_bytes() <= max(0, self._bytes_max - RESERVE_BYTES - size):
                 return
             if self._unread_bytes() <= unread - PROGRESS_BYTES:

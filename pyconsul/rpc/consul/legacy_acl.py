@@ -1,5 +1,7 @@
-"""``ACL.GetPolicy``: Consul before 1.11 resolves tokens with it from its start until it has seen that all servers have
-the current ACL system. That may take half a minute. After an error it would apply its down policy.
+"""Serves ``ACL.GetPolicy``, the method that resolves tokens in Consul's legacy ACL system.
+
+Consul before 1.11 uses it after starting, until it has seen that all servers have the current ACL system. That may take
+half a minute, and if the method failed, Consul would apply its ACL down policy meanwhile.
 """
 
 from __future__ import annotations
@@ -24,11 +26,12 @@ _LISTS = {
     "service": ("Services", "Name"),
     "session": ("Sessions", "Node"),
 }
-"""For each kind of rule: the field that lists them, and the field of a rule that has its name."""
+"""For each kind of rule: the legacy policy's field that lists such rules, and each rule's field for the resource
+name."""
 
 
 async def get_policy(api: Api, argument: Argument) -> Any:
-    """The secret is all that it requires."""
+    """Returns a token's permissions as a legacy ACL policy. The caller needs nothing but the token's secret."""
     if api.resolver is None:
         raise CallerError("ACL support disabled", 401)
     authorizer = (await resolve_token(api.resolver, argument.text("ACL"))).authorizer
@@ -39,7 +42,11 @@ async def get_policy(api: Api, argument: Argument) -> Any:
 
 
 async def _policy(authorizer: Authorizer) -> dict[str, Any]:
-    """The caller takes every name for a prefix. So a rule for one exact name may restrict, but grants nothing."""
+    """Converts an authorizer's rules to a legacy ACL policy.
+
+    Legacy ACLs treat every name as a prefix. So a rule for one exact name is converted in such a way that it may
+    restrict access, but never grants more.
+    """
     by_prefix = Authorizer((rule for rule in authorizer.rules if rule.prefix), default=authorizer.allows_by_default)
 
     def level(kind: str, name: str, *judges: Authorizer) -> str:

@@ -1,8 +1,8 @@
 """Lists intentions for Consul before 1.9, whose secondary datacenters replicate them by their IDs and hashes.
 
-Snapshots cannot serve all versions in this way: Consul 1.8 crashes on ``service-intentions``, and pyconsul 0.2.0
-ignores legacy records. A restore converts legacy intentions and tokens before they enter the log, so that servers of
-all versions apply the same rows (state/archive/).
+An RPC reply can be adapted to its caller, but no snapshot suits all versions: Consul 1.8 crashes on
+``service-intentions``, and pyconsul 0.2.0 ignores legacy records. A restore converts legacy intentions and tokens
+before they enter the log, so that servers of all versions apply the same rows (state/archive/).
 """
 
 from __future__ import annotations
@@ -25,12 +25,17 @@ PATH = "/replicated/legacy-intentions"
 
 
 def is_caller(argument: Argument) -> bool:
-    """Since 1.9, the argument has a type of its own, without this field."""
+    """Returns whether an ``Intention.List`` call comes from Consul before 1.9.
+
+    Later versions send an argument of another type, which has no ``NodeMetaFilters``.
+    """
     return "NodeMetaFilters" in argument.fields
 
 
 def _serialized(rule: Intention) -> dict[str, Any]:
-    """An L7 intention denies: those versions cannot look at requests."""
+    """Serializes an intention for Consul before 1.9, which cannot inspect requests. So an L7 intention becomes a
+    deny.
+    """
     entry, source = rule
     fields = serialize_intention(rule) | {"ID": legacy_id(entry.name, source), "Action": source.get("Action", "deny")}
     fields.pop("Permissions", None)
@@ -39,7 +44,8 @@ def _serialized(rule: Intention) -> dict[str, Any]:
 
 def _intentions(call: Call) -> CatalogQuery:
     def body(store: Store) -> list[dict[str, Any]]:
-        # A secondary stops replicating at two intentions whose names differ only in case.
+        # Only one intention is sent for names that differ only in case, because a secondary datacenter stops
+        # replicating when it gets two. A deny wins over an allow.
         found: dict[tuple[str, str], dict[str, Any]] = {}
         for each in map(_serialized, by_precedence(all_intentions(store))):
             pair = each["SourceName"].lower(), each["DestinationName"].lower()
@@ -51,7 +57,7 @@ def _intentions(call: Call) -> CatalogQuery:
 
 
 def with_hash(intention: dict[str, Any]) -> Any:
-    """The shape of an item of the reply."""
+    """Converts an intention from JSON to its RPC form, and adds the content hash that replication compares."""
     content = {name: value for name, value in intention.items() if name not in ("CreateIndex", "ModifyIndex")}
     return shapes.INTENTION(intention) | {"Hash": hashlib.sha256(json.encode(content)).digest()}
 

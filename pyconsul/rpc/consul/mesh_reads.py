@@ -41,7 +41,11 @@ def _instances(store: Store, name: str) -> list[Health]:
 
 
 def _read_names(call: Call, body: Callable[[Store], bytes]) -> CatalogQuery:
-    """Reads service names. Check updates do not wake the query: they are frequent, and proxies always watch."""
+    """Builds a blocking query for a list of service names.
+
+    Updates of health checks do not wake the query, because they are frequent and proxies watch these lists all the
+    time.
+    """
     return CatalogQuery(
         call.options.mode,
         index=lambda store: max(store.catalog.services_index, store.config_entries.index),
@@ -55,7 +59,7 @@ def service_names(call: Call) -> CatalogQuery:
 
 
 def gateway_service_dump(call: Call) -> UiQuery:
-    """The instances of each service of a gateway, or the service alone while it has none."""
+    """Lists the instances of each service behind a gateway. A service without instances still gets one row."""
 
     def show(store: Store, links: list[Link]) -> Chunks:
         found: list[tuple[dict[str, Any], Health | None]] = []
@@ -77,7 +81,7 @@ def _gateway_row(row: tuple[dict[str, Any], Health | None]) -> dict[str, Any]:
 
 
 def service_gateways(call: Call) -> UiQuery:
-    """The instances of the gateways of this kind that route to a service."""
+    """Lists the instances of the gateways of the requested kind that route to a service."""
     name, kind = call.argument_text, call.query.get("kind")
 
     def body(store: Store) -> Chunks:
@@ -105,7 +109,7 @@ def _services(store: Store) -> Iterable[str]:
 
 
 def _destinations(store: Store) -> Iterable[str]:
-    """The destinations outside the mesh."""
+    """Returns the names of the destinations outside the mesh, which service-defaults entries define."""
     return (entry.name for entry in store.config_entries.of_kind(SERVICE_DEFAULTS) if is_destination(entry))
 
 
@@ -130,12 +134,15 @@ def _add_serialized(to: list[dict[str, Any]], instances: Iterable[Health]) -> No
 
 
 def virtual_address(call: Call) -> Response:
-    """No service has a virtual IP."""
+    """Responds with an empty address, because pyconsul gives services no virtual IPs."""
     return json_response("")
 
 
 def empty_peering_read(empty: Any) -> Callable[[Call], CatalogQuery]:
-    """A read of imported or exported services. There are no peerings, so a blocking query always times out."""
+    """Returns a handler that reads imported or exported services, and always responds with ``empty``.
+
+    There are no cluster peerings, so a blocking query always waits until it times out.
+    """
 
     def read(call: Call) -> CatalogQuery:
         return CatalogQuery(

@@ -22,15 +22,18 @@ from pyconsul.system.time_slices import TimeSlices
 CALLS, MULTIPLEXED_CALLS, SNAPSHOT = 0, 4, 5
 
 CALL_BYTES_MAX = 16 * 1024 * 1024
-"""Far above the limits for KV values, transactions and other bodies, which still apply."""
+"""The size limit of an RPC call. The far lower limits for KV values, transactions and other bodies still apply."""
 ANONYMOUS_BYTES_MAX = 256 * 1024
-"""For a call without a client certificate, which carries a CSR and a token or a JWT."""
+"""The size limit of a call without a client certificate, which carries only a CSR and an ACL token or a JWT."""
 
 
 def protocols(
     endpoints: RpcEndpoints, time_slices: TimeSlices, auto_encrypt: AutoEncrypt, answers: CallHandler
 ) -> dict[int, Acceptor]:
-    """The acceptor of each protocol, by its first byte. The connections take turns in ``time_slices``."""
+    """Returns a connection factory for each protocol, keyed by the first byte that a connection sends.
+
+    The connections share the event loop through ``time_slices``.
+    """
     refusals = RefusalLog(logging.getLogger("agent.server"), "RPC connection or stream closed")
 
     def calls(streams: Callable[[], Multiplexer], answers: CallHandler, bytes_max: int = CALL_BYTES_MAX) -> Acceptor:

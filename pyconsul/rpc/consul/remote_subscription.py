@@ -38,7 +38,8 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.system.time_slices import TimeSlices
 
 POLL_SECONDS = 5.0
-"""The longest wait of a blocking query. Only a new query shows that permissions have changed in that datacenter."""
+"""The wait time of each blocking query. It is short because only a new query reveals that the token's permissions have
+changed in the remote datacenter."""
 
 _ENDPOINTS = {
     SERVICE_HEALTH: "GET /v1/health/service/{service}",
@@ -67,7 +68,7 @@ _identity = msgspec.json.Decoder(_Identity).decode
 async def remote_events(
     endpoints: RpcEndpoints, time_slices: TimeSlices, request: SubscribeRequest
 ) -> AsyncGenerator[bytes, None]:
-    """The framed events. It ends with GrpcStatusError."""
+    """Yields the framed gRPC events of a subscription to a remote datacenter. Raises GrpcStatusError when it fails."""
     wan_router = endpoints.router
     if wan_router is not None:
         secret = as_bytes(wan_router.forwarded_secret(to_text(request.secret)))
@@ -93,7 +94,7 @@ async def remote_events(
 
 
 class _Poller:
-    """Makes events from the differences between the results of blocking queries."""
+    """An emulated subscription, which derives events from the differences between the results of blocking queries."""
 
     def __init__(self, endpoints: RpcEndpoints, time_slices: TimeSlices, request: SubscribeRequest) -> None:
         self._endpoints = endpoints
@@ -119,7 +120,7 @@ class _Poller:
                 yield HEALTH_EVENTS.event(index, changes)
 
     async def _read(self, index: int) -> tuple[Response, int]:
-        """A blocking query for a state newer than ``index``. Also returns the new index."""
+        """Runs a blocking query for a state newer than ``index``, and returns the response and its index."""
         request = self._request
         query = (("peer", to_text(request.peer)),) if request.peer else ()
         options = ReadOptions(ReadMode.STALE, index, int(POLL_SECONDS * SECOND))
@@ -132,7 +133,7 @@ class _Poller:
         return response, response.info.index or 1
 
     async def _changes(self, response: Response, index: int) -> AsyncIterator[list[bytes]]:
-        """The changes since the last response, in batches."""
+        """Yields the encoded changes of instances since the previous response, in batches."""
         gone = set(self._sent)
         async for piece in chunks_of(response, self._time_slices.next):
             for rows in rows_in(piece):

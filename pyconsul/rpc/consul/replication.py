@@ -55,12 +55,15 @@ def _roles(call: Call) -> AclListQuery:
 
 
 def _tokens(call: Call) -> AclListQuery:
-    """Includes expired tokens: the secondary deletes them when the primary does."""
+    """Reads tokens by accessor ID. Expired ones are included: the secondary deletes them when the primary does."""
     return AclListQuery(TOKENS, lambda acl: map(acl.token, _requested_ids(call)), _token_serializer(call))
 
 
 class _ReplicatedTokens(AclListQuery):
-    """Ignores writes of policies and roles. A secondary copies those by themselves, and this list may be very long."""
+    """A blocking query for the token list that ignores writes of policies and roles.
+
+    A secondary datacenter replicates policies and roles separately, and the token list may be very long.
+    """
 
     def index(self, store: Store) -> int:
         return store.acl.index(TOKENS)
@@ -84,7 +87,10 @@ def _token_serializer(call: Call) -> Callable[[AclTables, Token], dict[str, Any]
 
 
 class EntriesRead(CatalogQuery):
-    """Reports ACL filtering to anonymous callers, too. Otherwise they would take the hidden entries for deleted."""
+    """A blocking query for config entries that reports ACL filtering even to anonymous callers.
+
+    Otherwise a replicating caller would conclude that the hidden entries were deleted.
+    """
 
     __slots__ = ()
 
@@ -96,9 +102,11 @@ class EntriesRead(CatalogQuery):
 
 
 def _kinds_before_1_9(api: Api) -> list[str]:
-    """Such a caller names no kinds, and cannot read a reply with one that it does not know.
+    """Returns the kinds of config entries to send to Consul before 1.9, which does not say which kinds it wants.
 
-    Nor does it say its version. That of 1.8 would delete its gateways if it got only the kinds of 1.7.
+    Such a caller cannot decode a reply with a kind that it does not know. It does not state its version either, so the
+    version is inferred from the WAN pool. The kinds of 1.7 are not a safe default: Consul 1.8 would delete its gateways
+    if it got only those.
     """
     builds = [member.tags.get("build", "") for member in api.backend.agent.members(wan=True) if member.status == ALIVE]
     only_1_7 = {build[:4] for build in builds} & {"1.7.", "1.8."} == {"1.7."}

@@ -24,11 +24,11 @@ from pyconsul.rpc.wire.calls import pack, pack_list_head, pack_map_head
 
 _decode = msgspec.json.decode
 _LIST = struct.Struct(">BI")
-"""The header of a list in its longest form, 0xDD and the length, so that the length can be filled in last."""
+"""A MessagePack array header in its longest form (0xDD and 32 bits), so that the length can be filled in last."""
 
 
 def _split_list(packed: bytes) -> tuple[int, memoryview] | None:
-    """The length and the items of a list; None for a value of another type."""
+    """Splits a packed MessagePack array into its length and its packed items. Returns None for other types."""
     first, view = packed[0], memoryview(packed)
     if first >> 4 == 9:
         return first & 15, view[1:]
@@ -52,12 +52,12 @@ MSGPACK = BodyFormat(
 
 
 def format_for(binding: RpcBinding) -> BodyFormat:
-    """The format to ask the handler for. MessagePack goes into a field of the reply as it is."""
+    """Returns the body format to request from the handler: MessagePack if it can go into a reply field unchanged."""
     return MSGPACK if binding.field and binding.join is None else JSON
 
 
 def encode_result(binding: RpcBinding, response: Response) -> bytes:
-    """All at once, for a small response."""
+    """Encodes a small response as the MessagePack result of a call, in one step."""
     if response.head == MSGPACK.head:
         return _prefix(response.info, binding.field) + response.body
     value = response.body if has_value(response) and response.body else b"null"  # a few responses have no body
@@ -73,7 +73,10 @@ def encode_result(binding: RpcBinding, response: Response) -> bytes:
 
 
 async def append_result(binding: RpcBinding, response: Response, reply: bytearray, pause: Pause) -> None:
-    """The same in time slices: a list row by row. A value of another kind is collected as JSON first."""
+    """Appends a large response to ``reply`` as MessagePack, pausing between steps so that other work can run.
+
+    A JSON array is converted row by row. Any other JSON value is collected first, and converted in one step.
+    """
     if response.head == MSGPACK.head:
         await _append_packed(_prefix(response.info, binding.field), response, reply, pause)
         return
@@ -96,9 +99,10 @@ async def append_result(binding: RpcBinding, response: Response, reply: bytearra
 
 
 async def _append_packed(prefix: bytes, response: Response, reply: bytearray, pause: Pause) -> None:
-    """The chunks are lists, which are joined, or one value of another type.
+    """Appends a response body that the handler has already encoded as MessagePack.
 
-    A small map after the lists has further fields of the reply.
+    Its chunks are either arrays, which are merged into one, or a single value of another type. A small map after the
+    arrays holds further fields of the reply.
     """
     begin = len(reply)
     reply += prefix
@@ -106,7 +110,9 @@ async def _append_packed(prefix: bytes, response: Response, reply: bytearray, pa
     async for piece in chunks_of(response, pause):
         part = _split_list(piece)
         if part is None and len(reply) > head:
-            reply[begin] += piece[0] & 15  # both maps have their size in their first byte
+            # The extra fields are merged into the reply's map. Both maps are small, so their first byte holds their
+            # size.
+            reply[begin] += piece[0] & 15
             reply += piece[1:]
             continue
         if part is None:
@@ -120,7 +126,7 @@ async def _append_packed(prefix: bytes, response: Response, reply: bytearray, pa
 
 
 async def append_forwarded(result: Any, reply: bytearray, pause: Pause) -> None:
-    """The result of a remote datacenter, unchanged. Only lists in it are long."""
+    """Appends another server's result to ``reply`` unchanged. It pauses only within lists, as nothing else is long."""
     if not isinstance(result, dict):
         reply += pack(result)
         return
@@ -145,7 +151,10 @@ async def _append_items(items: Iterable[Any], reply: bytearray, pause: Pause) ->
 
 @lru_cache(maxsize=256)
 def _prefix(info: ResponseInfo, field: str) -> bytes:
-    """The query meta, and the name of the field with the value. Most reads between two writes have the same."""
+    """Encodes the start of a result: the query metadata, and the name of the field whose value follows.
+
+    The prefix is cached, because most reads between two writes have the same one.
+    """
     meta = query_meta(info)
-    fields = pack(meta)[1:]  # the first byte is the size of the map, which has one field more
+    fields = pack(meta)[1:]  # The map's one-byte header is replaced, because the reply has one more field.
     return pack_map_head(len(meta) + 1) + fields + pack(field)

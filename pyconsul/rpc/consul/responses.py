@@ -1,4 +1,4 @@
-"""Converts RPC replies of a remote datacenter to JSON responses: the same as for this datacenter's own records."""
+"""Converts the RPC replies of a remote datacenter to the same JSON that this datacenter's own records would have."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ Form = Callable[[Any], Any]
 
 
 def readable(value: Any) -> Any:
-    """The value with valid texts, and with maps in which a missing field is None."""
+    """Returns a copy of a decoded value in which strings are valid Unicode, and maps return None for missing keys."""
     if isinstance(value, str):
         return valid_text(value)
     if isinstance(value, dict):
@@ -37,7 +37,7 @@ def readable(value: Any) -> Any:
 
 
 def over_wan(value: Any) -> Any:
-    """The same with the addresses by which other datacenters reach nodes and services, wherever they stand."""
+    """Returns a copy of a value in which all nodes and services, at any depth, have their WAN addresses and ports."""
     if isinstance(value, list):
         return [over_wan(item) for item in value]
     if not isinstance(value, dict):
@@ -54,7 +54,7 @@ def over_wan(value: Any) -> Any:
 
 
 async def all_over_wan(result: Any) -> Any:
-    """The same for a whole reply. Lists in it may be long."""
+    """Translates all addresses in a reply to WAN addresses, yielding to the event loop within long lists."""
     if not isinstance(result, dict):
         return over_wan(result)
     return {
@@ -68,7 +68,10 @@ def duration(value: Any) -> Any:
 
 
 def form(names: str, **converters: Form) -> Form:
-    """Objects with these fields, in this order. Those with ``?`` are left out while they are empty."""
+    """Returns a converter to JSON for objects with the space-separated fields ``names``, in that order.
+
+    A field whose name ends in ``?`` is omitted when empty.
+    """
     kinds = {name: ANY._replace(msgpack_to_json=convert) for name, convert in converters.items()}
     return msgpack_to_json(named_fields(names, **kinds))
 
@@ -93,7 +96,7 @@ def check(value: Any) -> Any:
 
 
 def service_as_stored(value: Any) -> Any:
-    """A service whose tags are null if they were not given."""
+    """Converts a service to JSON, with null instead of an empty list if it was registered without tags."""
     return serialize_stored_service(catalog.SERVICE.from_msgpack(value))
 
 
@@ -102,20 +105,20 @@ def check_as_stored(value: Any) -> Any:
 
 
 def health(value: Any) -> Health:
-    """A node, a service and the checks of both."""
+    """Decodes a service instance with its node and the checks of both."""
     node = catalog.NODE.from_msgpack(value["Node"])
     service = catalog.SERVICE.from_msgpack(value["Service"], node=node.node)
     return Health(node, service, list(map(catalog.CHECK.from_msgpack, value.get("Checks") or ())))
 
 
 def instance(value: Any) -> Any:
-    """A service with its node, in one object."""
+    """Converts a catalog instance to JSON: one object with the fields of both the service and its node."""
     node = catalog.NODE_IN_INSTANCE.from_msgpack(value)
     return serialize_instance(Instance(node, catalog.SERVICE_IN_INSTANCE.from_msgpack(value, node=node.node)))
 
 
 def found_instance(value: Any) -> Any:
-    """An instance in the results of prepared queries."""
+    """Converts a service instance in the result of a prepared query to JSON."""
     found = health(value)
     checks = [serialize_stored_check(each) for each in found.checks]
     return {
@@ -140,7 +143,7 @@ _COUNTS = each(form("Name? Total Passing Warning Critical"))
 OVERVIEW = form("Nodes Services Checks", Nodes=_COUNTS, Services=_COUNTS, Checks=_COUNTS)
 COORDINATE = msgpack_to_json(catalog.COORDINATE)
 
-# ACLs. Links have the names, and records the hashes, that the remote datacenter sent.
+# ACLs. The names in links and the hashes of records are kept as the remote datacenter sent them.
 
 TOKEN = msgpack_to_json(acl.TOKEN)
 POLICY = msgpack_to_json(acl.POLICY)
@@ -165,7 +168,7 @@ def expanded_token(value: Any) -> Any:
     return {**TOKEN(value["Token"]), **_EXPANDED(value)}
 
 
-# Services of the mesh
+# The service mesh
 
 _INDEXES = "CreateIndex ModifyIndex"
 ROOT = msgpack_to_json(ca.ROOT)
@@ -182,7 +185,7 @@ _NEVER_OMITTED = ("AutoVirtualIPs", "ManualVirtualIPs", "MeshGateway", "Subset",
 
 
 def chain(value: Any) -> Any:
-    """A discovery chain, or a part of it."""
+    """Converts a discovery chain, or a part of one, to JSON. It formats timeouts, and drops most empty fields."""
     if not isinstance(value, dict):
         return [chain(item) for item in value] if isinstance(value, list) else readable(value)
     found = {name: duration(item) if name.endswith("Timeout") else chain(item) for name, item in value.items()}
@@ -192,7 +195,8 @@ def chain(value: Any) -> Any:
 
 
 def config_entry(kind: str, value: Any) -> Any:
-    fields = unpack_all(value)[0] if isinstance(value, str) else value  # of proxy-defaults
+    # A proxy-defaults entry arrives as nested MessagePack bytes.
+    fields = unpack_all(value)[0] if isinstance(value, str) else value
     return serialize_config_entry(
         config_entry_from_msgpack(kind, {name: readable(item) for name, item in fields.items()})
     )
@@ -205,7 +209,7 @@ SERVER_HEALTH = msgpack_to_json(replies.SERVER_HEALTH)
 
 
 def autopilot_state(value: Any) -> Any:
-    """The fields of a server stand side by side."""
+    """Converts autopilot's state to JSON, flattening each server's ``Server``, ``Stats`` and ``Health`` objects."""
     value = SparseMap(value)
 
     def one(found: Any) -> Any:

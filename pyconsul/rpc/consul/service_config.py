@@ -17,7 +17,10 @@ from pyconsul.state.store import Store
 
 
 def resolve_service_config(call: Call) -> CatalogQuery:
-    """Only the service is authorized: the config entries are not ACL-filtered."""
+    """Resolves the central config for a service's proxy.
+
+    Only the permission for the service itself is checked; the config entries are not filtered by ACLs.
+    """
     mode, gateway, upstreams = json.decode(call.body or b"")
     asking = ProxyRequest(call.argument_text, mode, {"Mode": gateway}, [Upstream(*each) for each in upstreams])
 
@@ -33,7 +36,10 @@ def resolve_service_config(call: Call) -> CatalogQuery:
 
 
 def about(given: Argument) -> tuple[str, str, list[tuple[str, str]]]:
-    """The request body: the proxy's mode, its mesh gateway mode, and its upstreams. Raises DecodeError."""
+    """Builds the endpoint's request body from a call: the proxy's mode, its mesh gateway mode, and its upstreams.
+
+    Raises DecodeError.
+    """
     upstreams = [
         (each.part("ServiceName").text("Name"), each.text("Peer")) for each in given.parts("UpstreamServiceNames")
     ]

@@ -1,5 +1,7 @@
-"""Internal endpoints without an HTTP path: all service instances, for an agent's web UI (``Internal.ServiceDump``); the
-instances at an address, for its DNS; prepared queries of other datacenters (``PreparedQuery.ExecuteRemote``).
+"""Internal endpoints that list service instances. RPC can reach them, but they have no HTTP path.
+
+They return all instances for an agent's web UI (``Internal.ServiceDump``), the instances at an address for its DNS
+interface, and the result of another datacenter's prepared query (``PreparedQuery.ExecuteRemote``).
 """
 
 from __future__ import annotations
@@ -22,7 +24,10 @@ from pyconsul.state.store import Store
 
 
 def service_dump(call: Call) -> CatalogQuery:
-    """Proxies ask for one kind of service. The web UI asks for all, and gets the links of gateways, too."""
+    """Lists all service instances, or those of one kind.
+
+    Proxies ask for one kind. The web UI asks for all instances, and also gets the links between gateways and services.
+    """
     if "kind" in call.query:
         return of_kind(call)
     body_format = call.body_format
@@ -36,7 +41,7 @@ def service_dump(call: Call) -> CatalogQuery:
         )
         links = yield from links_of(call.api, store, None)
         if links:
-            yield b""  # several chunks follow
+            yield b""  # An empty first chunk announces that several chunks follow.
         yield from encode_rows(found, body_format.form(HEALTH_FORMS), body_format)
         if links:
             yield body_format.encode({"Gateways": links})

@@ -1,8 +1,8 @@
-"""Converts JSON responses to the MessagePack of RPC replies: the same fields, of which a few have another type.
+"""Converts the values of JSON responses to the form that they have in RPC replies.
 
-Each function changes the value that it gets.
-
-In a reply, durations are numbers, values are bytes, and times are packed. An agent takes a missing field as empty.
+The fields are the same, but a few have another type: durations are numbers, binary values are bytes, and times are in
+Go's binary encoding. Consul's agents treat a missing field as empty. A converter is called a ``Shape``, and may modify
+its argument in place.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def same(value: Any) -> Any:
 
 
 def record(**shapes: Shape) -> Shape:
-    """An object in which these fields have another type."""
+    """Returns a converter for an object, which converts the named fields and leaves the others unchanged."""
     pairs = tuple(shapes.items())
 
     def shaped(value: Any) -> Any:
@@ -40,7 +40,7 @@ def record(**shapes: Shape) -> Shape:
 
 
 def each(shape: Shape) -> Shape:
-    """Shapes each item of a list."""
+    """Returns a converter that applies ``shape`` to each item of a list."""
 
     def shaped(value: Any) -> Any:
         return None if value is None else [shape(item) for item in value]
@@ -49,7 +49,7 @@ def each(shape: Shape) -> Shape:
 
 
 def by_name(shape: Shape) -> Shape:
-    """Shapes the values of an object whose names are anybody's."""
+    """Returns a converter that applies ``shape`` to each value of a map."""
 
     def shaped(value: Any) -> Any:
         return {name: shape(item) for name, item in value.items()}
@@ -63,10 +63,10 @@ NODE = json_to_msgpack(catalog.NODE)
 SERVICE = json_to_msgpack(catalog.SERVICE)
 CHECK = json_to_msgpack(catalog.CHECK)
 INSTANCE = json_to_msgpack(catalog.HEALTH)
-"""Node, service, and the checks of both."""
+"""Converts a service instance with its node and the checks of both."""
 TOPOLOGY = record(Upstreams=each(INSTANCE), Downstreams=each(INSTANCE))
 RESULT = record(KV=ENTRY, Node=NODE, Service=SERVICE, Check=CHECK)
-"""The result of one operation of a transaction."""
+"""Converts the result of one operation of a transaction."""
 NODE_DUMP = record(Services=each(SERVICE), Checks=each(CHECK))
 AUTOPILOT = json_to_msgpack(autopilot.AUTOPILOT)
 ROOT = json_to_msgpack(ca.ROOT)
@@ -84,7 +84,9 @@ def node_in_list(value: Any) -> list[Any]:
 
 
 def autopilot_state(value: Any) -> Any:
-    """Converts ``/v1/operator/autopilot/state``, where the fields of a server stand side by side."""
+    """Converts autopilot's state to its RPC form, which nests a server's fields in ``Server``, ``Stats``,
+    ``Health``.
+    """
 
     def some(server: dict[str, Any], *names: str) -> dict[str, Any]:
         return {name: server[name] for name in names}
@@ -103,7 +105,7 @@ def autopilot_state(value: Any) -> Any:
 
 
 def _definitions(part: str) -> Shape:
-    """Shapes the routes or splits of a node."""
+    """Returns a converter for the routes or splits of a node in a discovery chain."""
 
     def shaped(value: Any) -> Any:
         return [{**each, "Definition": to_record(part, each["Definition"])} for each in value]

@@ -25,7 +25,10 @@ log = logging.getLogger("agent.server.connect")
 
 
 async def sign(api: Api, given: Argument) -> dict[str, Any]:
-    """``ConnectCA.Sign``. Agents also renew their own certificate with it. Raises PyconsulError."""
+    """Serves ``ConnectCA.Sign``: authorizes a CSR, and returns the signed certificate. Raises PyconsulError.
+
+    Agents also renew their own certificates with this method.
+    """
     check_enabled(api)
     request = given.text("CSR")
     subject, hosts = await parse_csr(request)
@@ -48,19 +51,22 @@ async def sign(api: Api, given: Argument) -> dict[str, Any]:
 
 
 async def certify_agent(api: Api, node: str, request: str) -> Certificate:
-    """For a client agent of pyconsul, whose CSR has no SPIFFE ID. Raises PyconsulError."""
+    """Signs the CSR of a pyconsul client agent, which contains no SPIFFE ID. Raises PyconsulError."""
     hosts = await in_x509_thread(lambda certificates: certificates.hosts_in(request))
     return await certify(api, request, SpiffeId(AGENT, api.backend.datacenter, node), hosts)
 
 
 async def parse_csr(request: str) -> tuple[SpiffeId, list[Host]]:
-    """The SPIFFE ID of a CSR, and its DNS and IP SANs. Raises CallerError."""
+    """Returns the SPIFFE ID of a CSR, and its DNS and IP SANs. Raises CallerError."""
     uri, hosts = await in_x509_thread(lambda certificates: certificates.names_in(request))
     return SpiffeId.parse(uri), hosts
 
 
 async def certify(api: Api, request: str, subject: SpiffeId, hosts: list[Host]) -> Certificate:
-    """Omits SANs that name servers: agents trust this CA, so the holder could impersonate a server."""
+    """Has the CA sign a CSR, leaving out any SAN that names a server.
+
+    Agents trust this CA, so the holder of a certificate with such a SAN could impersonate a server.
+    """
     domain, datacenters = api.config.domain.strip("."), {api.backend.datacenter, *api.backend.datacenters()}
     of_servers = {f"{first}.{datacenter}.{domain}".lower() for first in ("server", "*") for datacenter in datacenters}
     allowed = [host for host in hosts if str(host).lower().rstrip(".") not in of_servers]

@@ -29,13 +29,13 @@ REQUEST_BYTES_MAX = 65_536
 DRAIN_SECONDS_MAX = 10.0
 """How long the rest of a rejected archive is drained."""
 AHEAD_BYTES = 1024 * 1024
-"""The read-ahead buffer for an archive."""
+"""How much of an uploaded archive is buffered before reading from the socket pauses."""
 
 SAVE, RESTORE = 0, 1
 
 
 class SnapshotConnection(asyncio.Protocol):
-    """Serves one save or restore."""
+    """A server connection that handles one request to save or restore a snapshot."""
 
     def __init__(self, endpoints: RpcEndpoints, time_slices: TimeSlices) -> None:
         self.answers = True
@@ -62,7 +62,10 @@ class SnapshotConnection(asyncio.Protocol):
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        """Counts only the request: uploading an archive may take long."""
+        """The sequence number and the size of the partly received request.
+
+        The archive is not counted, because uploading it may take long.
+        """
         return 0, 0 if self._request is None else self._request.waiting_bytes
 
     @property
@@ -105,7 +108,7 @@ class SnapshotConnection(asyncio.Protocol):
                 self._transport.pause_reading()
 
     def eof_received(self) -> bool:
-        """Keeps the connection open for the reply."""
+        """Notes the end of the upload, and keeps the connection open for the reply if the request was complete."""
         self._eof = True
         self._arrived.set()
         return self._request is None
@@ -130,14 +133,16 @@ class SnapshotConnection(asyncio.Protocol):
             )
             error = "" if has_value(response) else error_of(response)
             meta = query_meta(response.info)
-            warnings = response.info.warnings  # Consul ignores them
+            warnings = response.info.warnings  # Only pyconsul reads the warnings; Consul ignores the field.
             self._transport.write(pack({"Error": error, **meta, **({"Warnings": warnings} if warnings else {})}))
             if not error:
                 await self._send(response)
         except Exception:
             self._transport.abort()
             raise
-        with suppress(TimeoutError):  # a peer that is still uploading would miss the error
+        # The rest of the archive is drained before closing, because a peer that is still uploading would miss the
+        # error.
+        with suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_SECONDS_MAX):
                 async for _ in self._chunks():
                     pass

@@ -26,7 +26,7 @@ from pyconsul.system.time_slices import TimeSlices
 
 
 def subscribe(endpoints: RpcEndpoints, time_slices: TimeSlices, request: bytes, stream: GrpcStream) -> None:
-    """Raises GrpcStatusError."""
+    """Starts a subscription to a service's health, which writes its events to ``stream``. Raises GrpcStatusError."""
     asked, api = decode_request(request), endpoints.api
     label = RequestLabel(RPC, time_slices.address, "", to_text(asked.secret), "subscription", SERVICE, asked.name)
     api.meter.count_request(label, len(request))
@@ -39,7 +39,9 @@ def subscribe(endpoints: RpcEndpoints, time_slices: TimeSlices, request: bytes, 
         send_in_task(stream, remote_events(endpoints, time_slices, asked))
         return
     if asked.index and (refusal := api.consensus.health.refusal(ReadMode.STALE)):
-        raise GrpcStatusError(UNAVAILABLE, str(refusal))  # its view has outlasted one failure, and may be needed longer
+        # This status lets the agent keep its materialized view. The view has already outlasted one failure, and may be
+        # needed for longer.
+        raise GrpcStatusError(UNAVAILABLE, str(refusal))
     subject = HealthSubject(asked.name, asked.topic == SERVICE_HEALTH_CONNECT, bool(asked.peer))
     subscription = endpoints.publisher.subscribe(
         Subscriber(subject, HEALTH_EVENTS, label.secret, asked.index, stream, partial(_end, stream), label=label)
@@ -48,9 +50,10 @@ def subscribe(endpoints: RpcEndpoints, time_slices: TimeSlices, request: bytes, 
 
 
 def _end(stream: GrpcStream, error: Exception) -> None:
-    """A client agent discards its view on ABORTED, and keeps it on any other status.
+    """Ends a subscription's stream with the gRPC status that suits the error.
 
-    It changes servers on each of them, but only ABORTED does not fail its blocking queries.
+    A client agent discards its materialized view on ABORTED, and keeps it on any other status. It switches servers in
+    either case, but every status except ABORTED fails its blocking queries.
     """
     if isinstance(error, ResetError | SentAwayError):
         stream.end(ABORTED, str(error))

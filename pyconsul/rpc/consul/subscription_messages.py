@@ -16,10 +16,10 @@ from pyconsul.rpc.wire.grpc_status import INVALID, UNIMPLEMENTED, GrpcStatusErro
 SUBSCRIBE = b"/subscribe.StateChangeSubscription/Subscribe"
 
 SERVICE_HEALTH, SERVICE_HEALTH_CONNECT = 1, 2
-"""The topics that are served."""
+"""The numbers of the two subscription topics that this server supports."""
 
 EVENT_BYTES_MAX = 4 * 1024 * 1024
-"""Client agents accept twice as much. Changes at one index must be one event."""
+"""The size limit of an event, half of what client agents accept. The changes at one index must fit into one event."""
 
 BATCH_BYTES = 256 * 1024
 """A snapshot is sent in events of about this size."""
@@ -28,7 +28,7 @@ DEREGISTERED = 1
 
 
 class SubscribeRequest(msgspec.Struct, frozen=True):
-    """``name``: of the service. ``index``: the last that the subscriber has received."""
+    """A request to subscribe to the service ``name``. ``index`` is the last index that the subscriber has received."""
 
     topic: int
     name: bytes
@@ -39,7 +39,7 @@ class SubscribeRequest(msgspec.Struct, frozen=True):
 
 
 def decode_request(message: bytes) -> SubscribeRequest:
-    """Raises GrpcStatusError."""
+    """Decodes and validates the protobuf request of a subscription. Raises GrpcStatusError."""
     try:
         fields = protobuf.read(message)
         subject = protobuf.read(_bytes(fields, 10))
@@ -56,7 +56,7 @@ def decode_request(message: bytes) -> SubscribeRequest:
 
 
 def encode_request(request: SubscribeRequest) -> bytes:
-    """Older servers read the name of the service from field 2."""
+    """Encodes a subscription request as protobuf. The service name is repeated in field 2 for older servers."""
     subject = sized(1, request.name) + sized(4, request.peer)
     return b"".join(
         (
@@ -74,7 +74,7 @@ def _bytes(fields: dict[int, int | bytes], number: int) -> bytes:
 
 
 def registered(index: int, instance: bytes) -> bytes:
-    """A change within an event. ``instance``: in JSON."""
+    """Encodes the registration or update of an instance, given as JSON, as one change within an event."""
     return _change(index, write_health(2, msgspec.json.decode(instance)))
 
 
@@ -92,12 +92,14 @@ def _batch(index: int, changes: list[bytes]) -> bytes:
 
 
 class HealthEvents:
-    """A ``WireFormat``: framed gRPC messages."""
+    """The ``WireFormat`` that encodes changes of a service's health as framed gRPC messages."""
 
     new_snapshot = framed(integer(3, 1))
 
     def identity(self, item: Health) -> tuple[str, str]:
-        """Client agents compare names as they are spelled."""
+        """Returns the node name and the service ID in their original case, because client agents compare them
+        exactly.
+        """
         return item.node.node, item.service.id
 
     def upsert(self, index: int, item: Health) -> bytes:

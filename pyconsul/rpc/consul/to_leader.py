@@ -1,7 +1,8 @@
-"""Calls of Consul's RPC at a sick server: forwarded to the leader, or refused so that the caller tries another server.
+"""Handles the calls of Consul's RPC while this server is unhealthy.
 
-Consul's client agents change their server after any error. After "No cluster leader" they also repeat the call there,
-so their clients see no error.
+A call is either forwarded to the leader, or refused so that the caller tries another server. Consul's client agents
+switch servers after any error. After "No cluster leader" they also retry the call at the new server, so their own
+clients see no error.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class SickServerRouter:
         return waiting.track(self._dispatcher.begin(call, time_slices, waiting.reply))
 
     def is_misplaced(self, call: RpcCall) -> bool:
-        """Whether the call must be forwarded or refused."""
+        """Returns whether this server is too unhealthy to serve the call, and must forward or refuse it."""
         declared = declaration_of(call.method)
         if not declared.forwarding.needs_leader:
             return False
@@ -60,7 +61,7 @@ class SickServerRouter:
             if argument.text("Datacenter") not in ("", self._datacenter):
                 return False
             is_stale = argument.flag("AllowStale")
-        except (DecodeError, RecursionError):  # the dispatcher rejects it
+        except (DecodeError, RecursionError):  # A malformed call is left for the dispatcher to reject.
             return False
         if self.forwarder.is_shedding:
             return not declared.forwarding.for_operators
@@ -103,7 +104,10 @@ class SickServerRouter:
 
 
 class _WaitingCall(Deferred):
-    """A call that is served here. A read, or a write that waits for its token to be resolved, can still be moved."""
+    """A pending call that is served locally, but can be forwarded or refused if the server becomes unhealthy.
+
+    That is possible for a read, and for a write that still waits for its ACL token to be resolved.
+    """
 
     __slots__ = ("_began", "_call", "_on_reply", "_router", "_time_slices")
 

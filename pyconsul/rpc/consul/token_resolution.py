@@ -1,7 +1,7 @@
-"""The reads with which a Consul client agent resolves a token: the token, its policies and its roles.
+"""The reads with which a Consul client agent resolves an ACL token: the token, its policies and its roles.
 
-The token's secret is all that they require. No request limit applies: an agent takes a refusal for an outage, and goes
-on with the permissions that it has cached.
+The caller needs nothing but the token's secret. No rate limit applies, because an agent would mistake a refusal for an
+outage, and keep using the permissions that it has cached.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ TOKEN_PATH, POLICIES_PATH, ROLES_PATH = "/resolved/token/{secret}", "/resolved/p
 
 
 def is_resolution(options: ReadOptions) -> bool:
-    """Whether a token is read as agents do to resolve it. They also use that read for ``/v1/acl/token/self``."""
+    """Returns whether a token read is stale and non-blocking, as it is when an agent resolves a token.
+
+    Agents use the same RPC method for ``/v1/acl/token/self``.
+    """
     return options.mode is ReadMode.STALE and not options.index
 
 
@@ -55,10 +58,10 @@ def _linked(
     links: Callable[[AclTables, Token], Collection[str]],
     serialize: Callable[[AclTables, Any], dict[str, Any]],
 ) -> Callable[[Call], AclQuery]:
-    """Reads policies or roles of the caller's token by their IDs.
+    """Returns a handler that reads the policies or roles of the caller's token by their IDs.
 
-    Agents cache a missing record as deleted, for all tokens. So a request for one that is not linked to this token is
-    denied, which makes them read the token again.
+    Agents cache a missing record as deleted, for all tokens. So a request for a record that is not linked to this token
+    is denied instead, which makes the agent read the token again.
     """
 
     def read(call: Call) -> AclQuery:

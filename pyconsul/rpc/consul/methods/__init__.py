@@ -1,12 +1,13 @@
-"""The one table of Consul's RPC methods. Its rows serve calls, and forward requests with ``?dc=`` as calls.
+"""The table that maps Consul's RPC methods to API endpoints, in both directions.
 
-The interface is ``METHODS`` and its rows, ``RpcBinding``. ``mappings`` and ``render`` have what rows are made of; the
-other modules have the rows, by subject.
+Its rows serve incoming RPC calls, and turn HTTP requests with ``?dc=`` into calls to other datacenters. The interface
+is ``METHODS`` and its row type, ``RpcBinding``. ``mappings`` and ``render`` have the building blocks of rows; the other
+modules have the rows, by subject.
 
 CONTRIBUTING.md shows a row. A method may have several rows, and so may an endpoint: ``fixed`` chooses among them by a
-field, ``having`` by a parameter. If no HTTP endpoint fits a method, declare an endpoint without an HTTP path, as
-../service_config.py does; it can block like any other. If over HTTP each agent does the work itself, write a handler in
-../handlers.py.
+field of the call, ``having`` by a query parameter. If no HTTP endpoint fits a method, declare an endpoint without an
+HTTP path, as ../service_config.py does; it supports blocking queries like any other. If over HTTP each agent does the
+work itself, write a handler in ../handlers.py.
 
 These tests cover a new method:
 

@@ -1,4 +1,4 @@
-"""Rows for access control."""
+"""Binds Consul's RPC methods for ACLs to their API endpoints."""
 
 from __future__ import annotations
 
@@ -32,11 +32,13 @@ from pyconsul.rpc.consul.shapes import Shape
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_bytes
 
-# Records of all kinds
+# Functions that build the bindings for any kind of ACL record
 
 
 def _decode_record(record: Argument) -> Fields:
-    """Times are bytes in RPC."""
+    """Converts an ACL record in a call to a JSON request body, decoding the expiration time, which RPC sends as
+    bytes.
+    """
     fields = {name: item for name, item in record.fields.items() if item and name not in ("Hash", "CreateTime")}
     if isinstance(expires := fields.get("ExpirationTime"), str):
         fields["ExpirationTime"] = format_time(unpack_time(as_bytes(expires)))
@@ -44,7 +46,10 @@ def _decode_record(record: Argument) -> Fields:
 
 
 def _replaced(field: str) -> FieldMap:
-    """The ID in the path of a record that is replaced. If the path ends in a slash, that in the body counts."""
+    """Maps the ID of an updated record between the URL path and ``field``.
+
+    If the path ends in a slash, without an ID, the ID in the request body is used.
+    """
     id_in = getter(field, Argument.text)
     return path(field)._replace(
         encode=lambda call: {field: call.argument_text} if call.argument else {},
@@ -53,7 +58,9 @@ def _replaced(field: str) -> FieldMap:
 
 
 def _set(kind: str, place: str, shape: Shape, form: Form) -> Rows:
-    """Replaces a record that has an ID, or else creates one."""
+    """Returns the two bindings of ``ACL.<kind>Set``: one updates a record that has an ID, the other creates a
+    record.
+    """
     record, respond = body(kind, _decode_record), render.plain(form)
     return (
         RpcBinding(f"ACL.{kind}Set", f"PUT /v1/acl/{place}/{{id}}", record, _replaced(f"{kind}.ID"),
@@ -63,7 +70,7 @@ def _set(kind: str, place: str, shape: Shape, form: Form) -> Rows:
 
 
 def _noun(place: str) -> str:
-    """``auth method`` for ``auth-method/{method}``."""
+    """Derives a noun for error messages from a path, such as ``auth method`` from ``auth-method/{method}``."""
     return place.partition("/")[0].replace("-", " ")
 
 
@@ -83,13 +90,18 @@ def _list(kind: str, place: str, *mappings: FieldMap, field: str, shape: Shape =
 
 
 def _batch(method: str, place: str, ids: str, field: str, shape: Shape) -> RpcBinding:
-    """Records by their IDs, which go in one text: there may be tens of thousands."""
+    """Returns the binding of a method that reads many records by their IDs.
+
+    The IDs are joined into one query parameter, because there may be tens of thousands.
+    """
     mapping = FieldMap(("ids",), lambda argument: [("ids", " ".join(argument.texts(ids)))])
     return RpcBinding(method, f"GET {place}", mapping, field=field, shape=shape)
 
 
 def _delete(kind: str, place: str, field: str, reply: Any) -> RpcBinding:
-    """``reply``: of the type that Consul expects, although it means nothing."""
+    """Returns the binding of ``ACL.<kind>Delete``. ``reply`` is a meaningless result of the type that Consul
+    expects.
+    """
     missing = f"Cannot find {_noun(place)} to delete"
 
     def on_error(call: Call, error: CallerError) -> Response:
@@ -113,7 +125,10 @@ _EXPANSIONS: dict[str, Callable[[Any], Any]] = {
 
 
 def _token_reply(value: Any) -> Any:
-    """In HTTP, the expansions stand among the token's own fields."""
+    """Converts a token's JSON response to the reply of ``ACL.TokenRead``.
+
+    HTTP puts the expanded policies and roles among the token's own fields, whereas RPC puts them beside the token.
+    """
     if value is None:
         return None
     expanded = {name: shape(value.pop(name)) for name, shape in _EXPANSIONS.items() if name in value}
@@ -128,7 +143,10 @@ def _token(call: Call, value: Any, reply: Fields) -> Response:
 
 
 def _tokens(call: Call, tokens: Any, reply: Fields) -> Response:
-    """The primary's list stands in for that of a datacenter without tokens, but not with its local ones."""
+    """Renders a remote datacenter's token list as an HTTP response.
+
+    If the primary answers in place of a datacenter that stores no tokens, the primary's local tokens are removed.
+    """
     if call.api.primary_of_tokens not in ("", call.datacenter):
         tokens = [each for each in tokens or () if not each.get("Local")]
     return render.read(responses.TOKEN, mode=False)(call, tokens, reply)

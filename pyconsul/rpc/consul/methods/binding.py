@@ -15,32 +15,38 @@ from pyconsul.rpc.consul.shapes import Shape, same
 from pyconsul.rpc.wire.argument import Argument
 
 COMMON_PARAMETERS = frozenset(("dc", "stale", "consistent", "max_stale", "index", "wait", "cached"))
-"""Every forwarded call carries these; ``cached`` is always a miss."""
+"""The query parameters that every forwarded call supports without a mapping. ``cached`` is always a cache miss."""
 
 _FILTER = text("filter", "Filter")
 _OPTIONS = FieldMap(decode=read_options, into="options")
 
 
 class RpcBinding:
-    """``mappings``: between the argument and the request. Those of ``filter`` and the read options are added if the
-    endpoint declares them.
+    """A row of the method table, which binds an RPC method to an API endpoint.
 
-    Serving a call:
+    It serves incoming calls with the endpoint, and forwards HTTP requests to other datacenters as calls. ``mappings``
+    translate between the call's argument and the HTTP request. The mappings for ``filter`` and the read options are
+    added automatically if the endpoint declares those parameters.
 
-    - ``served_by``: another endpoint serves it than the one that is forwarded.
-    - ``field``: of the reply, holds the response's value. Empty: the value's fields are the reply's, beside the query
-      meta. None: the value is the reply. ``join``: makes the reply of value and query meta, where no field would do.
-    - ``shape``: converts the value, or each item of a list. ``may_miss``: 404 is an empty value, not an error.
-      A handler that encodes MessagePack itself (``Call.body_format``) needs no ``shape``, but must have a ``field``.
-    - ``request_limit``: if it is not that of the endpoint.
-    - ``error_for_404``: the error of the reply, if Consul words it differently than over HTTP.
+    These options apply to serving a call:
 
-    Forwarding a request:
+    - ``served_by`` is the endpoint that serves calls, if that is not ``endpoint``, whose requests are forwarded.
+    - ``field`` is the reply's field that holds the endpoint's result. If it is empty, the result's own fields go into
+      the reply, beside the query metadata. If it is None, the result is the whole reply.
+    - ``join`` builds the reply from the result and the query metadata, where ``field`` is not enough.
+    - ``shape`` converts the result, or each item of a list, from JSON to its RPC form. A handler that encodes
+      MessagePack itself (``Call.body_format``) needs no ``shape``, but must have a ``field``.
+    - ``may_miss`` makes a 404 an empty result instead of an error.
+    - ``request_limit`` overrides which of the rate limits applies.
+    - ``error_for_404`` is the error message for a 404, if Consul words it differently in RPC than over HTTP.
 
-    - ``respond``: makes the response of the reply. None: the row only serves. ``on_error``: the same for an error.
-    - ``repeatable``: the next server may be tried after one has got the call. True for every GET, and if the
-      endpoint declares it.
-    - ``pack``: makes the argument of its fields, if it is no map.
+    These options apply to forwarding a request:
+
+    - ``respond`` builds the HTTP response from the reply. If it is None, the row only serves calls.
+    - ``on_error`` builds the HTTP response from an error.
+    - ``repeatable`` allows a retry at the next server even after a server has received the call. It is implied for
+      every GET, and for endpoints that declare it.
+    - ``pack`` encodes the argument from its fields, for methods whose argument is not a map.
     """
 
     def __init__(
@@ -83,7 +89,7 @@ class RpcBinding:
         return True
 
     def decode_request(self, argument: Argument) -> EndpointRequest:
-        """Raises DecodeError."""
+        """Converts the argument of an incoming call to a request for the endpoint. Raises DecodeError."""
         query: list[tuple[str, str]] = []
         for decode in self._query:
             query += decode(argument)
@@ -96,7 +102,10 @@ class RpcBinding:
         return all(each.forwards(call) for each in self.mappings if each.forwards)
 
     def encode_request(self, call: Call) -> Fields:
-        """The argument, without the fields that all have. Raises CallerError."""
+        """Converts an HTTP request to the argument of a call. Raises CallerError.
+
+        The fields that all calls have, such as the token and the datacenter, are left to the caller.
+        """
         argument: Fields = {}
         for mapping in self.mappings:
             for field, value in (mapping.encode(call) if mapping.encode else {}).items():
@@ -108,7 +117,10 @@ class RpcBinding:
         return argument
 
     def decode_reply(self, call: Call, reply: Any) -> Response:
-        """Raises CallerError, or any exception if the reply is malformed."""
+        """Converts a remote server's reply to an HTTP response.
+
+        Raises CallerError, and may raise any exception if the reply is malformed.
+        """
         assert self.respond is not None
         value = reply.get(self.field) if self.field else reply
         for mapping in self.mappings:
@@ -118,7 +130,10 @@ class RpcBinding:
 
 
 class Refusal(NamedTuple):
-    """A row for the calls that no binding before it serves. The value of ``field`` replaces ``{}`` in ``error``."""
+    """A row of the method table that rejects the calls which no earlier row of the method serves.
+
+    The value of the argument's ``field`` replaces ``{}`` in the message ``error``.
+    """
 
     method: str
     error: str
@@ -129,8 +144,10 @@ Rows = Sequence[RpcBinding | Refusal]
 
 
 def primary_may_serve(*rows: RpcBinding | Refusal) -> Rows:
-    """Marks rows about the primary datacenter's data. A server that is cut off does not refuse their calls at once:
-    some need no leader here, and the others are held before they fail.
+    """Marks rows whose data belongs to the primary datacenter, and returns them.
+
+    A server that is cut off from its leader does not refuse such calls immediately. Some of them need no leader in this
+    datacenter, and the others wait for one before they fail.
     """
     for row in rows:
         if isinstance(row, RpcBinding):
@@ -139,11 +156,11 @@ def primary_may_serve(*rows: RpcBinding | Refusal) -> Rows:
 
 
 def empty_reply(value: Any) -> Fields:
-    """The shape of a reply without fields."""
+    """Discards the endpoint's result, for methods whose reply has no fields."""
     return {}
 
 
 def id_reply(value: Any) -> str:
-    """The shape of a reply that is the ID of what was created, and empty for other writes."""
+    """Returns the ID of the created record as the RPC reply, or an empty string for other writes."""
     found: str = value["ID"] if isinstance(value, dict) else ""
     return found

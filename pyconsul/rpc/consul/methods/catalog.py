@@ -1,4 +1,4 @@
-"""Rows for the catalog, health and network coordinates."""
+"""Binds Consul's RPC methods for the catalog, health and network coordinates to their API endpoints."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ from pyconsul.rpc.wire.argument import Argument
 NEAR = text("near", "Source.Node")._replace(
     encode=lambda call: {"Source.Node": call.near, "Source.Datacenter": call.datacenter} if call.near else {}
 )
-"""Consul sorts only by the distance from a node of the datacenter that answers."""
+"""The mapping of ``?near``. It names the target datacenter as the source, because Consul sorts by distance only from a
+node of the datacenter that answers."""
 _NODE_META = FieldMap(
     ("node-meta",),
     lambda argument: [("node-meta", f"{name}:{value}") for name, value in argument.pairs("NodeMetaFilters")],
@@ -60,7 +61,7 @@ _TAGS = FieldMap(
 
 
 def unless_of_peer(first: RpcBinding, *others: RpcBinding) -> Rows:
-    """For a method whose calls may name a cluster peer. There are no peers, so nothing is found then."""
+    """Prepends a row that returns an empty result for calls that name a cluster peer, since there are no peers."""
     of_peer = f"GET {mesh_reads.FROM_PEERS}"
     return RpcBinding(first.method, of_peer, if_set("PeerName"), field=first.field), first, *others
 
@@ -115,7 +116,8 @@ def _in_segment(call: Call, coordinates: list[Fields] | None) -> list[Fields]:
 _node_to_json = msgpack_to_json(REGISTERED_NODE.view(without=("CreateIndex", "ModifyIndex")))
 _service_to_json = msgpack_to_json(field._replace(empty=None) for field in SERVICE)
 _check_to_json = msgpack_to_json(field._replace(omit=True) for field in CHECK)
-"""With their empty fields, some hundred checks would be more values than a body may have."""
+"""Converts a check to JSON without its empty fields. With them, a few hundred checks would exceed the limit on the
+number of values in a request body."""
 
 
 def _decode_registration(argument: Argument) -> Fields:
@@ -141,7 +143,7 @@ def _encode_registration(call: Call) -> Fields:
 
 
 def _registered(call: Call, value: Any, reply: Any) -> Response:
-    """The reply has no field for warnings, so this server finds them again."""
+    """Builds the response to a forwarded registration. The reply cannot carry warnings, so they are recomputed here."""
     return warned(TRUE, service_warnings(registration_of(call.api, call.fields).service))
 
 

@@ -1,4 +1,4 @@
-"""Rows for keys, transactions, sessions and events."""
+"""Binds Consul's RPC methods for the KV store, transactions, sessions and user events to their API endpoints."""
 
 from __future__ import annotations
 
@@ -62,13 +62,20 @@ _CAS = having(number("cas", "DirEnt.ModifyIndex", parse_number), empty="0")
 
 
 def _apply(operation: str, endpoint: str, *mappings: FieldMap, condition: FieldMap | None = None) -> RpcBinding:
-    """Consul's servers report success only for a write with a condition."""
+    """Returns the binding for one operation of ``KVS.Apply``.
+
+    Consul's servers reply with true only to conditional writes, so the result is ignored unless there is a
+    ``condition``.
+    """
     mappings = (*mappings, fixed("Op", operation), path("DirEnt.Key"), *([condition] if condition else []))
     return RpcBinding("KVS.Apply", endpoint, *mappings, respond=render.true_or_false if condition else render.true)
 
 
 def _paged(respond: render.Respond, name_of: Callable[[Any], str]) -> render.Respond:
-    """Cuts the page out of a reply: Consul's servers and older ones ignore ``_PAGE``, and send the whole list."""
+    """Wraps ``respond`` so that it returns only the requested page of a KV listing.
+
+    Consul's servers and older pyconsul servers ignore the pagination fields, and send the whole list.
+    """
 
     def respond_with_page(call: Call, rows: Any, reply: Fields) -> Response:
         if "page-size" not in call.query or not rows:
@@ -113,7 +120,7 @@ def _encoded(entries: Sequence[Any]) -> Chunks:
 
 
 def _decode_operation(operation: Argument) -> Fields:
-    """Only operations on keys have other fields in HTTP."""
+    """Converts a transaction operation from its RPC form to its HTTP form. Only KV operations differ."""
     found = {name: item for name, item in operation.fields.items() if item is not None}
     for name in found.keys() - {"KV", "Node", "Service", "Check"}:
         raise DecodeError(f"a transaction here has no operations on {name!r}")
@@ -184,7 +191,10 @@ _SESSIONS = render.read(responses.session, mode=False)
 
 
 def _decode_session(session: Argument) -> Fields:
-    """``NodeChecks`` stays null if it is: a missing one has a default."""
+    """Converts the session in a call to the JSON body that creates it.
+
+    A null ``NodeChecks`` is kept, because leaving the field out would select the default checks.
+    """
     fields = {field.name: session.fields.get(field.name) for field in NEW_SESSION.fields if field.name != "Checks"}
     checks = {"Checks": session.texts("Checks")} if session.texts("Checks") else {}
     return {**fields, **checks, "LockDelay": f"{session.number('LockDelay')}ns"}
@@ -201,14 +211,17 @@ def _renewed(call: Call, sessions: Any, reply: Fields) -> Response:
 
 
 def _encode_event(call: Call) -> Fields:
-    """The event gets its ID here, and the response has to name it."""
+    """Builds the argument of ``Internal.EventFire`` from an HTTP request.
+
+    The event gets its ID here, and is kept in ``call.fields`` because the response has to include that ID.
+    """
     event = event_of(call)
     call.fields = {"event": event}
     return {"Name": event.name, "Payload": encode_user_event(event)}
 
 
 _EVENT = FieldMap(("node", "service", "tag"), encode=_encode_event, serves=lambda argument: False)
-"""The method has a handler of its own."""
+"""The mapping for forwarding a user event. It serves no calls, because ``Internal.EventFire`` has its own handler."""
 
 ROWS: Rows = (
     RpcBinding("KVS.ListKeys", f"GET {_KEY}", having("keys"), path("Prefix"), *_SEPARATORS, *_PAGE, no_effect("raw"),

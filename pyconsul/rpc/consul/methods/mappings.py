@@ -1,7 +1,7 @@
-"""How the fields of an RPC argument and the parts of an HTTP request correspond.
+"""Mappings between the fields of an RPC argument and the parts of an HTTP request.
 
-Each function here makes one ``FieldMap`` for a row of the method table. A field inside another is named by its path, as
-``DirEnt.Key``.
+Most functions here build one ``FieldMap`` for a row of the method table. A nested field is named by its dotted path,
+such as ``DirEnt.Key``.
 """
 
 from __future__ import annotations
@@ -24,11 +24,15 @@ Fields = dict[str, Any]
 
 
 class FieldMap(NamedTuple):
-    """``parameters``: the query parameters that it accounts for.
+    """A two-way mapping between part of an RPC argument and part of an HTTP request.
 
-    Serving: ``decode`` makes the part ``into`` of the request; ``serves`` says whether the row is for this argument.
-    Forwarding: ``encode`` makes fields of the argument; ``forwards`` says whether the row is for this request;
-    ``apply`` changes the value in the reply.
+    ``parameters`` lists the query parameters that the mapping takes care of.
+
+    When a call is served, ``serves`` says whether the row matches the argument, and ``decode`` builds the part of the
+    request that ``into`` names.
+
+    When a request is forwarded, ``forwards`` says whether the row matches the request, ``encode`` builds fields of the
+    argument, and ``apply`` post-processes the result in the reply.
     """
 
     parameters: tuple[str, ...] = ()
@@ -41,14 +45,14 @@ class FieldMap(NamedTuple):
 
 
 def getter(field: str, get: Callable[[Argument, str], T]) -> Callable[[Argument], T]:
-    """Reads a field by its path. ``get``: the method of ``Argument`` for its type."""
+    """Returns a function that reads a field by its dotted path. ``get`` is the ``Argument`` method for its type."""
     outer, _, inner = field.partition(".")
     if not inner:
         return lambda argument: get(argument, field)
     return lambda argument: get(argument.part(outer), inner)
 
 
-# Query parameters that are sent in a field
+# Query parameters that are sent in a field of the RPC argument
 
 
 def _parameter(name: str, field: str, get: Callable[[Argument], object], parse: Callable[[str], Any]) -> FieldMap:
@@ -66,18 +70,21 @@ def text(name: str, field: str) -> FieldMap:
 
 
 def number(name: str, field: str, parse: Callable[[str], int] = int) -> FieldMap:
-    """``parse``: the handler's own parser, so that a wrong value is refused in the same words."""
+    """Maps a query parameter to an integer field.
+
+    ``parse`` should be the handler's own parser, so that an invalid value gets the same error as in a local request.
+    """
     return _parameter(name, field, getter(field, Argument.number), parse)
 
 
 def flag(name: str, field: str, parse: Callable[[str], bool] = lambda value: True) -> FieldMap:
-    """Without ``parse``, it is set by being there."""
+    """Maps a query parameter to a boolean field. Without ``parse``, the parameter's presence means true."""
     is_set = getter(field, Argument.flag)
     return _parameter(name, field, lambda argument: is_set(argument) and "true", parse)
 
 
 def read_options(argument: Argument) -> ReadOptions:
-    """The consistency mode and the options of a blocking query."""
+    """Reads the consistency mode and the blocking query options from a call's argument."""
     mode = ReadMode.DEFAULT
     if argument.flag("RequireConsistent"):
         mode = ReadMode.CONSISTENT
@@ -90,21 +97,21 @@ def mode_fields(mode: ReadMode) -> Fields:
     return {"AllowStale": mode is ReadMode.STALE, "RequireConsistent": mode is ReadMode.CONSISTENT}
 
 
-# Query parameters that are not sent
+# Query parameters that are not sent to the remote server
 
 
 def on_reply(name: str, apply: Callable[[Call, Any], Any]) -> FieldMap:
-    """The forwarding server applies the parameter to the value in the reply."""
+    """Declares a query parameter that the forwarding server applies to the result itself, by calling ``apply``."""
     return FieldMap((name,), apply=apply)
 
 
 def in_response(*names: str) -> FieldMap:
-    """The row's ``respond`` looks at these."""
+    """Declares query parameters that are not forwarded because the row's ``respond`` function handles them."""
     return FieldMap(names)
 
 
 def no_effect(*names: str) -> FieldMap:
-    """The handler ignores these in the requests that the row is for."""
+    """Declares query parameters that are not forwarded because the handler ignores them in this kind of request."""
     return FieldMap(names)
 
 
@@ -112,12 +119,12 @@ def no_effect(*names: str) -> FieldMap:
 
 
 def path(field: str) -> FieldMap:
-    """The argument in the path."""
+    """Maps the variable part of the URL path, such as a key or an ID, to a field of the RPC argument."""
     return FieldMap((), getter(field, Argument.data), lambda call: {field: as_wire_string(call.argument)}, "argument")
 
 
 def body_fields(call: Call) -> Fields:
-    """A JSON body by Consul's names of its fields, with durations and times as RPC has them."""
+    """Returns the parsed request body under Consul's field names, with durations and times in their RPC encoding."""
     declared = getattr(call.access_rules, "body", None)
     assert isinstance(declared, Body)
     return _named(declared.fields, call.fields)
@@ -143,33 +150,36 @@ def body(
     decode: Callable[[Argument], Any] = lambda record: record.fields,
     encode: Callable[[Call], Fields] = body_fields,
 ) -> FieldMap:
-    """The body is the record in ``field``; with an empty ``field``, it is the whole argument."""
+    """Maps the request body to ``field`` of the RPC argument, or to the whole argument if ``field`` is empty."""
     if not field:
         return FieldMap((), decode, encode, "body")
     return FieldMap((), lambda argument: decode(argument.part(field)), lambda call: {field: encode(call)}, "body")
 
 
 def filled(fields: Fields) -> Fields:
-    """Go sends every field, also the empty ones."""
+    """Drops the empty fields, which Go always sends."""
     return {name: item for name, item in fields.items() if item}
 
 
-# Which row is for a call or a request
+# Conditions that select a row of the method table
 
 
 def fixed(field: str, value: str | bool) -> FieldMap:
-    """The row serves calls with this value, and sends it."""
+    """Restricts a row to calls in which ``field`` has this value, and sets the field so when forwarding."""
     get = getter(field, Argument.flag if isinstance(value, bool) else Argument.text)
     return FieldMap(encode=lambda call: {field: value}, serves=lambda argument: get(argument) == value)
 
 
 def if_set(field: str) -> FieldMap:
-    """The row serves calls in which this text is not empty."""
+    """Restricts a row to calls in which this string field is not empty."""
     return FieldMap(serves=getter(field, Argument.text))
 
 
 def having(parameter: str | FieldMap, empty: str = "") -> FieldMap:
-    """The row forwards requests with this parameter, and serves calls with it. ``empty``: for an empty field."""
+    """Restricts a row to HTTP requests that have this query parameter, and always adds it when serving a call.
+
+    ``empty`` is the parameter's value if the call's field is empty.
+    """
     mapping = FieldMap((parameter,)) if isinstance(parameter, str) else parameter
     (name,), decode = mapping.parameters, mapping.decode
     return mapping._replace(
@@ -182,7 +192,10 @@ def having(parameter: str | FieldMap, empty: str = "") -> FieldMap:
 
 
 def checked(check: Callable[[Call], object]) -> FieldMap:
-    """Runs the handler's own check before a request is forwarded, because errors of RPC have no status."""
+    """Returns a mapping that runs the handler's own validation before a request is forwarded.
+
+    Validating locally preserves the HTTP status of an error, which an RPC error would lose.
+    """
 
     def encode(call: Call) -> Fields:
         check(call)
@@ -192,7 +205,7 @@ def checked(check: Callable[[Call], object]) -> FieldMap:
 
 
 def unsupported(field: str, error: str) -> FieldMap:
-    """Refuses calls in which this text is not empty."""
+    """Returns a mapping that rejects a call with the message ``error`` if this string field is not empty."""
     get = getter(field, Argument.text)
 
     def decode(argument: Argument) -> tuple[()]:

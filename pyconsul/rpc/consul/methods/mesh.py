@@ -1,4 +1,4 @@
-"""Rows for the service mesh: the CA, config entries, intentions, and what proxies read."""
+"""Binds Consul's RPC methods for the service mesh to their endpoints: the CA, config entries, intentions, proxies."""
 
 from __future__ import annotations
 
@@ -83,7 +83,10 @@ def _entries(call: Call, value: Any, reply: str) -> Response:
 
 
 def _write_entry(method: str, endpoint: str, operation: str, *mappings: FieldMap, **more: Any) -> Rows:
-    """With ``cas`` and without. As in Consul, the method decides between writing and deleting, not ``Op``."""
+    """Returns the two bindings of a config entry write or delete: with check-and-set, and without.
+
+    As in Consul, the RPC method decides between writing and deleting, and the field ``Op`` does not.
+    """
     cas = number("cas", "Entry.ModifyIndex", parse_cas)._replace(
         decode=lambda argument: [("cas", str(config_entries.entry_in(argument).number("ModifyIndex")))]
     )
@@ -94,7 +97,7 @@ def _write_entry(method: str, endpoint: str, operation: str, *mappings: FieldMap
 
 
 def _written(call: Call, value: Any, reply: Any) -> Response:
-    """The reply has no field for warnings, so this server finds them again."""
+    """Builds the response to a forwarded config entry write, recomputing the warnings that the reply cannot carry."""
     return warned(TRUE, entry_warnings(entry_of(call.fields["entry"]))) if value else FALSE
 
 
@@ -125,7 +128,10 @@ _SET_BY_SERVERS = ("ID", "Hash", "CreatedAt", "UpdatedAt", "Precedence", "Create
 
 
 def _ends(field: str) -> FieldMap:
-    """Source and destination. Those in ``Mutation`` count if a write has it."""
+    """Maps ``?source`` and ``?destination`` to the service names of the intention in ``field``.
+
+    If a write has the field ``Mutation``, the names are taken from there instead.
+    """
 
     def decode(argument: Argument) -> list[tuple[str, str]]:
         mutation, record = argument.part("Mutation"), argument.part(field)
@@ -176,7 +182,7 @@ def _encode_match(call: Call) -> Fields:
 
 
 def _matches_reply(value: Any) -> list[Any]:
-    """In the order of the names."""
+    """Converts the matching intentions from a map by service name to a list, in the order of the requested names."""
     return [shapes.each(shapes.INTENTION)(intentions) or None for intentions in value.values()]
 
 
@@ -189,7 +195,7 @@ def _matches(call: Call, matches: Any, reply: Fields) -> Response:
 
 _INTENTION = body("", _decode_intention, lambda call: {"Intention": {**_DEFAULTS, **body_fields(call)}})
 
-# What proxies read
+# Discovery chains and other data that proxies read
 
 
 def _decode_overrides(argument: Argument) -> Fields:

@@ -1,4 +1,4 @@
-"""Rows for the status of the cluster, Raft, autopilot, usage and the keyring."""
+"""Binds Consul's RPC methods for cluster status, Raft, autopilot, usage and the keyring to their API endpoints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rows for prepared queries."""
+"""Binds Consul's RPC methods for prepared queries to their API endpoints."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ORIGIN = (
     FieldMap((), getter("Source.Ip", Argument.text), lambda call: {"Source.Ip": client_address(call)}, "client"),
     FieldMap((), getter("Agent.Node", Argument.text), into="node"),
 )
-"""For a query that is near to ``_ip`` or ``_agent``."""
+"""The mappings of the client's IP address and the agent's node, for queries that sort near ``_ip`` or ``_agent``."""
 _NODES = shapes.record(Nodes=shapes.each(shapes.INSTANCE))
 
 

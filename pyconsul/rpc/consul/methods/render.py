@@ -1,4 +1,7 @@
-"""Makes HTTP responses of the replies of a remote datacenter: the ``respond`` of rows that need none of their own."""
+"""Builds HTTP responses from the RPC replies of a remote datacenter.
+
+These are the common ``respond`` functions, for the rows of the method table that need no special one.
+"""
 
 from __future__ import annotations
 
@@ -18,33 +21,39 @@ from pyconsul.rpc.consul.responses import Form, readable
 from pyconsul.server.backend import ReadMeta, ReadMode
 
 Respond = Callable[[Call, Any, Any], Response]
-"""Gets the request, the value in the row's ``field``, and the whole reply."""
+"""A function that builds an HTTP response from the request, the result in the row's ``field``, and the whole reply."""
 
 _META = ("Index", "LastContact", "KnownLeader", "ConsistencyLevel", "NotModified", "Backend", "ResultsFilteredByACLs")
 
 
 def reply_info(reply: Fields, mode: ReadMode | None = None) -> ResponseInfo:
-    """The query meta of a reply."""
+    """Converts the query metadata of an RPC reply to the values for the HTTP response headers."""
     meta = ReadMeta(bool(reply.get("KnownLeader", True)), int(reply.get("LastContact", 0)) // 1_000_000, True)
     info = read_info(int(reply.get("Index", 0)), meta, mode)
     return replace(info, filtered_by_acls=True) if reply.get("ResultsFilteredByACLs") else info
 
 
 def full_info(call: Call, reply: Fields) -> ResponseInfo:
-    """The same with the consistency mode. ``cached`` gets here only from older client agents, which have no cache."""
+    """Returns the response header values for a reply: its query metadata, the consistency mode and the cache status.
+
+    ``?cached`` reaches this function only from older client agents, which have no cache of their own.
+    """
     info = reply_info(reply, call.options.mode)
     cached = "cached" in call.query and "cached" in getattr(call.access_rules, "parameters", ())
     return with_cache_status(info, None) if cached and call.caller.settings.use_cache else info
 
 
 def meta_fields(reply: Fields) -> Fields:
-    """The query meta, for responses that repeat it in their body."""
+    """Returns the query metadata fields of a reply, for responses that repeat them in their body."""
     return {name: reply[name] for name in _META if reply.get(name) is not None}
 
 
 def read(form: Form = readable, *, mode: bool = True, empty: Any = (), or_404: bool = False) -> Respond:
-    """The value with the headers of a read. ``form``: of the value, or of each item of a list. ``mode``: the headers
-    name the consistency mode. ``empty``: stands for null. ``or_404``: if the value is empty."""
+    """Returns a ``respond`` function that sends the result as JSON, with a read's headers such as ``X-Consul-Index``.
+
+    ``form`` converts the result, or each item of a list. ``mode`` says whether the headers include the consistency
+    mode. ``empty`` replaces a null result. With ``or_404``, an empty result becomes a 404.
+    """
 
     def respond(call: Call, value: Any, reply: Fields) -> Response:
         info = full_info(call, reply) if mode else reply_info(reply)
@@ -59,12 +68,12 @@ def read(form: Form = readable, *, mode: bool = True, empty: Any = (), or_404: b
 
 
 def plain(form: Form = readable) -> Respond:
-    """The value without the headers of a read."""
+    """Returns a ``respond`` function that sends the result as JSON, without query metadata in the headers."""
     return lambda call, value, reply: json_response(form(value))
 
 
 def true(call: Call, value: Any, reply: Any) -> Response:
-    """For writes without a condition, whose reply says nothing."""
+    """Responds with ``true``, for unconditional writes, whose RPC reply carries no information."""
     return TRUE
 
 
@@ -80,7 +89,7 @@ new_id = plain(lambda value: {"ID": value})
 
 
 def not_found(call: Call, error: CallerError) -> Response:
-    """An ``on_error`` for endpoints that respond with 404 if their record does not exist."""
+    """Builds an error response, with the status 404 if the record does not exist. Rows use it as their ``on_error``."""
     if isinstance(error, NotFoundError):
         error.status = 404
     return call.failed(error)

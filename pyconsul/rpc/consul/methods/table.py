@@ -1,4 +1,4 @@
-"""Looks up rows of the method table, and checks that they carry every declared parameter."""
+"""Looks up rows of the RPC method table, and checks that forwarding a request loses none of its query parameters."""
 
 from __future__ import annotations
 
@@ -8,16 +8,19 @@ from pyconsul.rpc.consul.methods.binding import COMMON_PARAMETERS, Refusal, Rows
 from pyconsul.rpc.wire.argument import Argument
 
 SAVE_SNAPSHOT, RESTORE_SNAPSHOT = "GET /v1/snapshot", "PUT /v1/snapshot"
-"""Forwarded on connections of their own, not as calls."""
+"""The snapshot endpoints, which are forwarded on dedicated connections instead of as RPC calls."""
 
 
 class MethodTable:
-    """The first row that fits is taken. Raises ValueError if a forwarded request would lose a parameter."""
+    """The bindings of all RPC methods, indexed by method and by endpoint. The first matching row is used.
+
+    The constructor raises ValueError if a forwarded request would lose a query parameter.
+    """
 
     def __init__(self, rows: Rows) -> None:
         self.by_method: dict[str, list[RpcBinding | Refusal]] = {}
         self.by_endpoint: dict[str, list[RpcBinding]] = {}
-        """Only the rows that forward."""
+        """The rows that can forward an HTTP request to another datacenter, by endpoint."""
         for row in rows:
             self.by_method.setdefault(row.method, []).append(row)
             if isinstance(row, RpcBinding):
@@ -31,7 +34,7 @@ class MethodTable:
                 raise ValueError(f"{endpoint} declares ?{name}, which the request for a remote snapshot has to carry")
 
     def serving(self, method: str, argument: Argument) -> RpcBinding:
-        """The row for a call. Raises DecodeError."""
+        """Returns the row that serves a call. Raises DecodeError if there is none."""
         for row in self.by_method.get(method, ()):
             if isinstance(row, Refusal):
                 raise DecodeError(row.error.format(argument.text(row.field)))
@@ -49,7 +52,10 @@ def _check_declared(binding: RpcBinding) -> None:
 
 
 def _check_carried(bindings: list[RpcBinding]) -> None:
-    """``bindings``: of one endpoint. A parameter that chooses among them has its effect by that."""
+    """Checks that each binding of one endpoint handles all of the endpoint's query parameters. Raises ValueError.
+
+    A parameter that selects among the bindings counts as handled by all of them.
+    """
     choosing = {name for binding in bindings for each in binding.mappings if each.forwards for name in each.parameters}
     for binding in bindings:
         carried = {name for each in binding.mappings for name in each.parameters} | choosing | COMMON_PARAMETERS

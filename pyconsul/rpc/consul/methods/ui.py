@@ -1,4 +1,4 @@
-"""Rows for what the web UI reads."""
+"""Binds the RPC methods behind Consul's web UI to their API endpoints."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _NODE = responses.form(
 _OF_KIND = FieldMap(
     ("kind",), lambda argument: [("kind", argument.text("ServiceKind"))] if argument.flag("UseServiceKind") else ()
 )
-"""The empty kind is that of ordinary services."""
+"""The mapping of the service kind filter. An empty kind is passed on, too, because it selects ordinary services."""
 
 
 def _decode_gateway(argument: Argument) -> bytes:
@@ -47,7 +47,8 @@ def _node(call: Call, nodes: Any, reply: Fields) -> Response:
 def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
     def steps() -> Chunks:
         summaries = Summaries()
-        # A gateway's service has a row for each link and instance, or one without an instance.
+        # A service behind a gateway has a row for each pair of gateway link and instance, or one row without an
+        # instance. Each instance must be counted once.
         rows = {(row["Node"]["Node"], row["Service"]["ID"]): row for row in instances or () if row.get("Node")}
         yield from in_batches(list(rows.values()), lambda part: summaries.add(map(responses.health, part)))
         links = [row["GatewayService"] for row in instances or () if row.get("GatewayService")]
