@@ -35,7 +35,7 @@ WITH_ADDRESSES = frozenset(
         "Health.ServiceNodes", "PreparedQuery.Execute",
     )
 )  # fmt: skip
-"""Their replies get WAN addresses if ``translate_wan_addrs`` is set."""
+"""The RPC methods whose replies are translated to WAN addresses if ``translate_wan_addrs`` is set."""
 
 
 class DatacenterForwarder:
@@ -45,7 +45,10 @@ class DatacenterForwarder:
         self._router = router
 
     def __call__(self, call: Call, datacenter: str) -> Deferred:
-        """Raises CallerError if the datacenter is unknown, or the request is wrong."""
+        """Forwards an HTTP request to a datacenter, and returns the pending response.
+
+        Raises CallerError if the datacenter is unknown or unreachable, or if the request is invalid.
+        """
         self._router.servers(datacenter)
         secret = self._router.forwarded_secret(call.effective_token)
         if call.access_rules is ENDPOINTS[SAVE_SNAPSHOT]:
@@ -69,7 +72,10 @@ def _read_options(call: Call) -> Fields:
 
 
 def _whole_request(endpoint: str) -> RpcBinding:
-    """For an endpoint that has no method in Consul. Only servers of pyconsul serve it."""
+    """Returns a binding that forwards the whole HTTP request, for an endpoint that has no RPC method in Consul.
+
+    Only pyconsul's servers can serve such a call.
+    """
 
     def encode(call: Call) -> Fields:
         pairs = [pair for pair in call.query.pairs if pair[0] not in (b"dc", b"datacenter", b"token")]
@@ -100,7 +106,7 @@ _BINDINGS: dict[AccessRules, Sequence[RpcBinding]] = {
 
 
 class _ForwardedCall(Deferred):
-    """The response to a request, while its call is pending."""
+    """The pending response to an HTTP request that was forwarded to another datacenter as an RPC call."""
 
     __slots__ = ("_argument", "_binding", "_call", "_exchange", "_router")
 
@@ -134,7 +140,7 @@ class _ForwardedCall(Deferred):
             self._argument["MinQueryIndex"] = 0
             try:
                 self._exchange = self._send()
-            except CallerError as error:  # no server there can be reached any more
+            except CallerError as error:  # No server of the remote datacenter is reachable any more.
                 self.resolve(self._call.failed(error))
 
     def _on_reply(self, reply: Any) -> None:
@@ -162,5 +168,5 @@ class _ForwardedCall(Deferred):
             return self._binding.decode_reply(self._call, reply)
         except PyconsulError as error:
             return self._call.failed(error)
-        except Exception as error:  # a remote server's reply may have any form
+        except Exception as error:  # A malformed reply may cause any exception.
             return error_response(error)

@@ -22,11 +22,14 @@ from pyconsul.system.time_slices import in_steps
 FAN_OUT_SECONDS = 20.0
 """The timeout of a call to all datacenters."""
 SEARCH_SECONDS = 4.0
-"""The timeout of a lookup. By then a DNS client has given up, and a query is better off with the next datacenter."""
+"""The timeout of a lookup. By then a DNS client has given up, and a prepared query should try the next datacenter."""
 
 
 class RemoteSearch:
-    """Implements ``RemoteDatacenters``. ``nearest``: all datacenters by distance, the own one first."""
+    """The implementation of ``RemoteDatacenters``, which queries other datacenters by Consul's RPC.
+
+    ``nearest`` returns all datacenters sorted by distance, the local one first.
+    """
 
     def __init__(self, router: WanRouter, nearest: Callable[[], list[str]], logger: logging.Logger) -> None:
         self._router = router
@@ -71,7 +74,7 @@ class RemoteSearch:
         return await _executed(result, datacenter)
 
     async def _call_all(self, method: str, secret: str, **fields: Any) -> list[Any]:
-        """All datacenters at the same time. Raises PyconsulError if one does not reply."""
+        """Calls a method in all remote datacenters concurrently. Raises PyconsulError if any of the calls fails."""
         argument = {"Token": self._router.forwarded_secret(secret), **fields}
         others = self._router.datacenters()
         return await asyncio.gather(*(self._router.call(name, method, argument, FAN_OUT_SECONDS) for name in others))
@@ -117,7 +120,10 @@ class RemoteSearch:
         return (found or LookupResult([], "", query.service.service, query.dns.ttl))._replace(tried=tried)
 
     def _candidates(self, query: PreparedQuery) -> Iterator[str]:
-        """The nearest ones first, then those that the query names. None twice, and no unknown ones."""
+        """Yields the datacenters that a prepared query fails over to: first the nearest, then those that it names.
+
+        Duplicates and unknown datacenters are skipped.
+        """
         failover, others = query.service.failover, self._nearest()[1:]
         given = [*(failover.datacenters or ()), *(target.datacenter for target in failover.targets or ())]
         yield from dict.fromkeys([*others[: failover.nearest_n], *(name for name in given if name in others)])
@@ -128,7 +134,7 @@ async def _instances(result: Any) -> list[Health]:
 
 
 def _health(value: Any) -> Health:
-    """Raises DecodeError, whatever it is that another server sent."""
+    """Decodes a service instance from a remote server's reply. Raises DecodeError for any malformed value."""
     try:
         return responses.health(value)
     except (AttributeError, KeyError, TypeError, ValueError) as error:

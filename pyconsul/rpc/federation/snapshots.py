@@ -1,5 +1,6 @@
-"""Saves and restores snapshots of remote datacenters. Each has its own connection, with the archive after the request
-or the reply.
+"""Saves and restores the snapshots of remote datacenters.
+
+Each operation has its own connection. The archive follows the request of a restore, or the reply to a save.
 """
 
 from __future__ import annotations
@@ -29,16 +30,15 @@ REPLY_BYTES_MAX = 65_536
 """The limit for the reply that precedes an archive."""
 CHUNK_BYTES = 64 * 1024
 ALIVE_CHECK_SECONDS = 60.0
-"""That reply takes as long as the state is large, so it has no timeout. Instead, the server must stay alive in gossip,
-which is checked this often. A server itself ends a restore that stalls.
-"""
+"""How often to check that the remote server is still alive in gossip, while waiting for its reply. There is no timeout,
+because the wait grows with the size of the state. The remote server itself ends a restore that stalls."""
 
 
 class _Connection(OutboundProtocol):
-    """The client side. Its reader applies backpressure.
+    """The client side of a snapshot connection, with a ``reader`` that applies backpressure.
 
-    It handles TLS itself, because asyncio's cannot half-close. ``server_name``: the name that the certificate must
-    have.
+    It handles TLS itself, because asyncio's TLS transport cannot half-close. ``server_name`` is the name that the
+    server's certificate must have.
     """
 
     def __init__(self, context: ssl.SSLContext | None, server_name: str) -> None:
@@ -119,15 +119,17 @@ class _Connection(OutboundProtocol):
         self._writable.set()
 
     async def write(self, data: bytes, *, is_last: bool = False) -> None:
-        """``is_last``: half-closes; the reply can still be read.
+        """Sends data once the connection is writable. With ``is_last``, it then half-closes; the reply can still be
+        read.
 
-        TLS's close_notify then shares a packet with the data. Consul does not read on after a request to save, and
-        closing a socket with unread bytes resets the connection, which drops the end of the archive.
+        TLS's close_notify is sent in the same packet as the last data, because Consul reads nothing more after a
+        request to save. If Consul closed its socket with unread bytes, the connection would be reset, and the end of
+        the archive lost.
         """
         await self._ready.wait()
         await self._writable.wait()
         if self._closed or self._transport is None:
-            return  # the reader raises the error
+            return  # The caller gets the error when it reads the reply.
         if self._tls is None:
             self._transport.write(data)
             if is_last:
@@ -144,11 +146,14 @@ class _Connection(OutboundProtocol):
         if self._transport is not None:
             self._transport.abort()
         if (error := self.reader.exception()) is not None:
-            error.__traceback__ = None  # its frames refer to the reader
+            error.__traceback__ = None  # The traceback refers to the reader, which would make a reference cycle.
 
 
 async def save(router: WanRouter, datacenter: str, secret: str, mode: ReadMode) -> Response:
-    """Streams the archive, as fast as it is read. Raises CallerError or RpcError."""
+    """Requests a snapshot of a remote datacenter, and returns a response that streams the archive with backpressure.
+
+    Raises CallerError or RpcError.
+    """
     request = {"Token": secret, "Op": SAVE, **mode_fields(mode)}
     connection, reply, rest = await _begin(router, datacenter, request, None)
     index = reply.get("Index")
@@ -157,7 +162,7 @@ async def save(router: WanRouter, datacenter: str, secret: str, mode: ReadMode) 
 
 
 async def restore(router: WanRouter, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
-    """Replaces that datacenter's state. Raises CallerError or RpcError."""
+    """Replaces a remote datacenter's state with a snapshot archive. Raises CallerError or RpcError."""
     connection, reply, _ = await _begin(router, datacenter, {"Token": secret, "Op": RESTORE}, archive)
     connection.close()
     return Response(200, info=with_warnings(NO_INFO, Argument(reply).texts("Warnings")))
@@ -166,7 +171,10 @@ async def restore(router: WanRouter, datacenter: str, secret: str, archive: Asyn
 async def _begin(
     router: WanRouter, datacenter: str, request: dict[str, Any], archive: AsyncIterator[bytes] | None
 ) -> tuple[_Connection, dict[str, Any], bytes]:
-    """Returns the connection, the server's reply, and the bytes read after that."""
+    """Sends a snapshot request to a server of the datacenter, followed by the archive if there is one.
+
+    Returns the connection, the server's reply, and any bytes already read beyond the reply.
+    """
     server = router.servers(datacenter).current
     assert server is not None
     connection = await router.reach(server, _Connection)
@@ -200,7 +208,7 @@ async def _read_reply(connection: _Connection, is_alive: Callable[[], bool]) -> 
             async with asyncio.timeout(ALIVE_CHECK_SECONDS) as wait:
                 chunk = await connection.reader.read(CHUNK_BYTES)
         except TimeoutError:
-            if not wait.expired():  # that of TCP
+            if not wait.expired():  # The timeout came from TCP, not from `wait`.
                 raise
             if not is_alive():
                 raise TimeoutError(GONE) from None
