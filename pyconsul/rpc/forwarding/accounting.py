@@ -30,14 +30,15 @@ _OPERATIONS = {
     "Txn": "Txn.Apply", "ConfigEntrySet": "ConfigEntry.Apply", "ConfigEntryDelete": "ConfigEntry.Delete",
     "PreparedQuery": "PreparedQuery.Apply", "Coordinate": "Coordinate.Update",
 }  # fmt: skip
-"""Consul's RPC method, by how the name of a command begins."""
+"""The Consul RPC method that corresponds to each Raft command, keyed by the prefix of the command's class name."""
 _EXEMPT_COMMANDS = (commands.AutopilotConfigSet, commands.RestorePiece, commands.RestoreEnd)
 
 
 def account_for_calls(rpc: RpcServer, api: Api) -> None:
-    """Call it after the methods were registered. Writes that a follower forwards are metered there.
+    """Wraps the RPC handlers with rate limiting and load metering. Call it after they have been registered.
 
-    Token resolution has no limit: without it, a client agent would refuse the heartbeats of its TTL checks.
+    A write that a follower forwards is metered at the follower. Token resolution is not rate-limited, because a client
+    agent that cannot resolve tokens would refuse the heartbeats of its TTL checks.
     """
     limited: dict[Method[Any, Any], Callable[[Any], tuple[str, str]]] = {
         APPLY: _limit_of_command,
@@ -66,7 +67,7 @@ def account_for_calls(rpc: RpcServer, api: Api) -> None:
 def _limit_of_command(data: bytes) -> tuple[str, str]:
     try:
         kind = type(commands.decode(data))
-    except (DecodeError, RecursionError):  # the handler rejects it
+    except (DecodeError, RecursionError):  # A malformed command is left for the handler to reject.
         return EXEMPT, ""
     operation = next((each for start, each in _OPERATIONS.items() if kind.__name__.startswith(start)), kind.__name__)
     return EXEMPT if kind in _EXEMPT_COMMANDS else WRITE, operation

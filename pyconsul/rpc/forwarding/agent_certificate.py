@@ -32,7 +32,7 @@ from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", FORMAT_2)
-"""Argument: token secret, node name, CSR."""
+"""The method that signs a client agent's certificate. It takes an ACL token secret, the node name and a CSR."""
 
 NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint"
 RETRY = RetryPolicy(0.5, 30.0, jitter=0.5)
@@ -40,7 +40,10 @@ FIRST_CERTIFICATE_SECONDS_MAX = 2.0
 
 
 class AutoEncryptHandlers:
-    """The server's side. ``allowed``: ``auto_encrypt.allow_tls``. ``sign`` takes a node's name and its CSR."""
+    """The server side of ``auto_encrypt``, which signs the certificates of client agents.
+
+    ``allowed`` is the setting ``auto_encrypt.allow_tls``. ``sign`` takes a node's name and its CSR.
+    """
 
     def __init__(self, sign: Callable[[str, str], Awaitable[Certificate]], resolver: Resolver | None) -> None:
         self.allowed = False
@@ -66,9 +69,10 @@ class AutoEncryptHandlers:
 
 
 class WaitingDialer(Dialer):
-    """Waits for the agent's first certificate: a server warns of each connection that lacks one.
+    """A dialer that waits briefly for the agent's first certificate before it connects.
 
-    The wait ends without one, too, since the servers may not require it.
+    A server logs a warning for each connection without a client certificate. The dialer still connects if no
+    certificate arrives, because the servers may not require one.
     """
 
     def __init__(self, auto_encrypt: bool) -> None:
@@ -86,10 +90,11 @@ class WaitingDialer(Dialer):
 
 
 class AutoEncryptClient:
-    """The client agent's side: keeps a valid certificate while ``run`` runs.
+    """The client side of ``auto_encrypt``, which keeps the agent's certificate valid for as long as ``run`` runs.
 
-    ``pem``: certificate and key, empty until a server has signed one. ``changed`` is called after each renewal.
-    ``hosts``: the DNS names and IP addresses to ask for. ``attempted`` is set when the first request has ended.
+    ``pem`` holds the certificate and its key, and is empty until a server has signed one. ``changed`` is called after
+    each new certificate. ``hosts`` lists the DNS names and IP addresses to request. ``attempted`` is set when the first
+    request has succeeded or failed.
     """
 
     def __init__(
@@ -139,7 +144,10 @@ class AutoEncryptClient:
             await until_due(self._ca, certificate, self._clock, self._random)
 
     async def _obtain(self) -> Certificate:
-        """Tries the servers in random order, as soon as one is known. Raises PyconsulError."""
+        """Requests a certificate as soon as a server is known, trying the servers in random order.
+
+        Raises PyconsulError if all of them fail.
+        """
         private_key, request = await in_x509_thread(lambda x509: x509.new_csr(self._hosts))
         while not self._servers:
             self.server_joined.clear()

@@ -42,14 +42,16 @@ class CatalogSlice(msgspec.Struct, array_like=True):
 
 
 CLIENT_APPLY = Method[tuple[str, bytes], bytes]("client.apply", FORMAT_2)
-"""Argument: token secret, command. Any server forwards the command to the leader. Result: the command's result."""
+"""The method that applies a client agent's write. It takes an ACL token secret and an encoded command, and returns the
+command's result. Any server accepts it, and forwards the command to the leader."""
 
 CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", FORMAT_2, repeatable=True)
-"""Argument: token secret, node, consistency mode. The result is ACL-filtered."""
+"""The method that reads a node from the catalog, filtered by ACLs. It takes a token secret, the node name and the
+consistency mode."""
 
 
 class AntiEntropyHandlers:
-    """Registers the RPC methods on a server. ``resolver`` None: ACLs are disabled."""
+    """A server's RPC handlers for the anti-entropy of client agents. ``resolver`` is None if ACLs are disabled."""
 
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
         self._consensus = consensus
@@ -64,7 +66,7 @@ class AntiEntropyHandlers:
         secret, data = argument
         command = commands.decode(data)
         if not isinstance(command, ClientCommand) or is_too_deep(command):
-            send_reply(reply, PermissionDeniedError())  # client agents never send it
+            send_reply(reply, PermissionDeniedError())  # No genuine client agent sends such a command.
         elif self._resolver is None:
             self._warn_of(command)
             self._consensus.submit(command, partial(send_reply, reply))
@@ -119,7 +121,10 @@ class AntiEntropyHandlers:
 
 
 def is_too_deep(command: AnyCommand) -> bool:
-    """Whether free-form settings are nested deeper than the HTTP API allows. Applying them could fail."""
+    """Returns whether a registration's free-form settings are nested deeper than the HTTP API allows.
+
+    Applying such a command could fail.
+    """
     level: list[Any] = []
     if isinstance(command, Register):
         service = command.service
@@ -137,7 +142,7 @@ def is_too_deep(command: AnyCommand) -> bool:
 
 
 def authorize_write(access: ResolvedToken, catalog: Catalog, command: ClientCommand) -> None:
-    """Raises CallerError (403) unless the token permits the command."""
+    """Checks that the ACL token permits the command, and raises CallerError (403) if not."""
     if isinstance(command, Register):
         may_register(access, catalog, command)
     elif isinstance(command, Deregister):

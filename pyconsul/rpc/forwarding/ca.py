@@ -20,10 +20,11 @@ from pyconsul.server.spiffe import SERVICE, Host
 from pyconsul.system.retry import RetryPolicy
 
 CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2, repeatable=True)
-"""Argument: token secret, service name, CSR."""
+"""The method that signs a service's leaf certificate. It takes an ACL token secret, the service name and a CSR."""
 
 CLIENT_ROOT = Method[str, bool]("client.another-root", FORMAT_2, repeatable=True)
-"""Argument: a root's ID. Result: whether another root is active. Blocks for at most ROOT_WAIT_SECONDS."""
+"""The method that waits up to ROOT_WAIT_SECONDS for a CA root rotation. It takes a root's ID, and returns whether
+another root is active."""
 
 ROOT_WAIT_SECONDS = 300.0
 RETRY = RetryPolicy(10.0)
@@ -37,7 +38,7 @@ class ClientCa:
         self._secret_for = secret_for
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
-        assert kind == SERVICE and not hosts  # agents request their own in agent_certificate.py
+        assert kind == SERVICE and not hosts  # Agent certificates are requested in agent_certificate.py.
         return await await_server_call(self._rpc, CLIENT_CERTIFY, (self._secret_for(name), name, request))
 
     async def begin(self) -> None:
@@ -59,12 +60,12 @@ class ClientCa:
 
 
 def _refuse() -> NoReturn:
-    """Not reached over HTTP: such requests are forwarded to a server."""
+    """Rejects a CA operation that only servers can perform. HTTP requests never get here, as they are forwarded."""
     raise CallerError("this agent is not a server: send the request to a server", 500)
 
 
 class CaHandlers:
-    """Registers the methods on a server."""
+    """A server's RPC handlers that sign leaf certificates for client agents, and tell them of root rotations."""
 
     def __init__(self, rpc: RpcServer, ca: CaApi, resolver: Resolver | None) -> None:
         self._ca = ca

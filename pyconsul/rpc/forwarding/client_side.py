@@ -1,12 +1,14 @@
 """Sends a client agent's requests to the servers, with failover.
 
-All requests go to one server until it fails, has no leader, is at its rate limit, or is found sick (server_monitor.py).
-Then the next server is tried; after all have failed, there is a backoff. A request fails for good when
-``rpc_hold_timeout`` has passed since its first failure. Reads and session renewals are always retried. Another write
-that may have reached the log is never retried, because it might be applied twice. A request for a route that the server
-lacks goes to a newer server.
+All requests go to one server until it fails, has no leader, reaches its rate limit, or is found to be unhealthy
+(server_monitor.py). Then the next server is tried; after all have failed, there is a backoff. A request fails for good
+when ``rpc_hold_timeout`` has passed since its first failure.
 
-As in Consul, errors that a server finds get the prefix ``rpc error making call: ``, except for ``No cluster leader``.
+Reads and session renewals are always retried. Any other write is never retried once it may have reached the Raft log,
+because it might be applied twice. A request for a route that the server lacks goes to a server of a newer version.
+
+As in Consul, errors that come from a server get the prefix ``rpc error making call: ``, except for
+``No cluster leader``.
 """
 
 from __future__ import annotations
@@ -60,25 +62,26 @@ A = TypeVar("A")
 R = TypeVar("R")
 
 DEFAULT_WAIT_SECONDS = 300.0
-"""How long the caller of a blocking query that names no time expects it to wait."""
+"""How long a blocking query without ``?wait`` is expected to block."""
 HELD_FACTOR = 1.125
-"""A request that took this much longer than ``rpc_hold_timeout`` was not merely held: it had begun to block."""
+"""A request that has taken this multiple of ``rpc_hold_timeout`` was not just waiting for a leader: it had begun to
+block for a change."""
 
 _BLOCKS = re.compile(rb"[?&]index=0*[1-9]")
 _INDEX = re.compile(rb"(?<=[?&]index=)\d+")
 
 OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
-"""Takes the response, and its body if that is streamed."""
+"""A callback that takes the response or an error, and the response body if that is streamed."""
 
 
 class EndlessReply(Protocol):
-    """The body of a stream, or a view."""
+    """A reply that a server keeps sending indefinitely: an event stream, or the updates of a materialized view."""
 
     @property
     def is_open(self) -> bool: ...
 
     def abandon(self, reason: str) -> None:
-        """Ends it without the help of its server."""
+        """Ends the reply locally, without waiting for its server."""
 
 
 class ClientRpc:
@@ -101,11 +104,11 @@ class ClientRpc:
         self.clock = clock
         self.hold_seconds = hold_seconds
         self.timeout_seconds = 0.0
-        """How long a forwarded HTTP request may wait for its response, unless it is meant to wait; 0 for no limit."""
+        """The timeout of a forwarded HTTP request, or 0 for none. Blocking queries and long operations are exempt."""
         self.in_flight: defaultdict[str, dict[_RetriedRequest, None]] = defaultdict(dict)
         """The requests that wait for a response, by the address of their server."""
         self.streams: defaultdict[str, WeakKeyDictionary[EndlessReply, None]] = defaultdict(WeakKeyDictionary)
-        """The replies that have no end, likewise."""
+        """The event streams and materialized views, by the address of their server."""
         self._time_slices = TimeSlices(clock)
         self.random = random
         self._number = 0
@@ -122,9 +125,10 @@ class ClientRpc:
         pieces: AsyncIterator[bytes] | None = None,
         forwarding: Forwarding = ORDINARY,
     ) -> HttpExchange:
-        """Forwards an HTTP request. ``pieces``: its body, if that is streamed. ``forwarding``: of its endpoint.
+        """Forwards an HTTP request to a server.
 
-        ``on_response`` is called once on the event loop, never before this call returns.
+        ``pieces`` is the request body, if that is streamed. ``forwarding`` holds the endpoint's rules for retries and
+        timeouts. ``on_response`` is called once on the event loop, never before this call returns.
         """
         call = HttpCall(self.next_id(), node, method, target, headers, body, announced, pieces is not None)
         exchange = HttpExchange(self, call, pieces, on_response, forwarding)
@@ -132,7 +136,10 @@ class ClientRpc:
         return exchange
 
     async def request(self, node: str, method: bytes, target: bytes, body: bytes = b"", secret: str = "") -> HttpAnswer:
-        """Sends a request of the agent itself. Raises PyconsulError if no server replies."""
+        """Sends an HTTP request on the agent's own behalf, and returns the complete response.
+
+        Raises PyconsulError if no server replies.
+        """
         future: asyncio.Future[tuple[HttpAnswer | PyconsulError, ResponseBody | None]] = (
             asyncio.get_running_loop().create_future()
         )
@@ -155,17 +162,20 @@ class ClientRpc:
         return msgspec.structs.replace(result, body=b"".join([piece async for piece in pieces]), streamed=False)
 
     def next_id(self) -> int:
-        """The ``id`` of a new ``HttpCall``."""
+        """Returns a new ID for an ``HttpCall`` or a materialized view."""
         self._number += 1
         return self._number
 
     def addresses_in_use(self) -> set[str]:
-        """The servers from which a response or an event is awaited."""
+        """Returns the addresses of the servers at which this agent has pending requests or open streams."""
         streaming = {address for address, bodies in self.streams.items() if any(each.is_open for each in bodies)}
         return streaming | {address for address, requests in self.in_flight.items() if requests}
 
     def leave(self, address: str, reason: str) -> None:
-        """Moves the repeatable requests from this server to the current one, and ends its urgent calls and streams."""
+        """Stops using the server at ``address``, and resends the requests that are safe to retry to the next server.
+
+        Streams and urgent calls (see ``call_server``) at the old server fail with ``reason``.
+        """
         self.servers.failed(address)
         for request in self.in_flight[address]:
             if request.repeatable:
@@ -176,13 +186,13 @@ class ClientRpc:
             self._time_slices.later(partial(body.abandon, reason))
 
     def fail_writes(self, address: str, reason: str) -> None:
-        """Ends the requests at this server that cannot be repeated, with an unknown outcome."""
+        """Fails the pending requests at this server that are not safe to retry. Their outcome is unknown."""
         for request in self.in_flight[address]:
             if not request.repeatable:
                 self._time_slices.later(partial(request.fail_at, address, reason))
 
     def pause(self) -> float:
-        """The backoff after all servers have failed, in seconds."""
+        """Returns how many seconds to back off after all servers have failed."""
         return ALL_FAILED_RETRY.delay(random=self.random)
 
 
@@ -212,13 +222,13 @@ class _RetriedRequest:
         self.address = ""
         self._server: ServerInfo | None = None
         self._too_old: ServerInfo | None = None
-        """The last server that did not know the request."""
+        """The last server whose version was too old to support the request."""
         self.finished = False
         self._tried = 0
         self._began = self._sent_at = 0.0
         self._deadline = 0.0
         self._patience = 0.0
-        """How long refusals are retried beyond ``rpc_hold_timeout``."""
+        """For how many seconds beyond ``rpc_hold_timeout`` a refused request is still retried."""
         self._timer: asyncio.TimerHandle | None = None
         self.client: RpcClient | None = None
         """The client that sent the request, even if the pool has replaced it since."""
@@ -237,7 +247,7 @@ class _RetriedRequest:
         self.send()
 
     def send(self) -> None:
-        """Sends the request to ``address`` with ``call``."""
+        """Sends one attempt to ``self.address``. Subclasses implement this by using ``self.call``."""
         raise NotImplementedError
 
     def call(self, method: Method[A, Any], argument: A, done: OnRpcResult, size: int = 0) -> None:
@@ -258,14 +268,14 @@ class _RetriedRequest:
         """Tells the server that the last attempt is not needed any more, if the method has a way to."""
 
     def move_from(self, address: str) -> None:
-        """Repeats the request at the current server, if it still waits at this one."""
+        """Resends the request to the current server, if it is still pending at the server at ``address``."""
         if self in self.rpc.in_flight[address]:
             self.cancel_at_server()
             self.withdraw()
             self._retry()
 
     def fail_at(self, address: str, reason: str) -> None:
-        """Ends the request with an unknown outcome, if it still waits at this server."""
+        """Fails the request with an unknown outcome, if it is still pending at the server at ``address``."""
         if self in self.rpc.in_flight[address]:
             self.cancel_at_server()
             self.fail(rpc_methods.rpc_error(RpcError(reason, sent=True)))
@@ -307,7 +317,10 @@ class _RetriedRequest:
             self._retry_later()
 
     def retry_refused(self, may_repeat: bool = True, *, is_limited: bool = False) -> bool:
-        """The server has done nothing. Returns whether the request is retried: not if it was held for long enough."""
+        """Schedules a retry after a server has refused the request without executing it. Returns whether it did so.
+
+        There is no retry if ``may_repeat`` is false, or once the time allowed for retries has passed.
+        """
         self._server_failed()
         retries = may_repeat and self.rpc.clock.monotonic() - self._began < self.rpc.hold_seconds + self._patience
         if retries:
@@ -315,7 +328,10 @@ class _RetriedRequest:
         return retries
 
     def retry_at_newer_server(self) -> bool:
-        """The server does not know the request. Returns whether there is a newer one. Other requests stay."""
+        """Resends a request that its server does not support to a newer server. Returns False if there is none.
+
+        Other requests keep using the current server.
+        """
         if self._server is None or self.rpc.servers.newer_than(self._server) is None:
             return False
         self._too_old = self._server
@@ -328,7 +344,10 @@ class _RetriedRequest:
         self.rpc.servers.failed(self.address)
 
     def _retry_later(self, is_limited: bool = False) -> None:
-        """``is_limited``: the last server was at its rate limit."""
+        """Schedules the next attempt: immediately, or after a backoff once every server has been tried.
+
+        ``is_limited`` says that the last server was at its rate limit.
+        """
         self._tried += 1
         rpc = self.rpc
         rounds, in_round = divmod(self._tried, max(1, len(rpc.servers)))
@@ -375,10 +394,12 @@ class HttpExchange(_RetriedRequest):
 
     def send(self) -> None:
         call = self._call
-        if self.client is not None:  # a new ID, since the server may be the same
+        if self.client is not None:  # A retry needs a new ID, because it may go to the same server.
             call = self._call = msgspec.structs.replace(call, id=self.rpc.next_id())
             target = with_less_wait(call.target, self._sent_at - self._began)
-            if FILLS_CACHE in call.headers:  # this server may have other settings, or a new state with lower indexes
+            # A retried cache refresh must not block: the next server may have other settings, or a replaced state with
+            # lower indexes.
+            if FILLS_CACHE in call.headers:
                 target = _INDEX.sub(b"0", target)
             call = msgspec.structs.replace(call, target=target)
         self.call(HTTP_CALL, call, self._on_reply, len(call.body) if call.body else 0)
@@ -409,7 +430,7 @@ class HttpExchange(_RetriedRequest):
             uploading.cancel()
 
     def cancel(self) -> None:
-        """The HTTP client is gone; cancels the request on the server."""
+        """Cancels the request, also on the server, because the HTTP client is gone."""
         if not self.finished:
             self.stop()
             self._on_response = _no_callback
@@ -428,8 +449,9 @@ class HttpExchange(_RetriedRequest):
             send_end(self.client, self._call.id, hurry)
 
     async def _upload(self, body: AsyncIterator[bytes]) -> None:
-        """Sends the body, one chunk each time the server is ready. Errors are ignored here: the response reports
-        them.
+        """Sends the streamed request body, one chunk each time the server is ready for it.
+
+        RPC errors are ignored here, because the response reports them.
         """
         client, number = self.client, self._call.id
         assert client is not None
@@ -442,7 +464,7 @@ class HttpExchange(_RetriedRequest):
                         await client.invoke(HTTP_BODY, (number, part, False), None)
             except RpcError:
                 raise
-            except Exception as error:  # a CallerError if the client sent a malformed body
+            except Exception as error:  # The error is a CallerError if the client sent a malformed body.
                 self.cancel_at_server()
                 self._uploading = None
                 self.fail(error_for_caller("forwarding a request body", error))
@@ -450,9 +472,11 @@ class HttpExchange(_RetriedRequest):
             await client.invoke(HTTP_BODY, (number, b"", True), None)
 
     def _retry_without_leader(self) -> bool:
-        """A query that was blocking outlasts an outage of all servers until its ``wait`` ends, as at Consul's agents.
+        """Schedules a retry after a "No cluster leader" error, if there is time left. Returns whether it did so.
 
-        Go's lock would give up at an error. The agent's cache needs the error, to know that its entry ages.
+        As at Consul's agents, a query that was already blocking is retried until its ``wait`` ends, even through an
+        outage of all servers. The lock of Consul's Go client would give up after an error. Refreshes of the agent's
+        cache are the exception: the cache needs the error to know that its entry is getting stale.
         """
         call, rpc = self._call, self.rpc
         was_blocking = rpc.clock.monotonic() - self._sent_at > HELD_FACTOR * rpc.hold_seconds
@@ -461,11 +485,15 @@ class HttpExchange(_RetriedRequest):
         return self.retry_refused(self._body is None)
 
     def outlast_outages(self) -> None:
-        """Retries refusals until the ``wait`` of the blocking query ends."""
+        """Extends the retry period, so that a refused blocking query is retried until its ``wait`` ends."""
         self._patience = (wait_of(self._call.target) or DEFAULT_WAIT_SECONDS) - self.rpc.hold_seconds
 
     def _retry_unknown_route(self) -> bool:
-        """The agent's cache gets the 404: its fallback for older servers also works while the newer ones are down."""
+        """Retries at a newer server after a 404 for an unknown route. Returns whether it did so.
+
+        Requests of the agent's cache are not retried. The cache has its own fallback for older servers, which also
+        works while the newer ones are down.
+        """
         return self._body is None and FILLS_CACHE not in self._call.headers and self.retry_at_newer_server()
 
     def _on_reply(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
@@ -488,7 +516,8 @@ class HttpExchange(_RetriedRequest):
             return
         if lacks_endpoint(answer.status, answer.body) and self._retry_unknown_route():
             return
-        if answer.status >= 500 or answer.status == 403 or is_limited:  # in Consul, these are errors of the RPC
+        # These responses count as failures in the metrics, because in Consul they are RPC errors.
+        if answer.status >= 500 or answer.status == 403 or is_limited:
             self.count_failure()
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None
@@ -544,13 +573,14 @@ def call_server(
     *,
     is_urgent: bool = False,
 ) -> None:
-    """Calls a method on whichever server replies.
+    """Calls an RPC method on a server, with failover, and passes the result or a PyconsulError to ``done``.
 
-    ``is_urgent``: others wait behind it, so it fails, with an unknown outcome, as soon as the agent leaves its server.
+    Set ``is_urgent`` if other work queues behind the call. The call then fails, with an unknown outcome, as soon as the
+    agent switches away from its server.
     """
     _RetriedCall(rpc, method, argument, done, is_urgent).attempt()
 
 
 async def await_server_call(rpc: ClientRpc, method: Method[A, R], argument: A) -> R:
-    """Like ``call_server``, but awaitable. Raises PyconsulError."""
+    """Calls an RPC method on a server, with failover, and returns the result. Raises PyconsulError."""
     return await result_of(lambda done: call_server(rpc, method, argument, done))

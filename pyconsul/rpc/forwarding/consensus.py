@@ -60,7 +60,7 @@ class ClientConsensus:
         return await result_of(lambda done: self.read_then(mode, done))
 
     def precondition(self, secret: str) -> None:
-        """Only a follower writes optimistically."""
+        """Returns None, because only followers make optimistic writes, which need a precondition."""
 
     def submit(
         self,
@@ -89,7 +89,7 @@ class ClientConsensus:
         return await result_of(lambda done: self.submit(command, done))
 
     async def write_as(self, command: Command[R], secret: str) -> R:
-        """Like ``write``, with this token. If ``secret`` is empty, ``secret_for`` chooses the token."""
+        """Writes a command with the ACL token ``secret``. If that is empty, ``secret_for`` chooses the token."""
         return await result_of(lambda done: self._send(command, secret, done))
 
     def renew_now(self, session_id: str) -> Session | None:
@@ -99,7 +99,7 @@ class ClientConsensus:
         raise CallerError("sessions are renewed by servers", 500)
 
     async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
-        """Only a server has a disk for it."""
+        """Does nothing, because only servers need disk space for restoring a snapshot."""
 
     async def session_times(self) -> dict[str, float]:
         return {}

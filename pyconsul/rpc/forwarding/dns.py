@@ -21,7 +21,10 @@ CLIENT_DNS = Method[DnsRequest, Reply]("client.dns", FORMAT_2, repeatable=True)
 
 
 class RemoteDirectory:
-    """The DNS directory of the client agent on ``node``. ``secret`` gives the token for lookups."""
+    """A client agent's DNS backend, which sends each lookup to a server.
+
+    ``node`` is the agent's name, and ``secret`` returns the ACL token for lookups.
+    """
 
     def __init__(self, rpc: ClientRpc, node: str, secret: Callable[[], str] = str) -> None:
         self._rpc = rpc
@@ -37,7 +40,11 @@ class RemoteDirectory:
 
 
 def register_dns_handler(server: RpcServer, directory: DnsBackend, translates: Callable[[], bool]) -> None:
-    """Registers the method on a server. ``translates``: its own ``translate_wan_addrs``, for older client agents."""
+    """Registers the RPC handler with which a server answers the DNS lookups of client agents.
+
+    ``translates`` returns the server's ``translate_wan_addrs``, which applies to older agents that do not send their
+    own setting.
+    """
 
     def on_question(asked: DnsRequest, reply: RpcReply) -> None:
         if asked.settings.translate_wan_addrs is None:

@@ -1,4 +1,6 @@
-"""Relays ``/v1/stream`` from a server, so that its reader learns of an outage as it would at the server itself."""
+"""Relays the server-sent events of ``/v1/stream``, so that a client sees outages as if it were connected to a
+server.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,11 @@ def asks_for_events(request: Request) -> bool:
 
 
 class EventRelay:
-    """For one request. ``headers`` go to the server: they ask for the status, which shows a sick server."""
+    """The relay for one event stream request.
+
+    ``headers`` are the request headers to send to the server. They ask it to report errors by HTTP status instead of as
+    an event, so that this agent can detect an unhealthy server.
+    """
 
     __slots__ = ("_given", "headers")
 
@@ -32,7 +38,8 @@ class EventRelay:
         if isinstance(response, StreamedResponse):
             response.pieces = _with_end(response.pieces)
             return response
-        # A standard client that resumes would close for good. Our own know whether they were connected before.
+        # A standard SSE client that is reconnecting would give up for good after a 404, so it gets a temporary error.
+        # pyconsul's own clients get the 404, because they know whether they were connected before.
         if (
             response.status == 404
             and b"last-event-id" in self._given
@@ -43,7 +50,11 @@ class EventRelay:
 
 
 async def _with_end(body: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
-    """Adds ``end`` if the server is lost between two events. Within one, only a broken connection discards it."""
+    """Relays an event stream, and appends an ``end`` event if the server is lost between two events.
+
+    In the middle of an event, the error is raised instead: only a broken connection makes the client discard a partial
+    event.
+    """
     tail = events.BOUNDARY
     async with aclosing(body):
         try:

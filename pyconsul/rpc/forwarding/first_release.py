@@ -1,7 +1,7 @@
-"""Compatibility with the first release (format 1), whose messages between client agents and servers differ.
+"""Compatibility with pyconsul's first release (data format 1), whose client-server messages are different.
 
-It does not stream bodies; only large responses are fetched in parts. Its agents have no ACL tokens. To drop support,
-remove this module, its tests, and the places that register it.
+That release does not stream bodies; only large responses are fetched in parts. Its agents have no ACL tokens. To drop
+support, remove this module, its tests, and the places that register it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ encode = msgspec.msgpack.Encoder().encode
 
 
 class FirstCall(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """Like HttpCall, without streaming."""
+    """A forwarded HTTP request in the first release's format: an ``HttpCall`` without streaming."""
 
     id: int
     node: str
@@ -40,7 +40,7 @@ class FirstCall(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 
 class FirstAnswer(msgspec.Struct, array_like=True):
-    """``size``: of the whole body, of which ``body`` is the first part."""
+    """An HTTP response in the first release's format. ``body`` is the first part of a body of ``size`` bytes."""
 
     status: int
     head: bytes
@@ -51,7 +51,7 @@ class FirstAnswer(msgspec.Struct, array_like=True):
 
 CALL = Method[FirstCall, FirstAnswer](HTTP, FORMAT_1)
 PART = Method[tuple[int, int], bytes]("http.part", FORMAT_1)
-"""Argument: id, offset. Result: the part of the body that begins there."""
+"""The method that fetches the next part of a large response body, given the request's ID and an offset."""
 APPLY = Method[bytes, bytes](CLIENT_APPLY.name, FORMAT_1)
 CATALOG = Method[tuple[str, ReadMode], CatalogSlice](CLIENT_CATALOG.name, FORMAT_1)
 
@@ -71,7 +71,7 @@ class FirstReleaseHandlers:
         rpc.on_close(self._on_close)
 
     def _on_call(self, connection: FrameConnection, first: FirstCall, reply: Reply) -> None:
-        first.headers.pop(b"accept-encoding", None)  # the client agent compresses
+        first.headers.pop(b"accept-encoding", None)  # Such a client agent compresses the response itself.
         call = HttpCall(
             first.id, first.node, first.method, first.target, first.headers, first.body, first.announced, False
         )
@@ -206,4 +206,4 @@ class FirstReleaseAdapter:
 
 
 OLDER = {FORMAT_1: FirstReleaseAdapter}
-"""For ``RpcClient``."""
+"""The adapters with which ``RpcClient`` talks to older servers, by their data format."""

@@ -1,4 +1,4 @@
-"""Asks a server for its health, and tells its silence from the delays of the agent's own link and processor."""
+"""Polls a server's health, and distinguishes an unresponsive server from delays in the agent's own network or CPU."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ from pyconsul.server.tags import ServerInfo
 from pyconsul.system.log import pairs
 
 TICK_SECONDS = 0.1
-"""A late tick counts as two at most, so an agent that gets no processor time blames nobody."""
+"""The step in which a poll's timeout is counted down. A late tick counts as two at most, so that an agent that is
+starved of CPU time does not blame the server."""
 
 LINK_BYTES_PER_SECOND_MIN = 8000
-"""Data excuses as much delay as it causes at this rate."""
+"""The slowest link speed assumed. Other traffic extends a poll's timeout by the time that it takes at this speed."""
 TRICKLE_BYTES = 6000
-"""The first few packets excuse nothing: they fill no link, and a starved server still sends them."""
+"""How much traffic must pass before it extends a poll's timeout. A few packets cannot saturate a link, and a server
+that is starved of CPU time still sends them."""
 
 HIDDEN_QUEUE_SECONDS_MAX = 60.0
 """After this long, a connection that shows no progress is broken, even if the server answers on another one."""
@@ -32,12 +34,15 @@ log = logging.getLogger("agent.client")
 
 
 class Sickness(NamedTuple):
-    """``blocks_writes``: the writes in flight at the server will not be answered soon."""
+    """The reason why a poll found a server unhealthy.
+
+    ``blocks_writes`` means that the writes in flight at the server will not be answered soon.
+    """
 
     reason: str
     blocks_writes: bool
     is_usable: bool = False
-    """It still serves requests in time, so it is better than a server that blocks writes."""
+    """Whether the server still serves requests in time, which makes it preferable to one that blocks writes."""
 
 
 SILENT = Sickness("it does not answer", True)
@@ -46,7 +51,10 @@ LEADERLESS = Sickness("it knows no leader", True)
 
 
 class _DataAhead:
-    """What a poll waits behind. Later output does not count: the kernel of a paused server acknowledges it, too."""
+    """A tracker of the traffic that is queued ahead of a health poll on one connection, and so delays its reply.
+
+    Data sent after the poll does not count as progress, because the kernel of a paused server acknowledges it, too.
+    """
 
     def __init__(self, connection: FrameConnection) -> None:
         self._connection = connection
@@ -57,13 +65,16 @@ class _DataAhead:
         return self._connection.received_bytes + min(self._end, self._connection.delivered_bytes)
 
     def progress_seconds(self) -> float:
-        """The delay that is excused by what has arrived or drained since the last call."""
+        """Returns the seconds to add to the poll's timeout for the data received or delivered since the last call."""
         before, self._moved = self._moved, max(self._moved, self._position())
         return (self._moved - before) / LINK_BYTES_PER_SECOND_MIN
 
     @property
     def hidden_seconds(self) -> float:
-        """How long it may take where no progress shows: in a proxy, or in a kernel other than Linux."""
+        """How long the data ahead of the poll may take to pass a queue whose progress cannot be observed.
+
+        Such a queue may be in a proxy, or in a kernel other than Linux.
+        """
         size = self._end - self._connection.confirmed_bytes
         return min(size / LINK_BYTES_PER_SECOND_MIN, HIDDEN_QUEUE_SECONDS_MAX)
 
@@ -71,7 +82,11 @@ class _DataAhead:
 async def poll_health(
     rpc: ClientRpc, node: str, server: ServerInfo, silent_seconds_max: float, spare: RpcClient | None = None
 ) -> Sickness | None:
-    """None if it is healthy. ``spare``: a further connection to it, which is asked while a queue may be hidden."""
+    """Polls a server, and returns why it is unhealthy, or None if it is healthy.
+
+    ``spare`` is a second connection to the server. It is polled, too, if the first poll may be stuck behind data in a
+    queue that this agent cannot observe.
+    """
     client = rpc.pool.client(server.rpc_address)
     poll = asyncio.ensure_future(_ask(rpc, node, server, client))
     spare_poll: asyncio.Future[Sickness | None] | None = None
@@ -85,7 +100,8 @@ async def poll_health(
                 return poll.result()
             tick = min(max(rpc.clock.monotonic() - began, TICK_SECONDS), 2 * TICK_SECONDS)
             left, waited = left - tick, waited + tick
-            for each in rpc.pool.connections(server.rpc_address):  # they share the link
+            # All connections to the server share one network link, so traffic on any of them can delay the poll.
+            for each in rpc.pool.connections(server.rpc_address):
                 left = min(left + ahead.setdefault(each, _DataAhead(each)).progress_seconds(), silent_seconds_max)
             if client.connection is None or client.connection not in ahead:
                 continue
@@ -122,7 +138,10 @@ async def _ask(rpc: ClientRpc, node: str, server: ServerInfo, client: RpcClient)
 
 
 async def _reported(rpc: ClientRpc, node: str, server: ServerInfo, client: RpcClient) -> Sickness | None:
-    """A server of an older release only tells whether it knows a leader. Raises RpcError."""
+    """Asks a server for its health report, and returns its problem, or None if it has none. Raises RpcError.
+
+    A server of an older release only tells whether it knows a leader.
+    """
     if (server.format or FORMAT_1) < SERVER_HEALTH.since:
         call = HttpCall(rpc.next_id(), node, b"GET", b"/v1/status/leader", {}, b"", 0, False)
         answer = await client.invoke(HTTP_CALL, call, None)

@@ -24,13 +24,15 @@ HTTP = "http"
 CHUNK_BYTES = 256 * 1024
 
 CLIENT_HEADER = b"x-pyconsul-client"
-"""The address of the HTTP client whose write is forwarded, for the KV history. Older servers ignore it."""
+"""The header that carries the HTTP client's address with a forwarded write, for the KV history. Older servers ignore
+it."""
 
 
 class HttpCall(msgspec.Struct, array_like=True, forbid_unknown_fields=True, frozen=True, gc=False):
-    """A forwarded request. ``id`` is unique per client agent, ``node`` is its name; the rest is as in ``Request``.
+    """An HTTP request that a client agent forwards to a server.
 
-    ``streamed``: the body follows with ``http.body``.
+    ``node`` is the agent's name, and ``id`` is unique within that agent. If ``streamed`` is set, the body follows in
+    ``http.body`` calls. The other fields are as in ``Request``.
     """
 
     id: int
@@ -44,8 +46,10 @@ class HttpCall(msgspec.Struct, array_like=True, forbid_unknown_fields=True, froz
 
 
 class HttpAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A response. ``head``: header lines. ``streamed``: fetch the body with ``http.piece``. ``size``: its length, if
-    known.
+    """A server's response to a forwarded HTTP request.
+
+    ``head`` holds the header lines. If ``streamed`` is set, the body has to be fetched with ``http.piece`` calls, and
+    ``size`` is its length, if known.
     """
 
     status: int

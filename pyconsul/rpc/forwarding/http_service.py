@@ -38,17 +38,19 @@ class RequestHandle(Protocol):
     """A request that is being handled."""
 
     def cancel(self) -> None:
-        """The client is gone. ``done`` will not be called."""
+        """Cancels the request because its client is gone. The response callback will not be called."""
 
     def hurry(self) -> None:
         """Ends a blocking query now, as if it had timed out."""
 
 
 OnHttpAnswer = Callable[[HttpAnswer, Chunks | None], None]
-"""Takes the response, and its body if that is streamed. Called at most once, possibly before ``serve`` returns."""
+"""A callback that takes the response, and its body if that is streamed. It is called at most once, possibly before
+``serve`` returns."""
 
 Serve = Callable[[HttpCall, TimeSlices, AsyncIterator[bytes] | None, OnHttpAnswer], RequestHandle]
-"""Gets the request, the time slices of the client agent's connection, and the request body if that is streamed."""
+"""A function that handles a forwarded request. It takes the request, the time slices of the client agent's connection,
+the request body if that is streamed, and the response callback."""
 
 
 class ReceivedBody(AsyncIterator[bytes]):
@@ -124,7 +126,7 @@ class HttpService:
     def __init__(self, serve: Serve, time_slices: TimeSlices) -> None:
         self._serve = serve
         self._time_slices = time_slices
-        """The parent of all connections' time slices."""
+        """The scheduler from which each connection gets its share of the event loop."""
         self._in_flight: dict[FrameConnection, dict[int, _InFlight]] = {}
 
     def register(self, rpc: RpcServer) -> None:
@@ -153,7 +155,7 @@ class HttpService:
 
         def begin() -> None:
             if self._in_flight.get(connection) is not running or running.get(call.id) is not request:
-                return  # cancelled meanwhile
+                return  # The request was cancelled while it waited for its turn.
             try:
                 handle = self._serve(call, request.time_slices, request.body, done)
             except Exception as error:
@@ -201,7 +203,7 @@ class HttpService:
             else:
                 chunk = b""
         except asyncio.CancelledError:
-            await chunks.aclose()  # it may not have started, and nobody else can release its resources
+            await chunks.aclose()  # The generator may not have started, and nothing else would release its resources.
             raise
         except Exception as error:
             log.error("Response aborted", extra=pairs(error=error), exc_info=error)
@@ -213,7 +215,8 @@ class HttpService:
             _forget(running, number)
         if connection.is_behind:
             # One change wakes all streams at once. Together, their chunks could overflow the send buffer, which would
-            # disconnect the agent. The time slices of a connection are paused while it is behind.
+            # disconnect the agent. So the reply waits for a time slice, which a connection does not get while its peer
+            # is behind with reading.
             request.time_slices.later(partial(reply, None, chunk))
         else:
             reply(None, chunk)

@@ -1,4 +1,4 @@
-"""Token resolution at a server that is out of service: like a client agent, it asks the leader."""
+"""Resolves ACL tokens for a server that is out of service, by asking the leader as a client agent would."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from pyconsul.server.consensus import Consensus
 
 
 async def query_leader(consensus: Consensus, secret: str) -> TokenRules:
-    """A leader that is out of service waits for its successor. Raises PyconsulError."""
+    """Asks the leader to resolve an ACL token. Raises PyconsulError.
+
+    If this out-of-service server is the leader itself, it waits for its successor.
+    """
 
     async def here() -> TokenRules:
         raise NotLeaderError

@@ -1,4 +1,4 @@
-"""Reads the catalog for a server's own anti-entropy: at the leader while the server cannot keep up.
+"""Reads the catalog for a server's own anti-entropy: locally, or from the leader while this server cannot keep up.
 
 The read at the leader uses the agent token.
 """
@@ -12,9 +12,10 @@ from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode, result_of
 
 
 async def read_own_or_leaders(own: ConsensusApi, leaders: ConsensusApi, forwards: Callable[[], bool]) -> ConsensusApi:
-    """Returns the one whose ``store`` is current. Raises PyconsulError.
+    """Reads locally or at the leader, and returns whichever of ``own`` and ``leaders`` then has a current ``store``.
 
-    A read that waits is begun again at the leader as soon as ``forwards()``: with a full disk, it would never succeed.
+    A pending local read is restarted at the leader as soon as ``forwards()`` is true, because with a full disk it would
+    never succeed. Raises PyconsulError.
     """
     unwatch = None
 

@@ -18,7 +18,7 @@ from pyconsul.server.tokens import policies_in
 from pyconsul.system.log import pairs
 
 TIMEOUT_SECONDS = 4.0
-"""Short, because a request waits for the reply."""
+"""The timeout of a token lookup in the primary datacenter. It is short because a client's request is waiting."""
 
 _UNKNOWN = TokenRules("", [])
 
@@ -26,9 +26,10 @@ log = logging.getLogger("agent.server.acl")
 
 
 class SecondaryResolver:
-    """A ``Resolver``. ``local`` resolves this datacenter's tokens; ``remote`` resolves through the primary.
+    """The ACL token resolver of a secondary datacenter.
 
-    ``all_local``: whether all tokens that are valid here are stored here.
+    It uses ``local`` while ``all_local()`` says that every token that is valid here is also stored here. Otherwise it
+    uses ``remote``, which asks the primary datacenter.
     """
 
     def __init__(self, local: Resolver, remote: RemoteResolver, all_local: Callable[[], bool]) -> None:
@@ -63,7 +64,7 @@ async def query_primary(primary: Primary, datacenter: str, secret: str) -> Token
     else:
         primary.resolves_tokens = True
         return rules
-    if primary.resolves_tokens:  # during an outage, each request may ask
+    if primary.resolves_tokens:  # Only the first failure is logged: in an outage, every request may get here.
         primary.resolves_tokens = False
         log.warning("The primary datacenter does not say what a token may do", extra=pairs(error=repr(failure)))
     raise RpcError(str(failure), sent=True) from failure

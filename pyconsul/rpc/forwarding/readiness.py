@@ -1,4 +1,6 @@
-"""Whether a client agent can serve reads and writes now: it asks the server to which it forwards requests."""
+"""Finds out whether a client agent is ready for reads and writes, by asking the server to which it forwards
+requests.
+"""
 
 from __future__ import annotations
 
@@ -16,24 +18,25 @@ from pyconsul.server.readiness import NO_LEADER, why_not_ready
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.tags import ServerInfo
 
-if TYPE_CHECKING:  # client agents do not load it
+if TYPE_CHECKING:  # Client agents do not load the server's modules.
     from pyconsul.server.consensus_server import ConsensusServer
 
 POLL_AFTER_SECONDS, SILENT_SECONDS_MAX = 0.2, 0.6
-"""If the reply is late, a poll tells whether the server is silent. Kubernetes gives a probe one second by default."""
+"""How late the server's reply may be before a health poll checks whether it responds at all, and that poll's timeout.
+Both are short, because Kubernetes gives a probe one second by default."""
 REPLY_SECONDS_MAX = 5.0
-"""For a server that is not silent: the links to it and to its leader may be long."""
+"""The timeout for a server that does respond to polls. The links to it and to its leader may have high latency."""
 
 NO_SERVERS = "This agent knows no server."
 NO_REPLY = "The server that this agent uses does not answer."
 SERVER_NOT_READY = "The server that this agent uses reports: "
 
 CLIENT_READY = Method[str, str]("client.ready", FORMAT_4, repeatable=True)
-"""Argument and result: as of ``why_not_ready``."""
+"""The method that checks a server's readiness. It takes a node name, and returns the result of ``why_not_ready``."""
 
 
 class ReadinessHandlers:
-    """Registers the RPC method on a server."""
+    """A server's RPC handler for the readiness checks of client agents."""
 
     def __init__(self, rpc: RpcServer, server: ConsensusServer) -> None:
         replies = ReplyTasks()
@@ -43,7 +46,10 @@ class ReadinessHandlers:
 
 
 async def ask_server(rpc: ClientRpc, node: str) -> str:
-    """As ``why_not_ready``."""
+    """Returns why this agent's current server cannot serve reads and writes, or an empty string if it can.
+
+    Unless ``node`` is empty, that node must also be alive in the catalog.
+    """
     server = rpc.servers.current
     if server is None:
         return NO_SERVERS
@@ -64,7 +70,10 @@ async def _stays_silent(rpc: ClientRpc, node: str) -> bool:
 
 
 async def _ask(rpc: ClientRpc, node: str, server: ServerInfo) -> str:
-    """A server of an older release only tells whether it knows a leader."""
+    """Sends the readiness request, and returns why the server is not ready, or an empty string.
+
+    A server of an older release only tells whether it knows a leader.
+    """
     try:
         async with asyncio.timeout(REPLY_SECONDS_MAX):
             if (server.format or FORMAT_1) >= CLIENT_READY.since:

@@ -12,7 +12,10 @@ from pyconsul.rpc.forwarding.http_messages import HTTP_END, HTTP_PIECE
 
 
 class ResponseBody(AsyncGenerator[bytes, None]):
-    """Fetches one chunk per read. If reading stops early, the request is cancelled on the server."""
+    """A streamed response body that fetches one chunk from the server per read.
+
+    If reading stops early, the request is cancelled on the server.
+    """
 
     def __init__(self, client: RpcClient, number: int) -> None:
         self._client = client
@@ -20,7 +23,7 @@ class ResponseBody(AsyncGenerator[bytes, None]):
         self._finished = False
         self._abandoned = ""
         self._fetch = 0
-        """The number of the last call for a chunk."""
+        """The sequence number of the latest RPC call that fetches a chunk."""
         client.fetching += 1
 
     @property
@@ -28,7 +31,10 @@ class ResponseBody(AsyncGenerator[bytes, None]):
         return not self._finished
 
     async def asend(self, value: None) -> bytes:
-        """Raises RpcError if the connection to the server is lost, or the body was abandoned."""
+        """Fetches the next chunk from the server.
+
+        Raises RpcError if the connection to the server is lost, or the body was abandoned.
+        """
         if self._abandoned:
             raise RpcError(self._abandoned, sent=True)
         if self._finished:
@@ -46,12 +52,12 @@ class ResponseBody(AsyncGenerator[bytes, None]):
         raise kind if value is None else value
 
     def hurry(self) -> None:
-        """Makes the server end an endless body."""
+        """Asks the server to finish a body that would otherwise never end, such as an event stream."""
         if not self._finished:
             send_end(self._client, self._number, True)
 
     def abandon(self, reason: str) -> None:
-        """Ends the body without the help of its server. The pending or next read raises RpcError with this reason."""
+        """Ends the body without waiting for its server. The pending or next read raises RpcError with this reason."""
         if not self._finished:
             self._abandoned = reason
             self._client.complete(self._fetch, RpcError(reason, sent=True), b"")
@@ -64,12 +70,16 @@ class ResponseBody(AsyncGenerator[bytes, None]):
             self._client.fetched()
 
     def __del__(self) -> None:
-        """Also releases a body that was never read."""
+        """Cancels an unfinished request on the server, even if its body was never read."""
         self.end()
 
 
 def send_end(client: RpcClient, number: int, hurry: bool) -> None:
-    """``client``: the one that sent the request. If its connection is closed, the server has dropped the request."""
+    """Tells the server to cancel a forwarded request or, with ``hurry``, to finish it now.
+
+    ``client`` must be the client that sent the request. If its connection is closed, the server has already dropped the
+    request.
+    """
     if client.is_open:
         client.call(HTTP_END, (number, hurry), _ignore_reply)
 

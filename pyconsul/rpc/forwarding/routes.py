@@ -75,7 +75,7 @@ class ForwardedResponse(Deferred):
         else:
             hurry = body.hurry if head.startswith(EVENT_STREAM_HEAD) else None
             streamed = StreamedResponse(result.status, head=head, info=info, pieces=body, size=result.size, hurry=hurry)
-            # The response to HEAD needs the length.
+            # The body is buffered for a HEAD request, whose response needs its length.
             self.follow(streamed if self._sends_body else in_task(buffered(streamed)))
 
 
@@ -114,7 +114,7 @@ class ForwardedEndpoint(Endpoint):
 
 
 class ViewedEndpoint(ForwardedEndpoint):
-    """The health of a service. Its blocking queries are served from views where possible."""
+    """The service health endpoint, whose blocking queries are served from materialized views where possible."""
 
     def __init__(self, endpoint: Endpoint, path: str, rpc: ClientRpc) -> None:
         super().__init__(endpoint, path, rpc)
@@ -130,7 +130,7 @@ class ViewedEndpoint(ForwardedEndpoint):
     def _forward_rest(
         self, caller: Caller, request: Request, query: Query, seconds: float | None, was_blocking: bool
     ) -> Answer:
-        if seconds is not None:  # of a repeated parameter, the first value counts
+        if seconds is not None:  # The new `wait` goes first, because the first value of a parameter wins.
             request = replace(request, target=request.target.replace(b"?", b"?wait=%dms&" % max(1, 1000 * seconds), 1))
         forwarded = forward_request(self._rpc, self, caller, request, query)
         if was_blocking:
@@ -156,7 +156,7 @@ def forward_request(
 
 
 def client_routes(routes: Iterable[Route], rpc: ClientRpc) -> list[Route]:
-    """The routes of a client agent."""
+    """Returns a client agent's routes, in which every endpoint that is not agent-local forwards to a server."""
 
     def at_client(endpoint: Endpoint, path: str) -> Endpoint:
         if endpoint.agent_local:

@@ -10,7 +10,7 @@ from pyconsul.system.clock import Random
 from pyconsul.system.retry import RetryPolicy
 
 ALL_FAILED_RETRY = RetryPolicy(0.5, jitter=0.5)
-"""After all servers of a list have failed."""
+"""The backoff after every known server has failed."""
 
 
 class ServerList:
@@ -35,7 +35,7 @@ class ServerList:
         return self._servers[0] if self._servers else None
 
     def newer_than(self, older: ServerInfo) -> ServerInfo | None:
-        """The first server that has a newer format."""
+        """Returns the first server that supports a newer data format than ``older``, or None."""
         return next((each for each in self._servers if (each.format or FORMAT_1) > (older.format or FORMAT_1)), None)
 
     def addresses(self) -> set[str]:
@@ -50,9 +50,9 @@ class ServerList:
         self._servers = kept + new
 
     def failed(self, address: str) -> None:
-        """Moves this server to the end.
+        """Moves a failed server to the end of the list.
 
-        Many requests fail together when a server dies; only the first one has an effect.
+        When a server dies, many requests report it together. Only the first report has an effect.
         """
         self._servers.sort(key=lambda server: server.rpc_address == address)
 

@@ -1,7 +1,8 @@
-"""Keeps a client agent on a healthy server. docs/design/server-health.md, "Client agents".
+"""Keeps a client agent connected to a healthy server.
 
-The agent polls the health of each server from which it awaits something. It leaves a sick one only for a better one,
-so that trouble at all servers moves nobody.
+The agent polls the health of each server at which it has pending requests or streams. It leaves an unhealthy server
+only for a better one, so a problem that affects all servers makes no agent switch. The design is in
+docs/design/server-health.md, "Client agents".
 """
 
 from __future__ import annotations
@@ -22,30 +23,36 @@ from pyconsul.system.log import pairs
 
 POLL_SECONDS = 0.4
 POLLS_PER_SERVER_MAX = 600
-"""Per second. In a larger cluster, each agent polls less often."""
+"""How many health polls a server should get per second at most. In a large cluster, each agent polls less often."""
 
 PATIENCE_SECONDS_MIN, PATIENCE_SECONDS_MAX = 1.0, 8.0
-"""How long a server may be silent. Leaving one for that doubles it, so that overload chases no agent in circles."""
+"""The bounds of a health poll's timeout. The timeout doubles each time the agent leaves an unresponsive server, so that
+agents do not keep switching between overloaded servers."""
 SETTLED_SECONDS = 60.0
-"""After this long without such a move, the patience is the minimum again."""
+"""The poll timeout returns to its minimum once the agent has not left an unresponsive server for this long."""
 
 CONFIRM_SECONDS = 0.2
-"""For one more poll before leaving: an election may just have ended, or this agent may have been the slow one."""
+"""The timeout of a last poll before leaving a server: an election may just have ended, or this agent may have been the
+slow one."""
 WRITE_SECONDS = 0.8
 """How long the writes in flight may still take at a server that was left because it is silent or has no leader."""
 ROUND_TRIPS = 3
-"""Both limits are at least so many round trips of the best other server, as measured just before."""
+"""CONFIRM_SECONDS and WRITE_SECONDS are raised to at least this many round trips to the best other server, as measured
+just before."""
 
 REBALANCE_SECONDS_MIN, REBALANCE_SECONDS_MAX = 120.0, 180.0
 
 
 def poll_seconds(agents: int, servers: int) -> float:
-    """The interval at which each agent of a datacenter polls its server's health."""
+    """Returns the interval at which each agent of a datacenter polls its server's health."""
     return max(POLL_SECONDS, agents / max(1, servers) / POLLS_PER_SERVER_MAX)
 
 
 class ServerMonitor:
-    """``node``: this agent's name. ``members()``: the number of agents in the datacenter."""
+    """A client agent's monitor, which polls the servers in use and switches away from unhealthy ones.
+
+    ``node`` is this agent's name. ``members`` returns the number of agents in the datacenter.
+    """
 
     def __init__(
         self, rpc: ClientRpc, node: str, members: Callable[[], int], random: Random, logger: logging.Logger
@@ -58,10 +65,15 @@ class ServerMonitor:
         self._patience = PATIENCE_SECONDS_MIN
         self._settled_from = 0.0
         self._left: set[str] = set()
-        """The servers that were left, and still have requests of this agent."""
+        """The addresses of the servers that this agent has switched away from, but where it still has pending
+        requests."""
 
     async def run(self) -> None:
-        """An agent without requests polls nothing. A poll that waits behind data does not delay those of others."""
+        """Polls the servers that are in use, until it is cancelled. An agent without requests polls none.
+
+        Each server is polled in its own task, so a poll that is queued behind other data does not delay the other
+        polls.
+        """
         async with asyncio.TaskGroup() as checks:
             await self._start_checks(checks)
 
@@ -111,7 +123,8 @@ class ServerMonitor:
         link_seconds = ROUND_TRIPS * (rpc.clock.monotonic() - began)
         if (sickness := await self._poll(server, max(CONFIRM_SECONDS, link_seconds), spare)) is None:
             return
-        if sickness is SILENT:  # one that has just answered may only be further away
+        # The first poll's result stands: a server that answered it may just be too far away for the shorter timeout.
+        if sickness is SILENT:
             sickness = suspected
         rpc.servers.prefer(better.rpc_address)
         if address not in self._left:
@@ -128,13 +141,17 @@ class ServerMonitor:
             if sickness is not SILENT:
                 await asyncio.sleep(write_seconds)
             still = await self._poll(server, write_seconds, spare)
-            if still is sickness is LEADERLESS:  # it can still complete its downloads
+            # The connection stays open, because a server without a leader can still finish sending its responses.
+            if still is sickness is LEADERLESS:
                 rpc.fail_writes(address, reason)
             elif still in (SILENT, UNREACHABLE):
                 rpc.pool.drop(address, reason)
 
     async def _first_better(self, sick: ServerInfo, sickness: Sickness) -> ServerInfo | None:
-        """Polls all others at once. Of those that reply together, the earliest in the list wins."""
+        """Polls all other servers concurrently, and returns the first that proves healthier than ``sick``, or None.
+
+        Of those that reply at the same time, the earliest in the server list wins.
+        """
         others = [each for each in self._rpc.servers if each.rpc_address != sick.rpc_address]
         polls = {asyncio.ensure_future(self._poll(each, self._patience)): each for each in others}
         try:

@@ -19,7 +19,7 @@ from pyconsul.telemetry.names import RPC_QUERY
 
 
 class ForwardedHttp:
-    """``serve`` handles a request for the HttpService."""
+    """The adapter through which ``HttpService`` passes forwarded requests to this server's HTTP application."""
 
     def __init__(self, app: App) -> None:
         self._app = app
@@ -28,12 +28,14 @@ class ForwardedHttp:
     def serve(
         self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: OnHttpAnswer
     ) -> ForwardedRequest:
-        given = b"" if call.method in READ_METHODS else call.body  # a blocking query would retain it
+        # The body of a read is dropped, because a blocking query would keep it in memory.
+        given = b"" if call.method in READ_METHODS else call.body
         peer = call.headers.get(CLIENT_HEADER, b"").decode("latin-1")
         request = Request(call.method, call.target, call.headers, given, call.announced, peer)
         request.stream = body
         app, header = self._app, call.headers.get(SETTINGS_HEADER)
-        settings = app.caller.settings if header is None else RequestSettings.decode(header)  # older agents send none
+        # Older agents do not send their settings, so this server's own settings apply.
+        settings = app.caller.settings if header is None else RequestSettings.decode(header)
         answer = app.handle_forwarded(request, Caller(app.api, time_slices, call.node, settings))
         if isinstance(request.subject, Read):
             self._queries.total += 1

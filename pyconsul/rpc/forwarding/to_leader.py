@@ -1,7 +1,8 @@
-"""A server that cannot keep up forwards requests to the leader, as a client agent would.
+"""Forwards requests to the leader, as a client agent would, while this server cannot keep up with the Raft log.
 
-It forwards whole requests, because the token must be resolved against fresh state, too. Requests that wait when the
-health changes are begun again at the right place. docs/design/server-health.md, "Forwarding".
+Whole requests are forwarded, because the ACL token must be resolved against fresh state, too. When the server's health
+changes, pending requests are restarted, locally or at the leader. The design is in docs/design/server-health.md,
+"Forwarding".
 """
 
 from __future__ import annotations
@@ -38,18 +39,20 @@ from pyconsul.server.tags import ServerInfo
 from pyconsul.system.time_slices import TimeSlices
 
 LEADER_FORMAT_MIN = FORMAT_4
-"""An older leader lacks routes, and would ignore the settings of this server."""
+"""The data format that a leader must support to be sent requests. An older leader lacks routes, and would ignore the
+settings of this server."""
 
 
 class Movable(Protocol):
     def reconsider(self) -> None:
-        """Moves the request, if it still waits and the server's health asks for that."""
+        """Restarts a pending request elsewhere, if a change of this server's health requires that."""
 
 
 class LeaderForwarder:
-    """Decides where a request is served. ``leader()``: the leader, if gossip knows it; it may be this server.
+    """The router that decides whether this server serves a request itself or forwards it to the leader.
 
-    ``rpc`` is used for the leader alone.
+    ``leader`` returns the leader, which may be this server, or None if gossip does not know it. ``rpc`` is used only to
+    reach the leader.
     """
 
     def __init__(
@@ -58,16 +61,17 @@ class LeaderForwarder:
         self.health = health
         self.rpc = rpc
         self.leader_address = ""
-        """Empty while there is no leader."""
+        """The leader's RPC address, or empty while there is no leader."""
         self.is_active = False
         """Whether reads that must be fresh go to the leader."""
         self.is_shedding = False
-        """Whether this server is a starved follower: refusing a call is cheaper than serving or forwarding it."""
+        """Whether this server is a follower that is starved of CPU time. It then refuses calls, which is cheaper than
+        serving or forwarding them."""
         self.waiting: dict[Movable, None] = {}
-        """The requests that can be begun again without harm."""
+        """The pending requests that can safely be restarted elsewhere."""
         self.on_leader_changed: Callable[[], None] = lambda: None
         self._plain_reads: deque[tuple[Deferred, Endpoint, Caller, Request, Query]] = deque()
-        """The latest reads of one key. An entry in ``waiting`` would make each of them a tenth slower."""
+        """The latest reads of a single key. Tracking them in ``waiting`` would make each a tenth slower."""
         self._leader = leader
         self._own_id = own_id
         self._was_cut_off = False
@@ -94,18 +98,20 @@ class LeaderForwarder:
             self._time_slices.later(partial(self._hedge, *self._plain_reads.popleft()))
 
     def _hedge(self, answer: Deferred, endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> None:
-        """Sends the read to the leader as well. The first response counts."""
+        """Sends a pending local read to the leader as well. Whichever response comes first is used."""
         if answer.is_awaited and self.route(endpoint, caller, request, query):
             answer.follow(self.forward(endpoint, caller, request, query))
 
     def forwards(self, mode: ReadMode) -> bool:
-        """Whether a request in this mode goes to the leader now. Writes count as default reads."""
+        """Returns whether a request in this consistency mode goes to the leader. Writes count as default reads."""
         return self.is_active and self.health.refusal(mode) is not None
 
     # HTTP
 
     def serve(self, endpoint: Endpoint, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
-        """``Endpoint.serve``, here or at the leader."""
+        """Serves an HTTP request like ``Endpoint.serve``, or forwards it to the leader if this server cannot keep
+        up.
+        """
         via = self.route(endpoint, caller, request, query) if self.is_active else ""
         answer = (
             self.forward(endpoint, caller, request, query) if via else endpoint.serve(caller, request, argument, query)
@@ -123,11 +129,12 @@ class LeaderForwarder:
         return _WaitingRequest(self, endpoint, caller, request, argument, query, answer, via)
 
     def route(self, endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> str:
-        """The leader's address if the request goes there; empty if it is served here."""
+        """Returns the leader's address if the request must be forwarded, or an empty string if it is served locally."""
         if _is_local(endpoint, caller, query):
             return ""
         is_stale = request.method in READ_METHODS and self._allows_own_state(query)
-        if is_stale and endpoint.forwarding.for_operators:  # asks for this server's view
+        # An operator's stale read asks for this particular server's state.
+        if is_stale and endpoint.forwarding.for_operators:
             return ""
         return self.leader_address if self.forwards(ReadMode.STALE if is_stale else ReadMode.DEFAULT) else ""
 
@@ -135,19 +142,23 @@ class LeaderForwarder:
         return forward_request(self.rpc, endpoint, caller, request, query)
 
     def _allows_own_state(self, query: Query) -> bool:
-        with suppress(DecodeError):  # the handler rejects it
+        with suppress(DecodeError):  # An invalid duration is left for the handler to reject.
             if "max_stale" in query and (bound_ns := parse_duration(query.get("max_stale"))) > 0:
                 return self.health.staleness_seconds * SECOND <= bound_ns
         return "stale" in query
 
 
 def _is_local(endpoint: Endpoint, caller: Caller, query: Query) -> bool:
-    """Whether the request needs no leader of this datacenter."""
+    """Returns whether a request can be handled without this datacenter's leader."""
     return not endpoint.forwarding.needs_leader or query.datacenter not in ("", caller.api.backend.datacenter)
 
 
 class _WaitingRequest(Deferred):
-    """A read, or a write that waits for its token to be resolved. ``via``: as ``LeaderForwarder.route`` returns it."""
+    """A pending HTTP request that can be restarted elsewhere when this server's health changes.
+
+    It is a read, or a write that still waits for its ACL token to be resolved. ``via`` is the leader's address if the
+    request was forwarded, and empty if it is served locally.
+    """
 
     __slots__ = ("_argument", "_began", "_caller", "_endpoint", "_forwarder", "_query", "_request", "_via")
 
@@ -178,7 +189,8 @@ class _WaitingRequest(Deferred):
         if self._request.method not in READ_METHODS and not answer.is_unstarted:
             return
         via = forwarder.route(*given, self._request, self._query)
-        # Begun again without a leader, a blocking query is held like any other read, and a stream is refused.
+        # A server that is cut off from the leader sees no changes, so its watchers are restarted. A blocking query then
+        # waits for a leader like any other read, and a stream is refused.
         is_watcher = answer.waits_for_news or asks_for_events(self._request)
         is_blind = forwarder.health.is_cut_off and is_watcher and not _is_local(*given, self._query)
         if via != self._via or is_blind:
@@ -200,7 +212,10 @@ class _WaitingRequest(Deferred):
 
 
 class ForwardingDnsBackend:
-    """Answers from ``local``, or lets the leader answer. ``node``, ``secret``: for questions that name none."""
+    """A DNS backend that answers from ``local``, or asks the leader while this server cannot keep up.
+
+    ``node`` and ``secret`` give the node name and the ACL token for forwarded lookups that have none.
+    """
 
     def __init__(self, local: DnsBackend, forwarder: LeaderForwarder, node: str, secret: Callable[[], str]) -> None:
         self._local = local

@@ -30,17 +30,19 @@ from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 
 CACHE_ENTRIES_MAX = 4096
 SECRET_MAX = 1024
-"""Real secrets have 36 characters."""
+"""The length of the longest token secret that is looked up. Real secrets have 36 characters."""
 RETRY = RetryPolicy(5.0)
 """The retry interval when no server has replied."""
 GRACE_SECONDS = 30.0
-"""For this long after that, requests with a cached token do not wait for the refresh either."""
+"""For how long after the retry interval a request may still use a cached token without waiting for its refresh."""
 RECHECK_SECONDS = 1.0
-"""Meanwhile, a request with a token that the down policy has denied waits this long to learn if the outage is over."""
+"""How long a request whose token the down policy has denied waits for a new lookup during the grace period, in case the
+outage is over."""
 REJECTED_INTERVAL_SECONDS = 0.5
-"""A token that the servers have rejected is looked up again this often: replication or a restore may bring it."""
+"""How often a token that the servers have rejected is looked up again. Replication or a restore may add it."""
 REJECTED_WAIT_SECONDS = 0.25
-"""Requests wait this long for such a lookup, and then get the cached rejection, so an outage hardly delays them."""
+"""How long a request waits for the new lookup of a rejected token before it gets the cached rejection. The wait is
+short, so that an outage hardly delays requests."""
 UNRESOLVED = "unknown"
 """The accessor ID of tokens that no server has resolved."""
 ANONYMOUS_ALLOWED = (
@@ -48,7 +50,7 @@ ANONYMOUS_ALLOWED = (
     'say. Up to 0.5.0 they were denied. acl.down_policy = "deny" denies them, but also tokens whose cache has expired'
 )
 KEEPING_CACHE = ("extend-cache", "async-cache")
-"""The down policies that go on using expired entries."""
+"""The ACL down policies that keep using expired cache entries."""
 
 log = logging.getLogger("agent")
 
@@ -56,9 +58,10 @@ OnTokenFetched = Callable[[PyconsulError | None], None]
 
 
 class TokenRules(msgspec.Struct, array_like=True):
-    """A token as a server resolved it. An empty accessor: not found. ``rules`` None: it may do everything.
+    """The result of resolving an ACL token on a server.
 
-    ``expires``: as in ``ResolvedToken``.
+    ``accessor`` is empty if the token was not found. ``rules`` is None if the token may do everything. ``expires`` is
+    in seconds since 1970, or 0 for never.
     """
 
     accessor: str
@@ -67,13 +70,14 @@ class TokenRules(msgspec.Struct, array_like=True):
 
 
 CLIENT_TOKEN = Method[str, TokenRules]("client.token", FORMAT_2, repeatable=True)
-"""Argument: a token secret."""
+"""The method that resolves an ACL token, given its secret."""
 
 
 class TokenHandlers:
-    """Registers the RPC method on a server.
+    """A server's RPC handler that resolves ACL tokens for client agents.
 
-    ``resolver`` None: ACLs are disabled and everything is allowed. Client agents may have enabled them already.
+    ``resolver`` is None if ACLs are disabled on this server. Client agents that have already enabled ACLs are then told
+    that every token may do everything.
     """
 
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
@@ -107,9 +111,9 @@ def _rules_of(resolved: ResolvedToken) -> TokenRules:
 class _CacheEntry(msgspec.Struct):
     """The cached result of a token's lookup, which expires at ``until``.
 
-    ``resolved`` None: the servers have rejected the token, as not found or with the message ``refusal``.
-    ``checked_at``: when the entry was stored, or when the latest lookup since then began.
-    ``grace_until``: until then, requests use the expired entry while it is refreshed.
+    ``resolved`` is None if the servers have rejected the token, as not found or with the message ``refusal``.
+    ``checked_at`` is when the entry was stored, or when the latest lookup since then began. Until ``grace_until``,
+    requests use the expired entry while it is refreshed.
     """
 
     resolved: ResolvedToken | None
@@ -155,7 +159,8 @@ class RemoteResolver:
         self._down_policy = down_policy
         self._default = default
         self._allows_anonymous = is_client_agent and default and down_policy in KEEPING_CACHE
-        """Without servers. That opens only the agent's own endpoints; at a server, it would open the data."""
+        """Whether requests without a token are allowed while no server replies. On a client agent that exposes only the
+        agent's own endpoints, but on a server it would expose the data."""
         self._cache: dict[str, _CacheEntry] = {}
         self._pending: dict[str, list[OnTokenFetched]] = {}
         self._tasks = Tasks(reported_as("resolving a token"))
@@ -171,13 +176,15 @@ class RemoteResolver:
         return resolved
 
     def prefetch(self, secret: str) -> Callable[[OnTokenFetched], None] | None:
-        """None if the cache suffices. Otherwise a function that fetches the token and calls back when ``resolve`` is
-        ready.
+        """Returns a function that fetches the token into the cache, or None if ``resolve`` can be called right away.
+
+        The function takes a callback, which it calls when ``resolve`` is ready.
         """
         if len(secret) > SECRET_MAX:
             return None  # no token is that long
         entry, now = self._cache.get(secret), self._clock.monotonic()
-        if entry is not None and entry.is_by_down_policy and self._down_policy != "allow":  # the servers may be back
+        # A result of the down policy is checked again, because the servers may be back.
+        if entry is not None and entry.is_by_down_policy and self._down_policy != "allow":
             self._misses.total += 1
             if now < entry.until + GRACE_SECONDS:
                 return partial(self._recheck, secret, RECHECK_SECONDS)
@@ -197,7 +204,7 @@ class RemoteResolver:
         return partial(self._refresh, secret)
 
     def _is_recheck_due(self, secret: str, rejection: _CacheEntry, now: float) -> bool:
-        """Whether a request waits briefly for a lookup before it gets a cached rejection."""
+        """Returns whether a request should wait briefly for a new lookup before it gets a cached rejection."""
         if now >= rejection.until and self._down_policy != "async-cache":
             return False  # the rejection has expired, so the request waits for the whole lookup
         age = now - rejection.checked_at
@@ -260,8 +267,9 @@ class RemoteResolver:
         self._cache[secret] = entry
 
     def _evict(self) -> None:
-        """Evicts invalid secrets, of which anybody can send any number. If there are none, evicts the oldest
-        entries.
+        """Makes room in the cache by evicting all invalid secrets or, if there are none, the oldest entries.
+
+        Invalid secrets go first, because anybody can send any number of them.
         """
         invalid = [secret for secret, entry in self._cache.items() if not entry.is_resolved]
         for secret in invalid or list(self._cache)[: CACHE_ENTRIES_MAX // 4]:
@@ -281,5 +289,5 @@ class RemoteResolver:
 
 
 async def fetch_rules(rpc: ClientRpc, secret: str) -> TokenRules:
-    """Raises PyconsulError."""
+    """Asks a server to resolve an ACL token. Raises PyconsulError."""
     return await await_server_call(rpc, CLIENT_TOKEN, secret)

@@ -1,4 +1,4 @@
-"""The RPC method by which one server has another measure its load."""
+"""The RPC method with which a server collects the load reports of other servers, for ``/v1/operator/top``."""
 
 from __future__ import annotations
 
@@ -19,14 +19,15 @@ from pyconsul.net.rpc_client import RpcClient
 from pyconsul.server.rpc_replies import ReplyTasks
 
 MEASURE = Method[tuple[str, TopOptions], str]("operator.top", FORMAT_5)
-"""Argument: token secret, options. Result: ``TopReport`` as JSON."""
+"""The method that measures a server's load. It takes a token secret and options, and returns a ``TopReport`` as
+JSON."""
 
 PATIENCE_SECONDS, PATIENCE_WITH_STATE_SECONDS = 3.0, 20.0
-"""How much longer than the measurement a server may take."""
+"""How long to wait for a server's report beyond the measurement period, without and with the state's sizes."""
 
 
 class TopHandlers:
-    """Registers the method on a server, and lets its API call it at others."""
+    """Both sides of the load measurement RPC: this server's handler, and the client with which its API asks others."""
 
     def __init__(self, rpc: RpcServer, dialer: Dialer, api: Api) -> None:
         self._dialer = dialer
@@ -39,7 +40,10 @@ class TopHandlers:
         api.measure_server = self._ask
 
     def _on_measure(self, connection: FrameConnection, argument: tuple[str, TopOptions], reply: Reply) -> None:
-        """A connection carries one measurement, which ends with it. The token authorizes it, whoever the peer is."""
+        """Starts a load measurement, which is cancelled if the connection closes or requests another one.
+
+        Only the ACL token authorizes the measurement, whoever the peer is.
+        """
         self._cancel(connection)
         self._running[connection] = self._replies.start(self._measure(*argument), reply)
 
@@ -53,6 +57,6 @@ class TopHandlers:
 
     async def _ask(self, address: str, secret: str, options: TopOptions) -> TopReport:
         seconds_max = options.seconds + (PATIENCE_WITH_STATE_SECONDS if options.with_state else PATIENCE_SECONDS)
-        # Not from the server's pool: an election closes those connections, and overload causes elections.
+        # The call gets its own connection: an election closes the pooled ones, and overload causes elections.
         with closing(RpcClient(address, self._dialer)) as client:
             return msgspec.json.decode(await client.invoke(MEASURE, (secret, options), seconds_max), type=TopReport)

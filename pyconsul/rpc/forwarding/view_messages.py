@@ -1,9 +1,11 @@
 """The messages with which a server keeps the materialized view of a client agent current (docs/design/clients.md).
 
+A *barrier* is a numbered request to confirm that the view is as fresh as a read at the server would be.
+
 | method | argument | replies |
 |---|---|---|
-| ``view.open`` | [id, node, ViewKey] | any number of ViewUpdate, then a failure. It is also barrier 1 |
-| ``view.barrier`` | [id, number of the barrier] | none; a later update confirms it |
+| ``view.open`` | [id, node, ViewKey] | any number of ViewUpdate, then a failure. The call also acts as barrier 1 |
+| ``view.barrier`` | [id, number of the barrier] | none; a later update confirms the barrier |
 | ``view.close`` | id | none |
 """
 
@@ -18,7 +20,7 @@ from pyconsul.server.backend import ReadMode
 VIEWED_PATH = "/v1/health/service/{service}"
 
 VIEWS_MAX = 4096
-"""Of one client agent."""
+"""The maximum number of materialized views per client agent."""
 VIEW_BYTES_MAX = 32 * 1024 * 1024
 
 UNSUITABLE = "unsuitable"
@@ -28,7 +30,10 @@ REPLACED = "replaced"
 
 
 class ViewKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What equal queries have in common. ``parameters``: those that select instances, as in the query string."""
+    """The identity of a materialized view: queries with the same key share a view.
+
+    ``parameters`` holds the query parameters that select instances, as they appear in the query string.
+    """
 
     service: bytes
     parameters: tuple[tuple[bytes, bytes], ...]
@@ -37,12 +42,13 @@ class ViewKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class ViewUpdate(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Changes of instances, and what a read at the server would have reported when they were sent.
+    """An update of a materialized view: the changed instances, and the query metadata at the time of sending.
 
-    - ``rows``: as in api/catalog/health_stream.py.
-    - ``index``: 0 while more rows must follow before the view may be read.
-    - ``barrier``: the view has all that a read must see which arrived with this barrier.
-    - ``default_query_seconds``, ``max_query_seconds``: the server's settings.
+    - ``rows`` holds the changes, encoded as in api/catalog/health_stream.py.
+    - ``index`` is 0 while more rows must follow before the view may be read.
+    - ``barrier`` is the latest confirmed barrier. The view has everything that a read would have had to see if it had
+      reached the server together with that barrier.
+    - ``default_query_seconds`` and ``max_query_seconds`` are the server's settings for blocking queries.
     """
 
     rows: bytes

@@ -1,12 +1,13 @@
-"""Serves blocking queries of a service's health from a client agent's views (docs/design/clients.md).
+"""Serves blocking queries of a service's health from a client agent's materialized views (docs/design/clients.md).
 
-A query is answered only by an update that arrives after it. So each response has the server's index and headers, and
-follows the server's check of the token. Whatever a view cannot do as a server would is forwarded.
+A query is answered only by an update that arrives after the query. So each response has the server's index and headers,
+and follows the server's check of the ACL token. A query that a view cannot answer exactly as a server would is
+forwarded.
 
-A query needs a barrier:
+A *barrier* asks the server to confirm that the view is as fresh as a read there would be. A query needs one:
 
 - on arrival, if it is a default or ``consistent`` read. The barrier is usually confirmed long before the next change.
-- on arrival, if it has ``max_stale``. It is forwarded if an update is older than that bound.
+- on arrival, if it has ``max_stale``. The query is forwarded if an update is older than that bound.
 - if it is ``stale``, only when the view is already ahead of its ``index``.
 - in every mode, when its ``wait`` is over.
 
@@ -33,14 +34,18 @@ from pyconsul.rpc.forwarding.views import HealthView, HealthViews
 from pyconsul.server.backend import ReadMode
 
 SELECTORS = frozenset((b"tag", b"node-meta", b"passing", b"dc"))
-"""A query with any other parameter that selects data is forwarded."""
+"""The filtering parameters that views support. A query that selects data by any other is forwarded to a server."""
 
 ForwardRest = Callable[[float | None, bool], Answer]
-"""Forwards the query. Takes the seconds that remain of its wait, if they are known, and whether it was blocking."""
+"""A function that forwards the query to a server. It takes the remaining wait time in seconds, if known, and whether
+the query had begun to block."""
 
 
 def query_view(views: HealthViews, call: Call, forward: ForwardRest) -> Deferred | None:
-    """None if no view serves the request. That includes invalid ones, whose errors the server knows."""
+    """Serves a blocking query from a materialized view. Returns the pending response, or None if no view can serve it.
+
+    Invalid requests also give None, so that they are forwarded and get the server's error.
+    """
     query, api = call.query, call.api
     if not call.argument or not api.config.use_streaming_backend or query.cached or SUBSCRIBE in call.headers:
         return None
@@ -60,7 +65,7 @@ def query_view(views: HealthViews, call: Call, forward: ForwardRest) -> Deferred
 
 
 class ViewQuery(Deferred):
-    """A blocking query that waits at a view."""
+    """A blocking query that waits for an update of a materialized view."""
 
     __slots__ = (
         "_barrier", "_began", "_call", "_due", "_forward", "_is_blocking", "_is_over", "_is_waiting", "_max_stale_ms",
@@ -68,7 +73,7 @@ class ViewQuery(Deferred):
     )  # fmt: skip
     _view: HealthView
     _barrier: int
-    """No update with a lower barrier answers it."""
+    """The number of the read barrier that an update must confirm before it may answer this query."""
 
     def __init__(self, views: HealthViews, call: Call, forward: ForwardRest) -> None:
         super().__init__()
@@ -80,7 +85,7 @@ class ViewQuery(Deferred):
         self._is_waiting, self._is_blocking, self._is_over = True, False, False
 
     def attach(self, key: ViewKey) -> bool:
-        """Waits at the view with this key, which is opened if necessary. Returns whether there is one."""
+        """Starts watching the view with this key, opening it if necessary. Returns False if it cannot be opened."""
         found = self._views.find(key)
         view = found or self._views.open(key, self._call.caller.node)
         if view is None:
@@ -114,7 +119,10 @@ class ViewQuery(Deferred):
         self._due = api.timeouts.start(self._began + self._wait_seconds - api.clock.monotonic(), self._expire)
 
     def _expire(self) -> None:
-        """The view may have been silent because its server is cut off, so the response needs a new update."""
+        """Ends the query's wait by requesting one more update from the server, which will answer the query.
+
+        The current rows are not enough: the view may have had no updates only because its server is cut off.
+        """
         if self._is_waiting and not self._is_over:
             self._is_over, self._barrier = True, self._view.next_barrier()
 

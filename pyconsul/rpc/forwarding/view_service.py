@@ -59,7 +59,7 @@ class _SelectedInstances(HealthSubject, frozen=True):
 
     @classmethod
     def of(cls, key: ViewKey) -> _SelectedInstances:
-        """Raises CallerError."""
+        """Parses the filters in a view's key. Raises CallerError if they are invalid."""
         query = Query(list(key.parameters))
         node_meta = frozenset(node_meta_filter(query).items())
         return cls(key.service, tags=tag_filter(query), node_meta=node_meta, passing=only_passing(query))
@@ -69,7 +69,11 @@ class _SelectedInstances(HealthSubject, frozen=True):
         return True if scope is True and not any(selection) else (scope, *selection)
 
     def visible(self, acl_filter: AclFilter, item: Health) -> Health | None:
-        """A view cannot tell when ``X-Consul-Results-Filtered-By-ACLs`` ends, so the ACL filter may remove nothing."""
+        """Returns the instance if it matches the view's filters, and otherwise None.
+
+        Raises UnsuitableQueryError if ACLs hide any part of it, because a view could not tell when to stop sending
+        ``X-Consul-Results-Filtered-By-ACLs``.
+        """
         if HealthSubject.visible(self, acl_filter, item) is not item:
             raise UnsuitableQueryError("the token may not read all of the service")
         if self.passing and any(check.status != PASSING for check in item.checks):
@@ -97,7 +101,7 @@ class _UpdateSink:
 
 
 class ViewSubscription(ItemSubscription):
-    """Sends an update whenever the view's rows, its index or its barrier have changed."""
+    """The server side of a materialized view, which sends an update when its rows, index or read barrier change."""
 
     __slots__ = ("_barrier", "_sent", "_sink")
 
@@ -109,9 +113,10 @@ class ViewSubscription(ItemSubscription):
         """The index and the barrier of the last update."""
 
     def barrier(self, number: int) -> None:
-        """Confirms the barrier once the state is as fresh as a read that arrives now needs it.
+        """Confirms a read barrier as soon as this server's state is fresh enough for a read that arrives now.
 
-        Where such a read would be held, the subscription ends instead: the query is then forwarded, and held only once.
+        If such a read would have to wait for a leader, the subscription ends instead. The client agent then forwards
+        the query, so that it waits for a leader only once.
         """
         api, mode = self._publisher.api, self._subscriber.mode
         api.meter.count_request(self.label, 0)
@@ -138,7 +143,8 @@ class ViewSubscription(ItemSubscription):
         super()._deliver()
         if sink.connection.is_behind:
             if not was_stalled:
-                sink.time_slices.later(self.drained)  # they are paused until the agent has read
+                # Time slices are paused until the agent has read its backlog, so `drained` runs only then.
+                sink.time_slices.later(self.drained)
             return
         index = 0 if self._opening is not None or self._is_behind() else self._topic.source.index()
         if not sink.rows and (not index or (index, self._barrier) == self._sent):
@@ -155,7 +161,10 @@ class ViewSubscription(ItemSubscription):
 
 
 class ViewService:
-    """Handles the methods of view_messages.py. ``time_slices``: the parent of all connections' time slices."""
+    """A server's RPC handlers for the materialized views of client agents (view_messages.py).
+
+    Each connection gets its share of the event loop from ``time_slices``.
+    """
 
     def __init__(self, rpc: RpcServer, publisher: Publisher, time_slices: TimeSlices) -> None:
         self._publisher = publisher
@@ -168,7 +177,7 @@ class ViewService:
 
     def _on_open(self, connection: FrameConnection, argument: tuple[int, str, ViewKey], reply: Reply) -> None:
         number, node, key = argument
-        if connection.closed:  # by the reply to an earlier frame
+        if connection.closed:  # Replying to an earlier frame may have closed the connection.
             return
         views, secret = self._open.setdefault(connection, {}), to_text(key.secret)
         try:

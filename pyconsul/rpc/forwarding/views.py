@@ -32,22 +32,23 @@ from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs
 
 BYTES_MAX = 64 * 1024 * 1024
-"""For the rows of all views together."""
+"""The size limit for the rows of all materialized views together."""
 KEY_BYTES_MAX = 2048
-"""Keys outlive their requests, whose headers may be far larger."""
+"""The size limit of a view's key. A key stays in memory after its request, whose headers may be far larger."""
 
 IDLE_SECONDS = 30.0
-"""A view that had no query for one whole such interval is closed."""
+"""The interval of the idle check, which closes a view that has had no query since the previous check."""
 LIFETIME_SECONDS_MIN, LIFETIME_SECONDS_MAX = 300.0, 600.0
-"""An older view takes no further queries, so that they follow the agent when it rebalances."""
+"""The range of a view's random lifetime. After that, new queries open a new view, so that they move to another server
+when the agent rebalances."""
 UNSUITABLE_SECONDS = 60.0
-"""How long queries are forwarded without another attempt, if no view could serve them."""
+"""For how long queries are forwarded without trying a view again, after a view has proved unable to serve them."""
 
 log = logging.getLogger("agent.client")
 
 
 class HealthViews:
-    """All views of a client agent. ``count``: how many are open. ``size``: the bytes of their rows."""
+    """All materialized views of a client agent. ``count`` is their number, and ``size`` the bytes of their rows."""
 
     def __init__(self, rpc: ClientRpc) -> None:
         self.rpc = rpc
@@ -56,12 +57,15 @@ class HealthViews:
         self._unsuitable_until: dict[ViewKey, float] = {}
 
     def find(self, key: ViewKey) -> HealthView | None:
-        """The open view for further queries with this key, if there is one."""
+        """Returns the open view with this key, or None if there is none or it is too old for new queries."""
         view = self._current.get(key)
         return view if view is not None and self.rpc.clock.monotonic() < view.retires_at else None
 
     def open(self, key: ViewKey, node: str) -> HealthView | None:
-        """None if the query is to be forwarded. ``node``: this agent's."""
+        """Opens a view at the current server. Returns None if the query has to be forwarded instead.
+
+        ``node`` is this agent's name.
+        """
         server, until = self.rpc.servers.current, self._unsuitable_until.get(key)
         if server is None or (until is not None and self.rpc.clock.monotonic() < until):
             return None
@@ -86,10 +90,10 @@ class HealthViews:
 
 
 class HealthView:
-    """One subscription, and the instances that it has brought.
+    """A materialized view: one subscription at a server, and the service instances received through it.
 
-    - ``update``: the last one, if the rows are complete with it; otherwise None.
-    - ``was_replaced``: it has ended because the server's state was replaced.
+    ``update`` is the latest update, or None while the rows are incomplete. ``was_replaced`` is set if the view has
+    ended because the server's state was replaced.
     """
 
     def __init__(self, views: HealthViews, key: ViewKey, node: str, address: str) -> None:
@@ -111,11 +115,11 @@ class HealthView:
 
     @property
     def has_worked(self) -> bool:
-        """Whether its server has confirmed a barrier."""
+        """Whether the view has ever been up to date, which the server shows by confirming a read barrier."""
         return self._barrier_confirmed > 0
 
     def watch(self, wake: Callable[[], None]) -> None:
-        """Calls ``wake`` after each complete update, and at the end."""
+        """Registers ``wake`` to be called after each complete update, and when the view ends."""
         self._watchers[wake] = None
 
     def unwatch(self, wake: Callable[[], None]) -> None:
@@ -123,7 +127,10 @@ class HealthView:
         self._was_used = True
 
     def next_barrier(self) -> int:
-        """The number of a barrier that is sent now or later. One is in flight at a time; queries share the next."""
+        """Requests a read barrier, by which the server confirms that the view is fresh, and returns its number.
+
+        Only one barrier is in flight at a time. The queries that arrive meanwhile share the next one.
+        """
         self._barrier_wanted = self._barrier_sent + 1
         self._send_barrier()
         return self._barrier_wanted
@@ -143,7 +150,8 @@ class HealthView:
             self.was_replaced = failure.kind == REPLACED
             self._end(failure.text, is_unsuitable=failure.kind in (UNSUITABLE, UNKNOWN, DENIED))
         else:
-            self._client.waiting[self._call] = self._on_reply  # further replies follow
+            # The callback is registered again, because each update is another reply to the same call.
+            self._client.waiting[self._call] = self._on_reply
             try:
                 self._apply(VIEW_OPEN.read_result(result))
             except DecodeError as error:
@@ -175,7 +183,7 @@ class HealthView:
             self.abandon("it is not used any more")
 
     def abandon(self, reason: str, *, is_unsuitable: bool = False) -> None:
-        """Ends the view from this side."""
+        """Closes the view and notifies the server, without waiting for a reply."""
         if self.is_open:
             self._client.notify(VIEW_CLOSE, self._id)
             self._client.forget(self._call)
