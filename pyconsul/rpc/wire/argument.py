@@ -10,7 +10,10 @@ T = TypeVar("T")
 
 
 class Argument:
-    """Each method raises DecodeError for a value of another type."""
+    """The argument of an RPC call, with typed accessors for its fields.
+
+    Each accessor returns the zero value for a missing field, and raises DecodeError for a value of the wrong type.
+    """
 
     __slots__ = ("fields",)
 
@@ -23,18 +26,18 @@ class Argument:
         return self.text("Token") or self.part("WriteRequest").text("Token")
 
     def with_token(self, secret: str) -> dict[str, Any]:
-        """Its fields, with another secret in each place that ``token`` reads."""
+        """Returns a copy of the fields with the ACL token replaced by ``secret``, also in a nested ``WriteRequest``."""
         nested = self.part("WriteRequest").fields
         return {**self.fields, "Token": secret, **({"WriteRequest": {**nested, "Token": secret}} if nested else {})}
 
     def text(self, name: str) -> str:
         value = self.fields.get(name)
-        if type(value) is str:  # most are
+        if type(value) is str:  # This is the fast path for the usual case.
             return value
         return _typed(self.fields.get(name), str, name, "")
 
     def data(self, name: str) -> bytes:
-        """A string as the bytes that were sent."""
+        """Returns a string field as the raw bytes that were sent."""
         value = self.text(name)
         return value.encode("utf-8", "surrogateescape") if value else b""
 
@@ -56,7 +59,7 @@ class Argument:
         return [_typed(item, str, name, "") for item in _typed(self.fields.get(name), list, name, [])]
 
     def pairs(self, name: str) -> list[tuple[str, str]]:
-        """The items of a map of strings."""
+        """Returns the key-value pairs of a field that is a map of strings."""
         found = _typed(self.fields.get(name), dict, name, {})
         return [(_typed(key, str, name, ""), _typed(item, str, name, "")) for key, item in found.items()]
 

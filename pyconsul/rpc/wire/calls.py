@@ -14,28 +14,28 @@ import msgpack
 from pyconsul.errors import DecodeError
 
 VALUES_MAX = 200_000
-"""The limit of values per call: decoded, they take far more memory than as bytes. It is high because Consul's servers
-request all new tokens of another datacenter at once.
-"""
+"""The maximum number of MessagePack values in a call, which take far more memory decoded than encoded. It is high
+because Consul's servers request all new tokens of another datacenter at once."""
 SMALL_BYTES = 2048
 """Input up to this size is decoded without counting its values first."""
 
 
 class RpcCall(NamedTuple):
-    """``argument``: its strings are decoded with ``surrogateescape``, since they may be binary."""
+    """A decoded RPC call. The strings in ``argument`` are decoded with ``surrogateescape``, as they may be binary."""
 
     method: str
     number: int
     argument: Any
     size: int = 0
-    """In bytes, as it was received."""
+    """The size of the encoded call, in bytes."""
 
 
 def _size_tables() -> tuple[list[int], list[int], dict[int, tuple[int, int, int]]]:
-    """Tables by the first byte of a value: its size, and how many values it contains.
+    """Builds three lookup tables for scanning MessagePack, each indexed by the first byte of a value.
 
-    The third is for types with a length prefix: the prefix's width, the bytes to add, and the values per counted item
-    (0: the prefix counts bytes).
+    The first gives the value's size, and the second the number of values nested in it. The third covers types with a
+    length prefix: it gives the width of the prefix, the extra bytes to add, and the values per counted item (0 if the
+    prefix counts bytes).
     """
     sizes, inner = [1] * 256, [0] * 256
     for count in range(16):
@@ -59,12 +59,12 @@ _SIZES, _INNER, _PREFIXED = _size_tables()
 
 
 def as_bytes(text: str) -> bytes:
-    """The original bytes of a string in a call."""
+    """Returns the original bytes of a string that was decoded from an RPC message."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def as_wire_string(data: bytes) -> str:
-    """The string that represents these bytes in a call."""
+    """Returns the string that is encoded as exactly these bytes in an RPC message."""
     return data.decode("utf-8", "surrogateescape")
 
 
@@ -84,9 +84,10 @@ _unpack = partial(msgpack.unpackb, raw=False, unicode_errors="surrogateescape", 
 
 
 class ValueReader:
-    """An incremental decoder: ``feed`` it bytes, and ``take`` the next ``count`` values once it ``is_complete``.
+    """An incremental MessagePack decoder with size limits.
 
-    ``waiting_bytes``: buffered and not taken yet. No value is decoded before all of it has arrived.
+    ``feed`` it bytes, and ``take`` the next ``count`` values once it ``is_complete``. No value is decoded before all of
+    it has arrived. ``waiting_bytes`` counts the bytes that are buffered and not yet taken.
     """
 
     VALUES_MAX = VALUES_MAX
@@ -95,7 +96,7 @@ class ValueReader:
         self._bytes_max = bytes_max
         self._count = count
         self._list_head = pack_list_head(count)
-        """Makes one value of them."""
+        """An array header that is put before the ``count`` values, so that they can be decoded in one step."""
         self._data = bytearray()
         self._reset()
 
@@ -106,7 +107,7 @@ class ValueReader:
         """The offset after the last scanned value, which may not have arrived completely."""
         self._missing = 1
         self._values = 0
-        """How many were scanned. Only while it is 0 does the buffer surely begin with the first value."""
+        """The number of values scanned so far. Only while it is 0 is the buffer sure to begin with the first value."""
         self._ends: list[int] = []
 
     @property
@@ -117,9 +118,9 @@ class ValueReader:
         self._data += data
 
     def is_complete(self) -> bool:
-        """Raises DecodeError for values that are too large.
+        """Returns whether the next ``count`` values have fully arrived. Raises DecodeError if they exceed the limits.
 
-        The scan resumes where it stopped, so a value in many chunks costs no more than in one.
+        The scan resumes where it stopped, so a value costs no more to scan in many chunks than in one.
         """
         if self._decoded or (not self._values and self._decode_small()):
             return True
@@ -131,18 +132,23 @@ class ValueReader:
         return True
 
     def take(self) -> list[Any]:
-        """Raises DecodeError for malformed values."""
+        """Removes the next ``count`` values from the buffer and decodes them. Raises DecodeError if they are
+        malformed.
+        """
         data, ends = self._data, self._ends
         try:
             return self._decoded or [_unpack(data[begin:end]) for begin, end in zip([0, *ends], ends, strict=False)]
-        except (ValueError, TypeError, msgpack.UnpackException) as error:  # TypeError: a map as a key
+        except (ValueError, TypeError, msgpack.UnpackException) as error:  # A map as a key raises TypeError.
             raise DecodeError(f"unreadable call: {error!r}") from error
         finally:
             del data[: ends[-1]]
             self._reset()
 
     def _decode_small(self) -> bool:
-        """Decodes all values at once if the input is small and complete. It cannot have more values than bytes."""
+        """Decodes all values at once if the input is small and complete. Returns whether it did so.
+
+        Small input needs no scan, because it cannot hold more values than bytes.
+        """
         size = len(self._data)
         if size > SMALL_BYTES or size > self._bytes_max:
             return False
@@ -151,13 +157,13 @@ class ValueReader:
         except msgpack.ExtraData as more:
             self._decoded = more.unpacked
             size -= len(more.extra)
-        except (ValueError, TypeError, msgpack.UnpackException):  # incomplete or malformed
+        except (ValueError, TypeError, msgpack.UnpackException):  # The input is incomplete or malformed.
             return False
         self._ends = [size]
         return True
 
     def rest(self) -> bytes:
-        """The bytes after the values that were taken."""
+        """Returns the buffered bytes that follow the values already taken."""
         return bytes(self._data)
 
     def _find_end(self) -> bool:
@@ -185,13 +191,13 @@ class ValueReader:
 
 
 class CallReader(ValueReader):
-    """Reads one call after the other."""
+    """An incremental decoder for a sequence of RPC calls, each a header followed by an argument."""
 
     def __init__(self, bytes_max: int) -> None:
         super().__init__(bytes_max, 2)
 
     def next(self) -> RpcCall:
-        """Raises DecodeError for a malformed call."""
+        """Returns the next call, once ``is_complete`` is true. Raises DecodeError if the call is malformed."""
         before = self.waiting_bytes
         head, argument = self.take()
         method, number = (head.get("ServiceMethod"), head.get("Seq")) if isinstance(head, dict) else (None, None)
@@ -202,7 +208,7 @@ class CallReader(ValueReader):
 
 _packer = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateescape")
 EMPTY_RESULT = b"\x80"
-"""The result of a call that failed, or has none."""
+"""An empty MessagePack map, which is sent as the result of a call that failed or returns nothing."""
 
 
 def pack(value: Any) -> bytes:
@@ -211,17 +217,17 @@ def pack(value: Any) -> bytes:
 
 
 def pack_list_head(size: int) -> bytes:
-    """The header of an array of ``size`` values."""
+    """Returns the MessagePack header of an array of ``size`` values."""
     head: bytes = _packer.pack_array_header(size)
     return head
 
 
 def pack_map_head(size: int) -> bytes:
-    """The header of a map of ``size`` pairs."""
+    """Returns the MessagePack header of a map of ``size`` pairs."""
     head: bytes = _packer.pack_map_header(size)
     return head
 
 
 def encode_reply(call: RpcCall, result: bytes, error: str = "") -> bytes:
-    """``result``: already packed."""
+    """Encodes the reply to a call: its header, followed by ``result``, which must already be MessagePack."""
     return pack({"ServiceMethod": call.method, "Seq": call.number, "Error": error}) + result

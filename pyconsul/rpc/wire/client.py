@@ -21,17 +21,18 @@ from pyconsul.system.failures import INTERNAL, call_each
 MULTIPLEXED = b"\x04"
 REPLY_BYTES_MAX = 64 * 1024 * 1024
 REPLICATED_LISTS, REPLICATED_FACTOR = ("ACL.TokenList", "ACL.PolicyList", "ACL.RoleList"), 3
-"""These replies may be so many times as large: replication cannot ask for less at a time."""
+"""The methods whose replies get higher size limits, and by what factor. ACL replication cannot fetch them in parts."""
 INITIAL_BUFFER_BYTES = 4096
-"""The initial buffer of each call, held while it waits, too."""
+"""The initial size of each call's reply buffer, which is allocated for as long as the call waits."""
 
 KEEPALIVE_SECONDS = 1.0
-"""A server gets a ping after one such interval without a byte from it."""
+"""The keepalive interval. A server that has sent nothing for a whole interval is pinged."""
 SILENT_INTERVALS, SILENT_INTERVALS_MAX = 3, 30
-"""After so many it counts as silent, and loses the connection. Only that ends the writes in flight."""
+"""After how many keepalive intervals without data a server counts as unresponsive, and after how many its connection is
+closed. The writes in flight fail only when it is closed."""
 
 OnCallResult = Callable[[Any], None]
-"""Takes the result, or a PyconsulError. Called once, never before ``call`` returns."""
+"""A callback that takes the result or a PyconsulError. It is called once, never before ``call`` returns."""
 
 
 class _SizeScanner(ValueReader):
@@ -39,14 +40,14 @@ class _SizeScanner(ValueReader):
 
     VALUES_MAX = 5_000_000
     factor = 1
-    """Of both limits."""
+    """The multiplier for the limits on a reply's bytes and on its number of values."""
 
     def widen(self) -> None:
         self.factor = REPLICATED_FACTOR
         self.VALUES_MAX = type(self).VALUES_MAX * self.factor
 
     def scan(self, chunk: bytes) -> bool:
-        """Whether the reply is complete. Raises DecodeError."""
+        """Scans the next chunk, and returns whether the reply is complete. Raises DecodeError if it is too large."""
         self.feed(chunk)
         complete = self.is_complete()
         seen = min(self._at, len(self._data))
@@ -77,7 +78,7 @@ class _PartialReply:
         )  # fmt: skip
 
     def feed(self, chunk: bytes) -> bool:
-        """Whether it is complete. Raises DecodeError."""
+        """Decodes the next chunk, and returns whether the reply is complete. Raises DecodeError."""
         self._received += len(chunk)
         if self._received > REPLY_BYTES_MAX * self._sizes.factor:
             raise _too_large(self._sizes.factor)
@@ -103,10 +104,11 @@ class _PartialReply:
 
 
 class ConsulRpcClient:
-    """This agent's calls to one server. Dials when there is no connection, or when that has no room for a stream.
+    """A client that calls Consul's RPC methods on one server.
 
-    ``server_name``: the name that its certificate must have, if hostnames are verified. ``on_silence``: called
-    again and again while the server does not even answer pings.
+    It dials when it has no connection, or when the current one has no room for another stream. ``server_name`` is the
+    name that the server's certificate must have, if hostnames are verified. ``on_silence`` is called repeatedly while
+    the server does not even answer pings.
     """
 
     def __init__(
@@ -119,7 +121,7 @@ class ConsulRpcClient:
         self.grpc = GrpcClient(address, dialer, server_name)
         self._connection: ClientConnection | None = None
         self._exhausted: list[ClientConnection] = []
-        """Earlier connections, until their calls are complete."""
+        """Earlier connections that had no room for more streams. Each stays open until its calls are complete."""
         self._dialling: asyncio.Task[None] | None = None
         self._queued: dict[int, tuple[bytes, OnCallResult]] = {}
         """Calls to send once connected."""
@@ -127,7 +129,7 @@ class ConsulRpcClient:
         self._finishing = False
 
     def call(self, method: str, argument: dict[str, Any] | str, done: OnCallResult) -> int:
-        """Returns the number of the call, for ``forget``."""
+        """Starts a call whose result goes to ``done``. Returns the call's number, with which ``forget`` cancels it."""
         self._number += 1
         data = pack({"ServiceMethod": method, "Seq": self._number}) + pack(argument)
         self._send(self._number, data, done)
@@ -173,7 +175,7 @@ class ConsulRpcClient:
         self._close_if_finished()
 
     def finish(self) -> None:
-        """Closes as soon as all calls are complete."""
+        """Closes the client as soon as all pending calls are complete."""
         self._finishing = True
         self._close_if_finished()
 
@@ -233,10 +235,13 @@ class ClientConnection(OutboundProtocol):
         self._keepalive = self._loop.call_later(KEEPALIVE_SECONDS, self._keep_alive)
 
     def _keep_alive(self) -> None:
-        """Finds a server that hangs. TCP does not: its kernel goes on acknowledging."""
+        """Pings a quiet server, and reports and finally disconnects one that does not answer.
+
+        TCP cannot detect a server that hangs, because the server's kernel keeps acknowledging.
+        """
         if self.is_silent:
             self._on_silence()
-        if self.closed:  # its last call has moved
+        if self.closed:  # The callback may have moved the last call elsewhere, which can close the connection.
             return
         if self._silent_intervals >= SILENT_INTERVALS_MAX:
             self.close("keepalive timeout")
@@ -333,7 +338,7 @@ class ClientConnection(OutboundProtocol):
             data = self._session.to_send()
             if data:
                 self._transport.write(data)
-        except Exception:  # a part of the byte stream may be lost
+        except Exception:  # Some outgoing bytes may be lost, so the connection cannot go on.
             self.close(INTERNAL)
             raise
 

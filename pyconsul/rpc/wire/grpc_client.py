@@ -20,14 +20,17 @@ if TYPE_CHECKING:
     from h2.events import Event
 
 STREAMS_MAX = 1024
-"""Per connection. h2 iterates over all streams whenever it opens one."""
+"""The maximum number of streams per connection. The h2 library iterates over all streams whenever it opens one."""
 STREAM_ID_MAX = 2**31 - 1
 REQUEST_BYTES_MAX = 16_384
-"""One HTTP/2 frame of the size that every server accepts."""
+"""The size limit of a request, which must fit into one HTTP/2 frame of the size that every server accepts."""
 
 
 class GrpcClient:
-    """``server_name``: the name that the server's certificate must have, if hostnames are verified."""
+    """A client that calls the streaming gRPC methods of one server.
+
+    ``server_name`` is the name that the server's certificate must have, if hostnames are verified.
+    """
 
     def __init__(self, address: str, dialer: Dialer, server_name: str = "") -> None:
         self._address = address
@@ -36,10 +39,10 @@ class GrpcClient:
         self._connections: list[_Connection] = []
 
     async def stream(self, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
-        """The framed messages of the reply, in chunks as they arrive. A slow consumer applies backpressure to the
-        server.
+        """Calls a streaming method, and yields the framed response messages in chunks as they arrive.
 
-        Raises GrpcStatusError with the server's status unless that is OK, RpcError if the connection fails.
+        A slow consumer applies backpressure to the server. Raises GrpcStatusError if the server ends the stream with a
+        status other than OK, and RpcError if the connection fails.
         """
         data = framed(request)
         if len(data) > REQUEST_BYTES_MAX:
@@ -77,7 +80,10 @@ class GrpcClient:
 
 
 class _Stream:
-    """``data``: received and not consumed yet. ``size``: how much of the window it has used."""
+    """The receive buffer of one gRPC stream.
+
+    ``data`` has been received but not yet consumed. ``size`` is how much of the flow-control window that data uses.
+    """
 
     __slots__ = ("arrived", "data", "error", "size")
 
@@ -89,7 +95,10 @@ class _Stream:
 
 
 class _Connection(OutboundProtocol):
-    """Accepts streams while it is still dialling, and closes after the last one. ``streams``: the open ones."""
+    """An HTTP/2 client connection, whose open streams are in ``streams``.
+
+    Streams can be opened while it is still dialling. It closes when its last stream ends.
+    """
 
     def __init__(self, address: str, dialer: Dialer, server_name: str) -> None:
         self.streams: dict[int, _Stream] = {}
@@ -112,7 +121,7 @@ class _Connection(OutboundProtocol):
         return self._closed
 
     def has_room(self, size: int) -> bool:
-        """Whether another stream fits, with a request of this size."""
+        """Returns whether the connection can take another stream, with a request of this size."""
         h2 = self._h2
         return (
             len(self.streams) < min(STREAMS_MAX, h2.remote_settings.max_concurrent_streams)
@@ -156,7 +165,8 @@ class _Connection(OutboundProtocol):
         received = self._received
         received += data
         try:
-            # Frame by frame: once h2 has read a GOAWAY, it refuses what the frames before that call for.
+            # Frames are passed to h2 one at a time. Once it has read a GOAWAY, it refuses to send what earlier frames
+            # still call for, such as window updates.
             while len(received) >= FRAME_HEAD_BYTES and not self._closed:
                 end = FRAME_HEAD_BYTES + int.from_bytes(received[:3])
                 if end > FRAME_HEAD_BYTES + self._h2.max_inbound_frame_size:
@@ -174,7 +184,8 @@ class _Connection(OutboundProtocol):
         from h2 import events
 
         if isinstance(event, events.DataReceived) and event.flow_controlled_length:
-            self._h2.increment_flow_control_window(event.flow_controlled_length)  # a slow reader blocks no other stream
+            # The connection's window is replenished at once, so that a slow reader blocks no other stream.
+            self._h2.increment_flow_control_window(event.flow_controlled_length)
             if (stream := self.streams.get(event.stream_id)) is not None:
                 stream.data += event.data
                 stream.size += event.flow_controlled_length

@@ -27,32 +27,35 @@ from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.system.limits import limit_reached
 
 STREAMS_MAX = 4096
-"""Of one connection. grpc-go would wait for ever at this limit, but opens another connection after a GOAWAY."""
+"""The maximum number of streams per connection. At this limit the server sends GOAWAY, which makes grpc-go open another
+connection instead of waiting forever."""
 REQUEST_BYTES_MAX = 65_536
 WAITING_BYTES_MAX = 4 * 1024 * 1024
-"""For all requests of a connection that have not started."""
+"""The memory limit for all requests of a connection that have not started yet."""
 RESETS_MAX = 2 * STREAMS_MAX
-"""By how many the streams that were reset before they started may outnumber those that started since."""
+"""The limit on streams that are reset before their request starts. Each request that starts offsets one such reset."""
 STATUS_BYTES_MAX = 4096
-"""A longer message is cut, so that the trailers fit into one frame."""
+"""The size at which a status message is truncated, so that the trailers fit into one frame."""
 
 OUTPUT_BYTES = 65_536
-"""No more DATA is framed while this much waits for ``to_send``."""
+"""The size of the output buffer at which no more DATA frames are added until ``to_send`` has emptied it."""
 ENTRY_BYTES = 64
-"""What a header or a queued buffer costs besides its content, for which another connection may be charged."""
+"""The memory overhead of a header or a queued buffer. It is counted even if the content of a shared buffer is charged
+to another connection."""
 TURN_COST = 128
-"""The work of one call of ``receive`` or ``to_send``, in small frames."""
+"""The work budget for one call of ``receive`` or ``to_send``, where a small frame costs 1."""
 
 BDP_PING = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 BDP_SAMPLE_BYTES = 32_768
-"""grpc-go answers DATA with this PING, unless one is outstanding, to learn whether its window is too small. That
-triples the system calls for a small event. So the ACK waits until half a window was sent, or another PING arrives.
-"""
+"""How much DATA is sent before a ``BDP_PING`` is acknowledged. grpc-go answers DATA with that PING, unless one is
+outstanding, to learn whether its window is too small. This triples the system calls for a small event. So the ACK is
+delayed until half a window has been sent, or another PING arrives."""
 
 _SETTINGS = b"".join(
     (
         http2.SETTING.pack(http2.MAX_CONCURRENT_STREAMS, STREAMS_MAX),
-        http2.SETTING.pack(http2.INITIAL_WINDOW_SIZE, 2 * REQUEST_BYTES_MAX),  # so it never has to grow
+        # A stream's window is larger than any request, so it never needs a WINDOW_UPDATE.
+        http2.SETTING.pack(http2.INITIAL_WINDOW_SIZE, 2 * REQUEST_BYTES_MAX),
         http2.SETTING.pack(http2.MAX_HEADER_LIST_SIZE, http2.HEADER_BYTES_MAX),
     )
 )
@@ -65,7 +68,10 @@ class GrpcRequest(NamedTuple):
 
 
 class _Waiting:
-    """A request that has not started. ``size``: its memory. ``received``: its DATA, with padding."""
+    """A request whose handler has not started yet.
+
+    ``size`` is the memory that it takes. ``received`` counts the bytes of its DATA frames, including padding.
+    """
 
     __slots__ = ("body", "headers", "received", "size")
 
@@ -77,13 +83,17 @@ class _Waiting:
 
 
 class ServerStream:
-    """Implements ``GrpcStream``. ``queue``: what waits for a window or the socket; ``offset``: into its first entry."""
+    """The response side of one HTTP/2 stream, which implements ``GrpcStream``.
+
+    ``queue`` holds the data that waits for a flow-control window or for the socket. ``offset`` is how much of the
+    queue's first buffer has been sent.
+    """
 
     __slots__ = ("number", "offset", "on_close", "on_drain", "queue", "session", "trailers", "unsent_bytes", "window")
 
     def __init__(self, session: GrpcSession, number: int, window: int) -> None:
         self.session: GrpcSession | None = session
-        """None once the stream is ended or closed."""
+        """The session that the stream belongs to, or None once the stream is ended or closed."""
         self.number = number
         self.window = window
         self.queue: deque[bytes] | None = None
@@ -99,7 +109,8 @@ class ServerStream:
     def end(self, code: int, message: str) -> None:
         session = self.session
         if session is not None:
-            text = quote(message.encode(errors="replace")[:STATUS_BYTES_MAX], " ").strip()  # RFC 9113, 8.2.1
+            # A header value must not begin or end with whitespace (RFC 9113, 8.2.1).
+            text = quote(message.encode(errors="replace")[:STATUS_BYTES_MAX], " ").strip()
             self.trailers = http2.header_block((("grpc-status", str(code)), ("grpc-message", text)))
             self.session = self.on_drain = self.on_close = None
             if self.queue is None:
@@ -107,7 +118,11 @@ class ServerStream:
 
 
 class GrpcSession:
-    """``wake`` is called when ``to_send`` has something new, or ``unsent_bytes`` has changed; it must not call back."""
+    """The HTTP/2 state machine of one gRPC server connection. It does no I/O.
+
+    ``wake`` is called when ``to_send`` has new output or ``unsent_bytes`` has changed. It must not call back into the
+    session.
+    """
 
     __slots__ = (
         "_complete", "_final_number", "_frames", "_holds_ack", "_incomplete", "_initial_window", "_last_number",
@@ -119,7 +134,7 @@ class GrpcSession:
         self.unsent_bytes = 0
         """The memory of the streams' queues that this connection is charged for."""
         self.moves = 0
-        """Grows whenever the peer's windows let DATA through."""
+        """A progress counter, which grows whenever the peer's flow-control windows let a DATA frame through."""
         self._shared = shared
         self._wake: Callable[[], None] = wake
         self._reader = http2.Http2Reader()
@@ -127,11 +142,12 @@ class GrpcSession:
         self._incomplete: dict[int, _Waiting] = {}
         self._complete: dict[int, _Waiting] = {}
         self._sending: dict[int, ServerStream] = {}
-        """The streams with a queue, in the order of their turns. Those found without a window are left out."""
+        """The streams with queued data, in round-robin order. One whose window is used up is dropped until that
+        grows."""
         self._window = self._initial_window = http2.DEFAULT_WINDOW
         self._frames = self._last_number = self._waiting_bytes = self._resets = 0
         self._final_number = UINT31_MAX
-        """No later stream is served."""
+        """The highest stream ID that is still served. Sending GOAWAY lowers it."""
         self._received = 0
         """DATA not yet returned to the connection's receive window."""
         self._sampled = 0
@@ -144,17 +160,21 @@ class GrpcSession:
 
     @property
     def unread_bytes(self) -> int:
-        """Fed, and not yet handled by ``receive``."""
+        """The number of bytes that were passed to ``feed``, but not yet handled by ``receive``."""
         return self._reader.waiting_bytes
 
     @property
     def waiting_bytes(self) -> int:
-        """Those, and the requests that have not started."""
+        """The size of all buffered input: the unparsed bytes, and the requests that have not started."""
         return self._waiting_bytes + self._reader.waiting_bytes
 
     @property
     def awaited(self) -> int | None:
-        """Identifies what the peer has yet to complete: its oldest request (odd), or else a frame (even)."""
+        """A number that identifies the input which the peer has yet to complete, or None if there is none.
+
+        It is the odd stream ID of the oldest incomplete request, or else an even number that stands for a partial
+        frame.
+        """
         return next(iter(self._incomplete), 2 * self._frames if self._reader.waiting_bytes else None)
 
     @property
@@ -191,7 +211,10 @@ class GrpcSession:
         return True
 
     def start(self, headers: bytes) -> GrpcRequest | None:
-        """The oldest complete request. Its reply begins with ``headers``, a ``header_block``."""
+        """Takes the oldest complete request, and queues its response headers. Returns None if there is no such request.
+
+        ``headers`` must be encoded by ``header_block``.
+        """
         if not self._complete:
             return None
         number = next(iter(self._complete))
@@ -202,7 +225,7 @@ class GrpcSession:
         return GrpcRequest(self._streams[number], waiting.headers, bytes(waiting.body))
 
     def _stream(self, number: int) -> ServerStream | None:
-        """None: it is closed, which the peer may not have known yet."""
+        """Returns the stream with this ID, or None if it is closed, which the peer may not have known yet."""
         if number > self._last_number or not number % 2:
             raise Http2Error(http2.PROTOCOL_ERROR, "a frame for a stream that was never opened")
         return self._streams.get(number)
@@ -278,7 +301,7 @@ class GrpcSession:
             self._sending[stream.number] = stream
 
     def _on_settings(self, flags: int, payload: bytes) -> None:
-        """The peer's other settings cannot affect what is sent here."""
+        """Validates and acknowledges a SETTINGS frame. Only the initial window size affects what this server sends."""
         if len(payload) % http2.SETTING.size or (flags & ACK and payload):
             raise Http2Error(http2.FRAME_SIZE_ERROR, "SETTINGS of the wrong size")
         if flags & ACK:
@@ -325,7 +348,7 @@ class GrpcSession:
         self.charge(ENTRY_BYTES)
 
     def finish(self, stream: ServerStream) -> None:
-        """Sends the trailers of a stream that has no queue."""
+        """Ends a stream that has no queued data left, by sending its trailers."""
         del self._streams[stream.number]
         self._put(HEADERS, END_HEADERS | END_STREAM, stream.number, stream.trailers)
 
@@ -353,11 +376,13 @@ class GrpcSession:
 
     @property
     def can_send(self) -> bool:
-        """Whether ``to_send`` has work."""
+        """Whether there is output for ``to_send`` to process."""
         return bool(self._out or (self._sending and self._window > 0))
 
     def to_send(self) -> bytes:
-        """The next bytes for the socket. It calls ``on_drain``."""
+        """Returns the next bytes to write to the socket, and calls ``on_drain`` of the streams whose queues it
+        empties.
+        """
         if self._sending:
             for _ in range(TURN_COST):
                 if not self._sending or self._window <= 0 or self._out_bytes >= OUTPUT_BYTES:
@@ -371,7 +396,7 @@ class GrpcSession:
         return data
 
     def _send_queued(self, stream: ServerStream) -> None:
-        """One frame; then the other streams have their turns."""
+        """Sends one DATA frame from a stream's queue. If more is queued, the stream waits behind the other streams."""
         queue = stream.queue
         if queue is None or stream.window <= 0:
             return
@@ -394,18 +419,18 @@ class GrpcSession:
     # Closing
 
     def go_away(self, code: int) -> bytes:
-        """The last bytes for the socket."""
+        """Adds a GOAWAY frame, and returns the last bytes to write before the socket is closed."""
         self._put_go_away(code)
         return b"".join(self._out)
 
     def _put_go_away(self, code: int) -> None:
-        """The open streams go on."""
+        """Queues a GOAWAY frame. New streams are refused after it, but the open ones go on."""
         self._final_number = min(self._final_number, self._last_number)
         self._put(http2.GOAWAY, 0, 0, self._final_number.to_bytes(4, "big") + code.to_bytes(4, "big"))
 
     def close(self) -> None:
         """Closes all streams, and calls their ``on_close``."""
-        self._wake = lambda: None  # leaves no reference cycle
+        self._wake = lambda: None  # Dropping the callback breaks a reference cycle with the connection.
         self._incomplete.clear()
         self._complete.clear()
         self._waiting_bytes = 0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 GRPC = 8
-"""The first byte of a connection."""
+"""The first byte of a connection to the server port that selects gRPC."""
 
 OK, UNKNOWN, INVALID, RESOURCE_EXHAUSTED, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 0, 2, 3, 8, 10, 12, 14
 

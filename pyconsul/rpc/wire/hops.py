@@ -7,13 +7,14 @@ from pyconsul.errors import CallerError
 FIELD = "Hops"
 """The hop count's field in a call's argument. Consul's servers ignore it."""
 PARAMETER = "hops"
-"""Its query parameter for endpoints."""
+"""The query parameter that passes the hop count to an endpoint."""
 HOPS_MAX = 3
-"""The longest valid route: the secondary datacenter that got the request, the one named in it, the primary."""
+"""The hop limit. The longest valid route has three datacenters: the secondary that got the request, the datacenter that
+the request names, and the primary."""
 
 
 def next_hop(hops: int) -> dict[str, int]:
-    """The field to send to the next server. Raises CallerError at the limit."""
+    """Returns the incremented hop count, as a field for the forwarded call. Raises CallerError at the limit."""
     if hops >= HOPS_MAX:
         raise CallerError(
             "datacenters pass this on to each other: set the same primary_datacenter on the servers of all", 500

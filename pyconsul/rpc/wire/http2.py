@@ -23,12 +23,12 @@ DEFAULT_WINDOW = 65_535
 UINT31_MAX = 2**31 - 1
 """The largest window and stream ID. The bit above is reserved."""
 HEADER_BYTES_MAX = 8192
-"""For the headers of a request, both encoded and decoded."""
+"""The size limit for the headers of a request, both encoded and decoded."""
 CONTINUATIONS_MAX = 16
 
 SETTING = Struct("!HL")
 _HEAD = Struct("!LBL")
-"""Length and type, flags, stream ID."""
+"""The layout of a frame header: length and type in one word, flags, and stream ID."""
 _HEAD_BYTES = _HEAD.size
 _FIXED_SIZES = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
 _OF_CONNECTION = frozenset((SETTINGS, PING, GOAWAY))
@@ -41,7 +41,7 @@ Frame = tuple[int, int, int, bytes]
 
 
 class Http2Error(DecodeError):
-    """Ends the connection. ``code``: for the GOAWAY frame."""
+    """An HTTP/2 error that ends the connection. ``code`` is the error code for the GOAWAY frame."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(f"HTTP/2: {text}")
@@ -53,13 +53,13 @@ def frame_head(kind: int, flags: int, number: int, size: int) -> bytes:
 
 
 def header_block(headers: Iterable[tuple[str, str]]) -> bytes:
-    """It depends on no earlier block, so it is valid on every connection."""
+    """Encodes headers with HPACK but without its dynamic table, so that the block is valid on every connection."""
     never_indexed = [(name, value, True) for name, value in headers]
     return _NO_DYNAMIC_TABLE + hpack.Encoder().encode(never_indexed, huffman=False)
 
 
 def unpadded(flags: int, payload: bytes) -> bytes:
-    """Raises Http2Error."""
+    """Returns a frame's payload without its padding. Raises Http2Error if the padding is invalid."""
     if not flags & PADDED:
         return payload
     if not payload or payload[0] >= len(payload):
@@ -68,7 +68,7 @@ def unpadded(flags: int, payload: bytes) -> bytes:
 
 
 class Http2Reader:
-    """Splits a client's bytes into frames, and checks what needs no state of a stream.
+    """A parser that splits a client's bytes into frames, and validates them as far as it can without stream state.
 
     A header block is returned as one HEADERS frame, with its CONTINUATIONs and without padding and priority.
     """
@@ -85,14 +85,14 @@ class Http2Reader:
 
     @property
     def waiting_bytes(self) -> int:
-        """Received, and not yet returned as a frame."""
+        """The number of bytes that were received, but not yet returned as a frame."""
         return len(self._data) - self._position + (0 if self._block is None else _HEAD_BYTES + len(self._block[3]))
 
     def feed(self, data: bytes) -> None:
         self._data, self._position = self._data[self._position :] + data, 0
 
     def next(self) -> Frame | None:
-        """None: more bytes are needed. Raises Http2Error."""
+        """Returns the next frame, or None if more bytes are needed. Raises Http2Error."""
         if not self._has_preface:
             if not PREFACE.startswith(self._data[: len(PREFACE)]):
                 raise Http2Error(PROTOCOL_ERROR, "no connection preface")
@@ -112,7 +112,7 @@ class Http2Reader:
         """Decodes a header block. Call it for every block, in order. Raises Http2Error."""
         try:
             return dict(self._decoder.decode(block, raw=True))
-        except hpack.HPACKError as error:  # its text may quote a token
+        except hpack.HPACKError as error:  # The error's message is left out, because it may quote an ACL token.
             raise Http2Error(COMPRESSION_ERROR, f"unreadable headers ({type(error).__name__})") from error
 
     def _split(self) -> Frame | None:

@@ -38,13 +38,13 @@ from pyconsul.telemetry.names import RPC_CROSS_DC
 Conn = TypeVar("Conn", bound=OutboundProtocol)
 
 CALL_SECONDS = 60.0
-"""The default of ``limits.rpc_client_timeout``, and what a blocking query may take beyond its wait."""
+"""The default of ``limits.rpc_client_timeout``. It is also how long a blocking query may take beyond its wait time."""
 
 WAIT_SECONDS = 600.0
 """The longest wait of a blocking query that gives no ``MaxQueryTime``."""
 
 SERVED_SECONDS = 30.0
-"""A server that has kept a blocking query for so long has served it, so earlier failures are forgotten."""
+"""A blocking query that a server has held for this long counts as served, so its earlier failures are forgotten."""
 
 LOG_SECONDS = 1.0
 REBALANCE_SECONDS = (120.0, 180.0)
@@ -54,20 +54,26 @@ NONE_REACHABLE = "Remote DC has no server currently reachable"
 
 
 def timeout_for(argument: dict[str, Any]) -> float | None:
-    """The timeout of a blocking query, to whose wait servers add up to a sixteenth of jitter. None for other calls."""
+    """Returns the timeout for a blocking query, or None for other calls.
+
+    It allows for the jitter of up to a sixteenth that servers add to the wait time.
+    """
     if not argument.get("MinQueryIndex"):
         return None
     return (argument.get("MaxQueryTime", 0) / SECOND or WAIT_SECONDS) * 17 / 16 + CALL_SECONDS
 
 
 def with_less_query_time(argument: dict[str, Any], seconds: float) -> dict[str, Any]:
-    """The argument of a blocking query that is repeated after so long: it still ends when its caller expects."""
+    """Shortens a blocking query's wait time by ``seconds``, so that a retry still ends when its caller expects."""
     wait_ns = argument.get("MaxQueryTime") or DEFAULT_WAIT_SECONDS * SECOND
     return {**argument, "MaxQueryTime": max(SECOND // 1000, int(wait_ns - seconds * SECOND))}
 
 
 def _is_refused(result: Any) -> bool:
-    """Whether the server has done nothing. ``Pyconsul.Request`` has the error in its result."""
+    """Returns whether the server refused a call for lack of a leader, which means that the call was not executed.
+
+    ``Pyconsul.Request`` reports that error inside its result.
+    """
     if isinstance(result, dict) and result.get("Status") == 500 and isinstance(body := result.get("Body"), str):
         result = remote_error(body)
     return isinstance(result, RemoteNoLeaderError)
@@ -77,7 +83,10 @@ log = logging.getLogger("agent.server.rpc")
 
 
 class WanRouter:
-    """``server_name`` gives the name in the certificates of a datacenter's servers, such as ``server.dc2.consul``."""
+    """The router that tracks the servers of remote datacenters, and sends RPC calls to them with failover.
+
+    ``server_name`` returns the name in the certificates of a datacenter's servers, such as ``server.dc2.consul``.
+    """
 
     def __init__(
         self,
@@ -93,9 +102,9 @@ class WanRouter:
         self.dialer = dialer
         self._random = random
         self.timeout_seconds = CALL_SECONDS
-        """For calls that give none; 0 for no limit."""
+        """The default timeout of a call, or 0 for no limit."""
         self.hold_seconds = 0.0
-        """For how long a call that all servers refuse is repeated."""
+        """For how long a call is retried while all servers refuse it for lack of a leader."""
         self.in_flight: dict[RemoteCall, None] = {}
         self.on_server_added: Callable[[str], None] = lambda datacenter: None
         """Called when a datacenter gains a live server."""
@@ -103,12 +112,12 @@ class WanRouter:
         """Gives the token secret with which a request is forwarded to another datacenter."""
         self._servers: dict[str, ServerList] = {}
         self._callers: dict[str, ConsulRpcClient] = {}
-        """By address."""
+        """The RPC client for each remote server, by its address."""
         self._logged_at: dict[str, float] = {}
         """When a failed call was last logged, by datacenter."""
 
     def update(self, servers: Collection[ServerInfo]) -> None:
-        """Takes the servers of all datacenters, in any status."""
+        """Updates the routing table from a list of the servers of all datacenters, whatever their gossip status."""
         before = {name: len(servers) for name, servers in self._servers.items()}
         found: dict[str, list[ServerInfo]] = {}
         for server in servers:
@@ -125,10 +134,11 @@ class WanRouter:
                 self.on_server_added(name)
         leaving = {server.rpc_address for server in servers if server.status in (LEAVING, LEFT)}
         for address in self._callers.keys() - addresses:
-            if address in leaving and not self._callers[address].is_silent:  # force-leave marks dead servers as left
+            # Only a responsive server is drained, because force-leave marks dead servers as left, too.
+            if address in leaving and not self._callers[address].is_silent:
                 self._drain(address)
             else:
-                self._callers.pop(address).close(GONE)  # its pending calls fail over
+                self._callers.pop(address).close(GONE)  # Closing the client makes its pending calls fail over.
 
     def _drain(self, address: str) -> None:
         """Takes streams and repeatable calls away from a server that leaves, and lets it finish its writes.
@@ -145,7 +155,7 @@ class WanRouter:
         return sorted(self._servers)
 
     def servers(self, datacenter: str) -> ServerList:
-        """A datacenter's live servers. Raises CallerError if there are none."""
+        """Returns a datacenter's live servers. Raises CallerError if there are none."""
         servers = self._servers.get(datacenter)
         if servers is None:
             raise NoPathError
@@ -154,7 +164,7 @@ class WanRouter:
         return servers
 
     def is_alive(self, server: ServerInfo) -> bool:
-        """According to gossip."""
+        """Returns whether gossip considers a remote server alive."""
         return any(each.rpc_address == server.rpc_address for each in self._servers.get(server.datacenter, ()))
 
     def caller(self, server: ServerInfo) -> ConsulRpcClient:
@@ -166,7 +176,7 @@ class WanRouter:
         return caller
 
     def move_on(self, server: ServerInfo) -> None:
-        """Gives later calls to the next server of its datacenter, after this one has failed."""
+        """Moves a failed server to the end of its datacenter's list, so that later calls go to the next one."""
         if (servers := self._servers.get(server.datacenter)) is not None:
             servers.failed(server.rpc_address)
 
@@ -174,11 +184,15 @@ class WanRouter:
         self.move_on(server)
         for call in list(self.in_flight):
             call.on_server_silent(server.rpc_address)
-        if not self.is_alive(server) and server.rpc_address in self._callers:  # it has failed during its leave
+        # The server has failed in the middle of a graceful leave.
+        if not self.is_alive(server) and server.rpc_address in self._callers:
             self._callers.pop(server.rpc_address).close(GONE)
 
     async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]) -> Conn:
-        """Dials a connection of another protocol than calls, which handles TLS itself. Raises RpcError."""
+        """Opens a dedicated connection to a server for another protocol, such as snapshots. Raises RpcError.
+
+        ``make`` creates the connection, which has to handle TLS itself.
+        """
         connection = make(self.dialer.context, self._name_of(server))
         try:
             await self.dialer.reach(server.rpc_address, connection, "", own_tls=True)
@@ -188,7 +202,9 @@ class WanRouter:
         return connection
 
     def _name_of(self, server: ServerInfo) -> str:
-        """The name that its certificate must have; empty if hostnames are not verified."""
+        """Returns the name that the server's certificate must have, or an empty string if hostnames are not
+        verified.
+        """
         return self.server_name(server.datacenter) if self.dialer.server_name else ""
 
     def begin(
@@ -232,9 +248,10 @@ class WanRouter:
         return result
 
     async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
-        """Like ``GrpcClient.stream``. Until data has arrived, each server is tried once.
+        """Calls a streaming gRPC method in a datacenter, and yields the response in chunks.
 
-        Also raises CallerError if no server is reachable.
+        Until the first data has arrived, the call fails over, trying each server once. It raises the errors of
+        ``GrpcClient.stream``, and CallerError if no server is reachable.
         """
         servers, tried, began = self.servers(datacenter), set[str](), False
         failure: Exception = RpcError(f"no server of datacenter {datacenter} takes the stream", sent=False)
@@ -294,9 +311,12 @@ class WanRouter:
 class RemoteCall:
     """A cross-datacenter call in flight.
 
-    A server that gives no reply, or an error other than a denial, goes to the end of the list: an error's text does
-    not tell whether the next server would give it, too. The call goes on to that one if it was refused, was not sent,
-    or is repeatable. Each server is tried once, and again only after refusals, as during an election.
+    A server that does not reply, or returns an error other than an ACL denial, is moved to the end of the server list.
+    An error message does not reveal whether the next server would fail in the same way.
+
+    The call itself is retried at the next server if it was refused for lack of a leader, was never sent, or got no
+    reply and is safe to repeat. Each server is tried once. Only refusals, as during an election, lead to further
+    rounds.
     """
 
     __slots__ = (
@@ -344,14 +364,16 @@ class RemoteCall:
         self._send(self._argument)
 
     def on_server_silent(self, address: str) -> None:
-        """Goes on to the next server if it waits for this one, and may be repeated."""
+        """Fails over to the next server, if the call is pending at this unresponsive server and is safe to repeat."""
         caller, number = self._caller, self._number
         if self._repeatable and self._waits_for(address) and self._try_next():
             assert caller is not None
             caller.forget(number)
 
     def on_server_left(self, address: str) -> None:
-        """Stops waiting for this server if the call may be repeated: it goes on to the next one, or fails."""
+        """Stops waiting for a server that is leaving, if the call is safe to repeat. The call then fails over, or
+        fails.
+        """
         if self._repeatable and self._waits_for(address):
             assert self._caller is not None
             self._caller.forget(self._number)
@@ -373,7 +395,10 @@ class RemoteCall:
         return isinstance(self._argument, dict) and bool(self._argument.get("MinQueryIndex"))
 
     def _try_next(self) -> bool:
-        """Sends the call to the current server, unless that was tried. A blocking query waits only for the rest."""
+        """Sends the call to the current server, unless that server was already tried. Returns whether it was sent.
+
+        A blocking query is sent with only its remaining wait time.
+        """
         now, argument = asyncio.get_running_loop().time(), self._argument
         if self._blocks and now - self._sent_at > SERVED_SECONDS:
             assert self._caller is not None
@@ -388,7 +413,10 @@ class RemoteCall:
         return True
 
     def _hold(self, refusal: Any) -> bool:
-        """Tries all servers again after a pause, if there is time. ``refusal``: the result if none is left by then."""
+        """Schedules another round over all servers after a backoff. Returns False if there is no time left for that.
+
+        ``refusal`` becomes the call's result if no server is left after the backoff.
+        """
         loop = asyncio.get_running_loop()
         now = loop.time()
         self._held_until = self._held_until or (now if self._blocks else self._began) + self._router.hold_seconds

@@ -7,23 +7,29 @@ from typing import Protocol
 
 class BufferHolder(Protocol):
     def charge(self, size: int) -> None:
-        """Adds to the bytes that count as the holder's; negative: takes away."""
+        """Adds ``size`` bytes to the memory that is accounted to this holder. A negative size subtracts."""
 
 
 class SharedBytes:
-    """A buffer is charged to the holder that has had it longest, and to the next when that one releases it."""
+    """A registry of shared buffers, which charges the memory of each to exactly one of its holders.
+
+    A buffer is charged to the holder that has had it longest, and to the next when that one releases it.
+    """
 
     __slots__ = ("_holders",)
 
     def __init__(self) -> None:
         self._holders: dict[int, dict[BufferHolder, int]] = {}
-        """By the buffer's identity: who holds it how many times, the oldest first."""
+        """For each buffer's ``id``: its holders, the oldest first, with the number of times that each holds it."""
 
     def __len__(self) -> int:
         return len(self._holders)
 
     def hold(self, data: bytes, holder: BufferHolder) -> None:
-        """The holder must keep a reference to ``data`` until it calls ``release``."""
+        """Records that ``holder`` has queued a buffer, and charges it if nobody else holds the buffer.
+
+        The holder must keep a reference to ``data`` until it calls ``release``.
+        """
         holders = self._holders.get(id(data))
         if holders is None:
             self._holders[id(data)] = {holder: 1}

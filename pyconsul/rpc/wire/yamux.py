@@ -22,7 +22,7 @@ FRAME_BYTES = 64 * 1024
 """The largest data frame sent, so that streams share the connection fairly."""
 
 STREAMS_MAX = 16_384
-"""Each blocking query occupies one."""
+"""The maximum number of open streams per connection. Each blocking query occupies one."""
 
 SEND_WINDOW_MAX = 2**32 - 1
 
@@ -37,8 +37,10 @@ def header(kind: int, flags: int, stream: int, length: int) -> bytes:
 
 
 class YamuxStream:
-    """``window``: the send window. ``recv_window``: what the peer may still send. ``unsent``: data that waits for the
-    send window.
+    """The flow-control state of one stream.
+
+    ``window`` is the send window, and ``unsent`` the data that waits for it. ``recv_window`` is how much the peer may
+    still send.
     """
 
     __slots__ = ("consumed", "recv_window", "unsent", "window")
@@ -61,7 +63,7 @@ class YamuxSession:
         self.unsent_bytes = 0
         """The bytes that wait for a send window, of all streams."""
         self.moves = 0
-        """Counts the window updates that let such bytes proceed."""
+        """A progress counter: the number of window updates that have let waiting data proceed."""
         self._streams: dict[int, YamuxStream] = {}
         self._out: list[bytes | memoryview] = []
         self._head = b""
@@ -73,7 +75,11 @@ class YamuxSession:
         return len(self._streams)
 
     def feed(self, data: bytes) -> list[tuple[int, bytes | None]]:
-        """Raises DecodeError for a protocol violation; the connection must be closed then."""
+        """Parses received bytes, and returns pairs of stream ID and data. The data is None if the peer closed the
+        stream.
+
+        Raises DecodeError for a protocol violation, after which the connection must be closed.
+        """
         events: list[tuple[int, bytes | None]] = []
         at, size = 0, len(data)
         while at < size:
@@ -81,7 +87,8 @@ class YamuxSession:
                 chunk = data[at : at + self._left]
                 at += len(chunk)
                 self._left -= len(chunk)
-                if self._stream in self._streams:  # data for other streams was in flight when they were reset
+                # Data for an unknown stream is dropped: it was in flight when the stream was reset.
+                if self._stream in self._streams:
                     events.append((self._stream, chunk))
                 if not self._left and self._fin:
                     self._on_fin(self._stream, events)
@@ -197,7 +204,8 @@ class ClientSession(YamuxSession):
     """The client side, which opens a stream for each call."""
 
     UNCONFIRMED_MAX = 128
-    """Go's yamux refuses streams when its accept backlog of 256 is full."""
+    """The limit on streams that the peer has not accepted yet. Go's yamux refuses streams when its accept backlog of
+    256 is full."""
 
     def __init__(self) -> None:
         super().__init__()
