@@ -263,9 +263,7 @@ _read_definition = Reader(
 
 
 def _stored_definition(value: Any) -> dict[str, Any]:
-    """Parses a check definition, and returns its non-empty fields in JSON form. The catalog stores but never runs
-    it.
-    """
+    """Parses a check definition into JSON form, without empty fields. The catalog stores it but never runs it."""
     given = _read_definition(value)
     return {
         field.name: field.kind.serialize(item) if field.kind.serialize else item

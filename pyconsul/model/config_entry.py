@@ -23,7 +23,7 @@ class ConfigEntry(msgspec.Struct, array_like=True, frozen=True):
 
 
 def protocol_of(find: Callable[[str, str], dict[str, Any] | None], service: str) -> str:
-    """Returns the protocol of a service, from its service-defaults or else from proxy-defaults.
+    """Returns the protocol of a service, from its service-defaults entry or, if it has none, from proxy-defaults.
 
     ``find`` returns the fields of a config entry, given its kind and name.
     """

@@ -1,4 +1,7 @@
-"""``auto_config``: a Consul agent presents a JWT and gets its configuration, certificate, token and gossip key."""
+"""Serves ``auto_config``, with which a new Consul agent gets its settings from the servers.
+
+The agent presents a JWT, and receives its configuration, a certificate, an ACL token and the gossip key.
+"""
 
 from __future__ import annotations
 

@@ -26,8 +26,7 @@ _LISTS = {
     "service": ("Services", "Name"),
     "session": ("Sessions", "Node"),
 }
-"""For each kind of rule: the legacy policy's field that lists such rules, and each rule's field for the resource
-name."""
+"""For each kind of rule: the legacy policy's field that lists such rules, and a rule's field for the resource name."""
 
 
 async def get_policy(api: Api, argument: Argument) -> Any:

@@ -33,8 +33,9 @@ def is_caller(argument: Argument) -> bool:
 
 
 def _serialized(rule: Intention) -> dict[str, Any]:
-    """Serializes an intention for Consul before 1.9, which cannot inspect requests. So an L7 intention becomes a
-    deny.
+    """Serializes an intention for Consul before 1.9.
+
+    An L7 intention becomes a deny, because those versions cannot inspect requests.
     """
     entry, source = rule
     fields = serialize_intention(rule) | {"ID": legacy_id(entry.name, source), "Action": source.get("Action", "deny")}

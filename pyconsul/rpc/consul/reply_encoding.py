@@ -110,8 +110,7 @@ async def _append_packed(prefix: bytes, response: Response, reply: bytearray, pa
     async for piece in chunks_of(response, pause):
         part = _split_list(piece)
         if part is None and len(reply) > head:
-            # The extra fields are merged into the reply's map. Both maps are small, so their first byte holds their
-            # size.
+            # The extra fields are merged into the reply's map. A small map has its size in its first byte.
             reply[begin] += piece[0] & 15
             reply += piece[1:]
             continue

@@ -1,4 +1,4 @@
-"""``ConfigEntry.ResolveServiceConfig``: a service's central configuration, for an agent that has a proxy for it.
+"""Serves ``ConfigEntry.ResolveServiceConfig``, which gives an agent the central configuration for a service's proxy.
 
 It is an internal endpoint, so that it supports blocking queries; HTTP has no path for it.
 """

@@ -84,9 +84,7 @@ def node_in_list(value: Any) -> list[Any]:
 
 
 def autopilot_state(value: Any) -> Any:
-    """Converts autopilot's state to its RPC form, which nests a server's fields in ``Server``, ``Stats``,
-    ``Health``.
-    """
+    """Converts the response of ``/v1/operator/autopilot/state`` to its RPC form, which nests each server's fields."""
 
     def some(server: dict[str, Any], *names: str) -> dict[str, Any]:
         return {name: server[name] for name in names}

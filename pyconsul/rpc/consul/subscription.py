@@ -1,7 +1,7 @@
-"""``subscribe.StateChangeSubscription/Subscribe``: streams a snapshot of a service's instances, then each change.
+"""Serves ``subscribe.StateChangeSubscription/Subscribe``: a snapshot of a service's instances, then each change.
 
-The agent answers from the view that it builds of these events. So the server must end the subscription when the token's
-permissions change or a snapshot is restored.
+The subscribing agent answers queries from the materialized view that it builds from these events. So the server must
+end the subscription when the token's permissions change or a snapshot is restored.
 """
 
 from __future__ import annotations

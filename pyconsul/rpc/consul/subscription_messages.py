@@ -97,9 +97,7 @@ class HealthEvents:
     new_snapshot = framed(integer(3, 1))
 
     def identity(self, item: Health) -> tuple[str, str]:
-        """Returns the node name and the service ID in their original case, because client agents compare them
-        exactly.
-        """
+        """Returns the node name and the service ID in their original case, as client agents compare them exactly."""
         return item.node.node, item.service.id
 
     def upsert(self, index: int, item: Health) -> bytes:

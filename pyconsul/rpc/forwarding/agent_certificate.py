@@ -1,4 +1,4 @@
-"""``auto_encrypt``: client agents get their own certificates from the cluster's CA.
+"""Implements ``auto_encrypt``, with which client agents get their own certificates from the cluster's CA.
 
 An agent without a certificate connects over TLS with ``CERTIFY_PROTOCOL``, where it may only request one. The private
 key never leaves the agent and is never written to disk.

@@ -1,6 +1,4 @@
-"""Relays the server-sent events of ``/v1/stream``, so that a client sees outages as if it were connected to a
-server.
-"""
+"""Relays the server-sent events of ``/v1/stream``, so that a client sees outages as it would at a server."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Finds out whether a client agent is ready for reads and writes, by asking the server to which it forwards
-requests.
-"""
+"""Finds out whether a client agent is ready for reads and writes, by asking the server that it uses."""
 
 from __future__ import annotations
 

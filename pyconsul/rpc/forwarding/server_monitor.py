@@ -65,8 +65,7 @@ class ServerMonitor:
         self._patience = PATIENCE_SECONDS_MIN
         self._settled_from = 0.0
         self._left: set[str] = set()
-        """The addresses of the servers that this agent has switched away from, but where it still has pending
-        requests."""
+        """The servers that this agent has switched away from, but where it still has pending requests."""
 
     async def run(self) -> None:
         """Polls the servers that are in use, until it is cancelled. An agent without requests polls none.

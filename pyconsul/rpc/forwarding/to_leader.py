@@ -109,9 +109,7 @@ class LeaderForwarder:
     # HTTP
 
     def serve(self, endpoint: Endpoint, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
-        """Serves an HTTP request like ``Endpoint.serve``, or forwards it to the leader if this server cannot keep
-        up.
-        """
+        """Serves an HTTP request locally, or forwards it to the leader if this server cannot keep up."""
         via = self.route(endpoint, caller, request, query) if self.is_active else ""
         answer = (
             self.forward(endpoint, caller, request, query) if via else endpoint.serve(caller, request, argument, query)

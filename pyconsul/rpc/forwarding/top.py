@@ -19,8 +19,7 @@ from pyconsul.net.rpc_client import RpcClient
 from pyconsul.server.rpc_replies import ReplyTasks
 
 MEASURE = Method[tuple[str, TopOptions], str]("operator.top", FORMAT_5)
-"""The method that measures a server's load. It takes a token secret and options, and returns a ``TopReport`` as
-JSON."""
+"""The method that measures a server's load. It takes a token secret and options, and returns a JSON ``TopReport``."""
 
 PATIENCE_SECONDS, PATIENCE_WITH_STATE_SECONDS = 3.0, 20.0
 """How long to wait for a server's report beyond the measurement period, without and with the state's sizes."""

@@ -132,9 +132,7 @@ class ValueReader:
         return True
 
     def take(self) -> list[Any]:
-        """Removes the next ``count`` values from the buffer and decodes them. Raises DecodeError if they are
-        malformed.
-        """
+        """Removes and decodes the next ``count`` values. Raises DecodeError if they are malformed."""
         data, ends = self._data, self._ends
         try:
             return self._decoded or [_unpack(data[begin:end]) for begin, end in zip([0, *ends], ends, strict=False)]

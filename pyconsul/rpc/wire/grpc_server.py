@@ -142,8 +142,7 @@ class GrpcSession:
         self._incomplete: dict[int, _Waiting] = {}
         self._complete: dict[int, _Waiting] = {}
         self._sending: dict[int, ServerStream] = {}
-        """The streams with queued data, in round-robin order. One whose window is used up is dropped until that
-        grows."""
+        """The streams with queued data, in round-robin order. Those found to have no send window are left out."""
         self._window = self._initial_window = http2.DEFAULT_WINDOW
         self._frames = self._last_number = self._waiting_bytes = self._resets = 0
         self._final_number = UINT31_MAX
@@ -380,9 +379,7 @@ class GrpcSession:
         return bool(self._out or (self._sending and self._window > 0))
 
     def to_send(self) -> bytes:
-        """Returns the next bytes to write to the socket, and calls ``on_drain`` of the streams whose queues it
-        empties.
-        """
+        """Returns the next bytes to write to the socket, and calls ``on_drain`` of each stream that it drains."""
         if self._sending:
             for _ in range(TURN_COST):
                 if not self._sending or self._window <= 0 or self._out_bytes >= OUTPUT_BYTES:

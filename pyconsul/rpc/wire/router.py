@@ -202,9 +202,7 @@ class WanRouter:
         return connection
 
     def _name_of(self, server: ServerInfo) -> str:
-        """Returns the name that the server's certificate must have, or an empty string if hostnames are not
-        verified.
-        """
+        """Returns the name required in the server's certificate, or an empty string if hostnames are not verified."""
         return self.server_name(server.datacenter) if self.dialer.server_name else ""
 
     def begin(
@@ -371,9 +369,7 @@ class RemoteCall:
             caller.forget(number)
 
     def on_server_left(self, address: str) -> None:
-        """Stops waiting for a server that is leaving, if the call is safe to repeat. The call then fails over, or
-        fails.
-        """
+        """Stops waiting for a leaving server, if the call is safe to repeat. The call then fails over, or fails."""
         if self._repeatable and self._waits_for(address):
             assert self._caller is not None
             self._caller.forget(self._number)

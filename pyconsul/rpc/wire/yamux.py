@@ -75,8 +75,7 @@ class YamuxSession:
         return len(self._streams)
 
     def feed(self, data: bytes) -> list[tuple[int, bytes | None]]:
-        """Parses received bytes, and returns pairs of stream ID and data. The data is None if the peer closed the
-        stream.
+        """Parses received bytes, and returns pairs of stream ID and data, with None for a closed stream.
 
         Raises DecodeError for a protocol violation, after which the connection must be closed.
         """
@@ -111,7 +110,7 @@ class YamuxSession:
                 self._out.append(header(PING, ACK, 0, length))
             return
         if kind == GO_AWAY:
-            return  # the peer opens no more streams
+            return  # GO_AWAY needs no action: it only says that the peer opens no more streams.
         if flags & SYN:
             self._accept(number)
         stream = self._streams.get(number)

@@ -36,9 +36,7 @@ from pyconsul.rpc.wire.calls import as_bytes
 
 
 def _decode_record(record: Argument) -> Fields:
-    """Converts an ACL record in a call to a JSON request body, decoding the expiration time, which RPC sends as
-    bytes.
-    """
+    """Converts an ACL record in a call to a JSON request body. RPC sends the expiration time as bytes."""
     fields = {name: item for name, item in record.fields.items() if item and name not in ("Hash", "CreateTime")}
     if isinstance(expires := fields.get("ExpirationTime"), str):
         fields["ExpirationTime"] = format_time(unpack_time(as_bytes(expires)))
@@ -58,9 +56,7 @@ def _replaced(field: str) -> FieldMap:
 
 
 def _set(kind: str, place: str, shape: Shape, form: Form) -> Rows:
-    """Returns the two bindings of ``ACL.<kind>Set``: one updates a record that has an ID, the other creates a
-    record.
-    """
+    """Returns the two bindings of ``ACL.<kind>Set``: for updating a record that has an ID, and for creating one."""
     record, respond = body(kind, _decode_record), render.plain(form)
     return (
         RpcBinding(f"ACL.{kind}Set", f"PUT /v1/acl/{place}/{{id}}", record, _replaced(f"{kind}.ID"),
@@ -99,9 +95,7 @@ def _batch(method: str, place: str, ids: str, field: str, shape: Shape) -> RpcBi
 
 
 def _delete(kind: str, place: str, field: str, reply: Any) -> RpcBinding:
-    """Returns the binding of ``ACL.<kind>Delete``. ``reply`` is a meaningless result of the type that Consul
-    expects.
-    """
+    """Returns the binding of ``ACL.<kind>Delete``. ``reply`` is a dummy result of the type that Consul expects."""
     missing = f"Cannot find {_noun(place)} to delete"
 
     def on_error(call: Call, error: CallerError) -> Response:
