@@ -1,9 +1,9 @@
 """Transports between agents, and the HTTP server. Nothing here knows what the messages mean.
 
-- The server port: ``listener.Listener`` accepts, ``dial.Dialer`` connects, ``connection`` carries frames.
-  ``sliced`` makes what accepted connections send wait for a time slice.
-- On top of it: ``raft_transport.RaftTransport``, and pyconsul's own RPC (``method.Method``, ``rpc.RpcServer``,
+- On the server port, ``listener.Listener`` accepts connections, ``dial.Dialer`` opens them, and ``connection`` carries
+  frames. ``sliced`` limits the share of the event loop spent on input from accepted connections.
+- Built on these are ``raft_transport.RaftTransport`` and pyconsul's own RPC (``method.Method``, ``rpc.RpcServer``,
   ``rpc_client.RpcClient``).
-- For gossip: ``udp.UdpEndpoint`` and ``stream``.
-- For every listener: ``tls.TlsServer``, and the limits of ``admission`` and ``buffer_budget``.
+- Gossip uses ``udp.UdpEndpoint`` and ``stream``.
+- Listeners share ``tls.TlsServer``, and the limits of ``admission`` and ``buffer_budget``.
 """

@@ -14,7 +14,10 @@ from pyconsul.system.log import pairs
 NO_DESCRIPTORS = "too many open files: raise the limit for this process (ulimit -n, LimitNOFILE)"
 LOG_INTERVAL_SECONDS = 10.0
 REASONS_MAX = 10
-"""At most this many reasons are logged per interval: a reason may quote a peer's input."""
+"""The maximum number of distinct refusal reasons logged per interval.
+
+A reason may quote a peer's input, so a peer could otherwise flood the log.
+"""
 
 
 class _Refused(asyncio.Protocol):
@@ -23,7 +26,10 @@ class _Refused(asyncio.Protocol):
 
 
 def accepting(factory: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
-    """A protocol factory that closes the connection if ``factory`` raises. uvloop would never accept another one."""
+    """Wraps a protocol factory so that an exception in it is logged and only closes the new connection.
+
+    If the exception reached uvloop, the listener would never accept another connection.
+    """
 
     def accept() -> asyncio.Protocol:
         try:
@@ -36,28 +42,30 @@ def accepting(factory: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.P
 
 
 def address_of(transport: asyncio.BaseTransport) -> str:
-    """The client's IP address; empty for a Unix socket. An IPv4-mapped address is returned as IPv4."""
+    """Returns the peer's IP address, or "" for a Unix socket. An IPv4-mapped address is returned as IPv4."""
     name = transport.get_extra_info("peername")
     address = str(name[0]) if isinstance(name, tuple) else ""
     return address.removeprefix("::ffff:") if "." in address else address
 
 
 def peer_of(transport: asyncio.BaseTransport) -> str:
-    """The client's IP address with its port; empty for a Unix socket."""
+    """Returns the peer's address as ``host:port``, or "" for a Unix socket."""
     name = transport.get_extra_info("peername")
     return join_host_port(address_of(transport), name[1]) if isinstance(name, tuple) else ""
 
 
 def are_descriptors_short(transport: asyncio.BaseTransport, *, from_agent: bool = False) -> bool:
-    """Whether this connection took a file descriptor that is reserved: for the agent itself or, if a client connected,
-    for other agents.
+    """Returns whether a new connection should be refused because it took a reserved file descriptor.
+
+    Some descriptors are reserved for the agent's own use. More are reserved for connections from other agents, and are
+    allowed only with ``from_agent``.
     """
     raw = transport.get_extra_info("socket")
     return raw is not None and is_reserved(raw.fileno(), from_agent=from_agent)
 
 
 class ClientLimit:
-    """Counts connections per client address. ``maximum`` 0: no limit."""
+    """A limit on the open connections per client address. A ``maximum`` of 0 means no limit."""
 
     def __init__(self, maximum: int) -> None:
         self.maximum = maximum
@@ -72,7 +80,7 @@ class ClientLimit:
         return True
 
     def count(self, address: str) -> int:
-        """How many connections of this address are open."""
+        """Returns the number of open connections from ``address``."""
         return self._open.get(address, 0)
 
     def leave(self, address: str) -> None:

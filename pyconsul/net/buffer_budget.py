@@ -18,10 +18,13 @@ SECONDS_MAX = 30.0
 """A connection that buffers one message for longer, without progress, is closed."""
 
 PROGRESS_BYTES = 16 * 1024
-"""So much of a message must move to count as progress: a trickle does not keep its memory."""
+"""The bytes that a peer must send or read to restart its timeout, so that a trickle cannot hold a buffer forever."""
 
 OUR_TURN = -1
-"""In place of a frame's number: its bytes count, but its time does not, because the peer has sent all of it."""
+"""A special frame number for a frame that was received in full and is waiting to be processed.
+
+Such a frame counts towards the byte budget but never times out, because the delay is not the peer's fault.
+"""
 
 
 class _Buffer:
@@ -33,14 +36,18 @@ class _Buffer:
 
 
 class BufferBudget(Generic[C]):
-    """``what`` names the memory in log messages. ``drop(connection, why)`` must close the connection."""
+    """A limit on how many bytes a group of connections may buffer, and for how long.
+
+    ``what`` describes the buffered data in log messages. When a limit is exceeded, ``drop(connection, why)`` is called
+    and must close the connection.
+    """
 
     def __init__(self, what: str, drop: Callable[[C, str], None], bytes_max: int = BYTES_MAX) -> None:
         self.bytes = 0
         self.drop = drop
         self._what = what
         self._bytes_max = bytes_max
-        self._buffers: dict[C, _Buffer] = {}  # the oldest first
+        self._buffers: dict[C, _Buffer] = {}  # Each connection's buffer, oldest first.
 
     def __len__(self) -> int:
         return len(self._buffers)
@@ -49,7 +56,10 @@ class BufferBudget(Generic[C]):
         return iter(self._buffers)
 
     def update(self, connection: C, number: int, size: int, now: float) -> None:
-        """The connection uses ``size`` bytes for its frame ``number``. A new number restarts its time."""
+        """Records that a connection buffers ``size`` bytes of its frame ``number``. A new number restarts the timeout.
+
+        If the total exceeds the budget, the connections with the oldest buffers are closed.
+        """
         buffer = self._buffers.get(connection)
         if buffer is not None and buffer.number == number and size:
             self.bytes += size - buffer.size
@@ -63,7 +73,7 @@ class BufferBudget(Generic[C]):
             self._evict(next(iter(self._buffers)), f"too many bytes of {self._what}")
 
     def note_progress(self, connection: C, size: int, now: float) -> None:
-        """The peer has sent or read ``size`` more bytes of what is buffered. Enough of them restart its time."""
+        """Records that the peer has sent or read ``size`` more bytes. Every ``PROGRESS_BYTES`` restart its timeout."""
         buffer = self._buffers.get(connection)
         if buffer is not None and size > 0:
             buffer.moved += size
@@ -71,13 +81,13 @@ class BufferBudget(Generic[C]):
                 buffer.began, buffer.moved = now, 0
 
     def forget(self, connection: C) -> None:
-        """The connection was closed, or uses no memory any more."""
+        """Stops tracking a connection that was closed or no longer buffers anything."""
         buffer = self._buffers.pop(connection, None)
         if buffer is not None:
             self.bytes -= buffer.size
 
     def expire(self, now: float) -> None:
-        """Closes connections that take too long."""
+        """Closes the connections whose buffered message has made no progress for ``SECONDS_MAX``."""
         for connection, buffer in list(self._buffers.items()):
             if now - buffer.began >= SECONDS_MAX and buffer.number != OUR_TURN:
                 self._evict(connection, f"{self._what} for too long")

@@ -18,7 +18,7 @@ from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
 UNSENT_BYTES_MAX = 32 * 1024 * 1024
-"""Past this, ``send`` refuses: the peer does not keep up, and memory is bounded."""
+"""The send backlog above which ``send`` refuses frames. It bounds the memory used for a peer that reads too slowly."""
 
 LARGE_FRAME_BYTES = 4096
 
@@ -26,16 +26,17 @@ FRAMES_PER_ITERATION = 64
 """Frames that one connection handles per event loop iteration; then other connections and timers run."""
 
 WRITE_BYTES = 256 * 1024
-"""The most that is written at once: more would block the event loop."""
+"""About how many bytes are written to the transport at once. Larger writes would block the event loop."""
 
 USER_TIMEOUT_SECONDS = 10
-"""The connection is dropped if the peer's host acknowledges nothing for this long. Gossip routes around a broken link,
-so it would not notice.
+"""The TCP user timeout: a connection is dropped if the peer's host acknowledges nothing for this long.
+
+Gossip would not detect a single broken link, because it routes around it.
 """
 
 
 def configure_socket(transport: asyncio.BaseTransport) -> asyncio.Transport:
-    """Sets a new connection's socket options: TCP_NODELAY, keepalive, the user timeout and those of retransmission."""
+    """Sets a new connection's TCP options: TCP_NODELAY, keepalive, the user timeout and the retransmission backoff."""
     sock = transport.get_extra_info("socket")
     if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
         set_optional(sock, socket.IPPROTO_TCP, "TCP_NODELAY", 1)
@@ -46,28 +47,28 @@ def configure_socket(transport: asyncio.BaseTransport) -> asyncio.Transport:
 
 
 class OutboundProtocol(asyncio.Protocol):
-    """The client side of a connection to a server port. It sends its protocol byte itself."""
+    """The base class for outgoing connections to a server port. Subclasses send the protocol byte themselves."""
 
     below_tls: asyncio.Transport | None = None
-    """The TCP transport, whose write buffer a TLS transport does not count."""
+    """The TCP transport beneath TLS, if any. The TLS transport's write buffer size does not include this one's."""
 
     @property
     def closed(self) -> bool:
         raise NotImplementedError
 
     def close(self, reason: str = "closed here") -> None:
-        """Closes at once."""
+        """Closes the connection immediately."""
         raise NotImplementedError
 
 
 class FrameConnection(OutboundProtocol):
-    """The client or server side of a framed connection.
+    """The client or server side of a connection that carries length-prefixed frames.
 
     ``on_frames(connection, payloads)`` and ``on_close(connection, reason)`` are called from the event loop; after
-    ``on_close`` neither is called again. A payload that the handler rejects with DecodeError closes the connection.
+    ``on_close`` neither is called again. If ``on_frames`` raises DecodeError, the connection closes.
 
-    ``answers``: backpressure: reading pauses until the peer has read what was sent. Server side only: on both sides it
-    could deadlock.
+    Setting the attribute ``answers`` enables backpressure: reading pauses until the peer has read what was sent. Only
+    the server side may set it, because the connection could deadlock if both sides did.
     """
 
     def __init__(
@@ -84,25 +85,29 @@ class FrameConnection(OutboundProtocol):
         self._outgoing_bytes = len(hello)
         self._flush_scheduled = self._full = False
         self.is_behind = False
-        """More was sent than the socket has taken, so further output should wait."""
+        """Whether output is piling up faster than the socket accepts it, so that senders should wait."""
         self._transport: asyncio.Transport | None = None
         self._closed = False
-        self._waiting: list[bytes] = []  # payloads for later iterations
+        self._waiting: list[bytes] = []  # Received payloads that later event loop iterations will dispatch.
         self._dispatch_scheduled = False
         self.time_slices: TimeSlices | None = None
-        """Work for the peer. It is paused while the write buffer is full."""
+        """The scheduler of the work done for this peer. It is paused while the write buffer is full."""
         self.answers = False
         self.reports_progress = False
-        """``on_frames`` is also called without payloads, when more of a large frame has arrived."""
+        """Whether to call ``on_frames`` with an empty list each time another part of a large frame arrives."""
         self.from_server = True
-        """False if certificates are verified, and the peer's is not that of a server."""
+        """Whether the peer is trusted as a server. False only if certificates are verified and its own is not a
+        server's.
+        """
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
-        """Never called: the write buffer is the only buffer here."""
+        """The listener's callback for unread responses outside the write buffer. This class has none, so never calls
+        it.
+        """
         self.peer = self.address = ""
         self.sent_bytes = self.received_bytes = 0
-        """In total. ``sent_bytes`` includes what is still queued."""
+        """The total bytes sent and received on this connection. ``sent_bytes`` includes bytes that are still queued."""
         self.confirmed_bytes = 0
-        """Of ``sent_bytes``, those before the last health poll that was answered: the peer's process has read them."""
+        """How many of ``sent_bytes`` the peer's process is known to have read, as it answered a later health poll."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport = configure_socket(transport)
@@ -111,7 +116,7 @@ class FrameConnection(OutboundProtocol):
             self._flush()
 
     def time_slices_under(self, parent: TimeSlices) -> TimeSlices:
-        """``time_slices``, which the first call creates."""
+        """Returns the connection's ``TimeSlices`` scheduler, creating it as a child of ``parent`` on the first call."""
         if self.time_slices is None:
             self.time_slices = parent.child()
             self.time_slices.address = self.address
@@ -139,7 +144,7 @@ class FrameConnection(OutboundProtocol):
             self._on_frames(self, payloads)
         except DecodeError as error:
             self.close(str(error))
-        except Exception:  # the peer would wait for replies to the remaining frames
+        except Exception:  # Close the connection, or the peer would keep waiting for replies to the remaining frames.
             self.close(INTERNAL)
             raise
 
@@ -196,7 +201,9 @@ class FrameConnection(OutboundProtocol):
 
     @property
     def delivered_bytes(self) -> int:
-        """Of ``sent_bytes``, about so many have reached the peer's host, or a queue that cannot be seen from here."""
+        """An estimate of how many of ``sent_bytes`` have reached the peer's host, or a queue that this host cannot
+        see.
+        """
         if self._transport is None or (self.below_tls or self._transport).is_closing():
             return 0
         encrypted = 0 if self.below_tls is None else self.below_tls.get_write_buffer_size()
@@ -204,12 +211,15 @@ class FrameConnection(OutboundProtocol):
 
     @property
     def in_flight(self) -> InFlight | None:
-        """What the kernel has taken, and the peer's host has not acknowledged."""
+        """The kernel's account of the sent data that the peer's host has not acknowledged, or None if unavailable."""
         sock = self._transport.get_extra_info("socket") if self._transport is not None else None
         return in_flight(sock) if sock is not None else None
 
     def send(self, payload: bytes) -> bool:
-        """Queues one frame for the end of this loop iteration. False: closed, or the peer does not keep up."""
+        """Queues a frame, to be written at the end of this event loop iteration.
+
+        Returns False, and drops the frame, if the connection is closed or too much unsent data has piled up.
+        """
         if self._closed:
             return False
         if self.unsent_bytes > UNSENT_BYTES_MAX:
@@ -226,7 +236,10 @@ class FrameConnection(OutboundProtocol):
         return True
 
     def send_now(self, payload: bytes) -> None:
-        """As ``send``, without waiting for the next loop iteration: for a caller that makes its own batches."""
+        """Writes a small frame immediately, for callers that batch their messages themselves.
+
+        Falls back to ``send`` if the frame is large or earlier output is still waiting.
+        """
         transport, size = self._transport, len(payload)
         if self._outgoing or self._full or size > LARGE_FRAME_BYTES or self._closed or transport is None:
             self.send(payload)
@@ -235,7 +248,9 @@ class FrameConnection(OutboundProtocol):
         try:
             if not transport.is_closing():
                 transport.write(size.to_bytes(4, "big") + payload)
-        except Exception as error:  # a part of the byte stream may be lost; the caller has other peers to serve
+        # Part of the byte stream may be lost, so the connection must close. The error is not raised, because the caller
+        # has other peers to serve.
+        except Exception as error:
             report("writing to an agent", error)
             self.close(INTERNAL)
 
@@ -264,7 +279,7 @@ class FrameConnection(OutboundProtocol):
         if transport is None or self._closed or not outgoing:
             return
         try:
-            if self._outgoing_bytes <= WRITE_BYTES:  # the common case
+            if self._outgoing_bytes <= WRITE_BYTES:  # Usually, everything fits into one write.
                 data = b"".join(outgoing)
                 outgoing.clear()
             else:
@@ -275,7 +290,7 @@ class FrameConnection(OutboundProtocol):
                 data = b"".join(taken)
             self._outgoing_bytes -= len(data)
             transport.write(data)
-        except Exception:  # a part of the byte stream may be lost
+        except Exception:  # Part of the byte stream may be lost, so the connection must close.
             self.close(INTERNAL)
             raise
         if outgoing:
@@ -293,7 +308,7 @@ class FrameConnection(OutboundProtocol):
         self._catch_up()
 
     def close(self, reason: str = "closed here") -> None:
-        """Closes at once; what was not written is dropped."""
+        """Closes the connection immediately, dropping any unsent data."""
         if self._transport is not None:
             self._transport.abort()
         self._finish(reason)

@@ -22,11 +22,12 @@ DIAL_SECONDS_MAX = 5.0
 
 
 def dial_error_text(address: str, error: BaseException) -> str:
-    """``dial tcp A:8300: connect: connection refused`` and the like."""
+    """Formats a connection error as Go does, such as ``dial tcp A:8300: connect: connection refused``."""
     if isinstance(error, TimeoutError):
         return f"dial tcp {address}: i/o timeout"
     if isinstance(error, OSError):
-        # asyncio joins the texts of several attempts, so use errno where it is the operating system's.
+        # asyncio may join the messages of several attempts, so derive the message from errno instead. That works only
+        # for the operating system's error numbers, not for those of TLS or the resolver.
         own = isinstance(error, ssl.SSLError | socket.gaierror) or not error.errno
         name = (error.strerror or str(error)) if own else os.strerror(error.errno or 0).lower()
         if error.errno == errno.ENETUNREACH:
@@ -36,16 +37,16 @@ def dial_error_text(address: str, error: BaseException) -> str:
 
 
 def dial_failure(address: str, error: Exception) -> RpcError:
-    """The error for the calls that wait for a connection, whatever was raised. An unexpected exception is logged."""
+    """Converts any exception from dialing into the RpcError for the waiting calls. Logs unexpected exceptions."""
     if isinstance(error, RpcError):
         return error
     return RpcError(f"failed to get conn: {error_for_caller(f'dialing {address}', error)}", sent=False)
 
 
 class Dialer:
-    """How an agent connects to server ports: with TLS if ``context`` is set.
+    """Opens an agent's connections to server ports, with TLS if ``context`` is set.
 
-    ``server_name``: the name that certificates must have, if the context verifies host names.
+    ``server_name`` is the name that a server's certificate must have, if the context verifies host names.
     """
 
     def __init__(self) -> None:
@@ -54,8 +55,9 @@ class Dialer:
         self._source: SourceAddress | None = None
 
     def bind(self, address: str, logger: logging.Logger) -> None:
-        """Connections come from this address, unless it is a wildcard. It is the bound one: the advertised one may
-        belong to a NAT.
+        """Sets the source address of outgoing connections, unless ``address`` is a wildcard.
+
+        Pass the agent's bind address rather than its advertised address, which may belong to a NAT.
         """
         self._source = None if address in ("", "0.0.0.0", "::") else SourceAddress(address, logger)
 
@@ -66,22 +68,25 @@ class Dialer:
         on_frames: Callable[[FrameConnection, list[bytes]], None],
         on_close: Callable[[FrameConnection, str], None],
     ) -> FrameConnection:
-        """A connection to ``host:port`` that has sent its protocol byte. Raises RpcError (not sent)."""
+        """Opens a framed connection to ``host:port`` and sends the protocol byte.
+
+        Raises RpcError with ``sent=False`` on failure.
+        """
         connection = FrameConnection(on_frames, on_close, bytes([protocol_byte]))
         await self.reach(address, connection, self.server_name)
         return connection
 
     async def reach(self, address: str, connection: OutboundProtocol, server_name: str, own_tls: bool = False) -> None:
-        """Connects ``connection`` to ``host:port``, whose certificate is for ``server_name``. Raises RpcError (not
-        sent).
+        """Connects the protocol object ``connection`` to the server at ``host:port``.
 
-        ``own_tls``: the connection starts TLS itself.
+        ``server_name`` is the name expected in the server's certificate. With ``own_tls``, starting TLS is left to
+        ``connection``. Raises RpcError with ``sent=False`` on failure.
         """
         try:
             async with asyncio.timeout(DIAL_SECONDS_MAX):
                 await self._connect(address, connection, None if own_tls else self.context, server_name)
         except BaseException as error:
-            connection.close()  # it may have connected just as its owner was cancelled
+            connection.close()  # The connection may have been established just as this task was cancelled.
             if isinstance(error, OSError | TimeoutError):
                 raise RpcError(f"failed to get conn: {dial_error_text(address, error)}", sent=False) from error
             raise
@@ -107,7 +112,8 @@ class Dialer:
                 plain.set_protocol(connection)
                 connection.connection_made(plain)
                 return
-            # Bypass the transport: if it found out later that this cannot be sent, it would close during start_tls.
+            # Write the protocol byte directly to the socket, so that a failure raises here. The transport might notice
+            # the failure later, and close in the middle of `start_tls`.
             os.write(plain.get_extra_info("socket").fileno(), bytes([TLS_PROTOCOL]))
             secure = await loop.start_tls(plain, connection, context, server_hostname=server_name or None)
         except BaseException:

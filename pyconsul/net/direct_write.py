@@ -1,4 +1,7 @@
-"""Writes directly to a socket. Only what it does not accept goes through the transport's buffer, which costs more."""
+"""Writes directly to a socket, to avoid the overhead of the asyncio transport.
+
+Only the bytes that the socket does not accept at once go through the transport's buffer.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,10 @@ from pyconsul.system.windows import IS_WINDOWS
 
 
 class DirectWriter:
-    """Bypasses the transport of a plaintext socket. Not on Windows, where a socket's number may be that of a file."""
+    """A writer that bypasses the transport of a plaintext socket by calling ``os.write``.
+
+    On Windows it always uses the transport, because a socket's number may also be the descriptor of an unrelated file.
+    """
 
     __slots__ = ("_behind", "_file", "_transport")
 
@@ -18,7 +24,7 @@ class DirectWriter:
         self._transport = transport
         self._file = sock.fileno() if sock is not None and not IS_WINDOWS else -1
         self._behind = self._file < 0
-        """The transport has buffered data, which must go out first."""
+        """Whether writes must go through the transport, usually because it has buffered data that must go out first."""
 
     def write(self, data: bytes) -> None:
         transport = self._transport
@@ -28,7 +34,7 @@ class DirectWriter:
             try:
                 sent = os.write(self._file, data)
             except OSError:
-                sent = 0  # full, or broken: the transport finds out which
+                sent = 0  # The socket is full or broken. The transport handles both cases.
             if sent == len(data):
                 return
             data = data[sent:]

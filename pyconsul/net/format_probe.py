@@ -11,12 +11,15 @@ from pyconsul.net.rpc_client import RpcClient
 
 
 async def probe_format(client: RpcClient) -> int:
-    """Raises RpcError if the server does not reply."""
+    """Asks a server for the number of its data format. Raises RpcError if the server does not reply."""
     replied: asyncio.Future[RpcFailure | RpcError | None] = asyncio.get_running_loop().create_future()
 
     def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
-        """Older servers do not have this method; their format is known from the handshake."""
-        if not replied.done():  # timed out or cancelled
+        """Passes the call's outcome to the waiting task.
+
+        An error reply is acceptable: older servers lack the method, and their format is known from the handshake.
+        """
+        if not replied.done():  # The future is already done if the wait timed out or was cancelled.
             replied.set_result(failure)
 
     number = client.call(GET_VERSION, None, done)

@@ -8,10 +8,13 @@ from __future__ import annotations
 from pyconsul.errors import DecodeError
 
 TLS_PROTOCOL = 3
-"""First byte of a connection that goes on with TLS, as in Consul. Inside, another byte names the protocol."""
+"""First byte of a connection that switches to TLS, as in Consul. Inside TLS, another byte names the protocol."""
 
 CERTIFICATE_PROTOCOL = 7
-"""The same for Consul agents that request a certificate (auto-encrypt). No protocol byte follows inside."""
+"""First byte of a TLS connection on which a Consul agent requests a certificate (auto-encrypt).
+
+No protocol byte follows inside TLS.
+"""
 
 RAFT_PROTOCOL = 0xB1
 """First byte of a connection that carries Raft messages, one way."""
@@ -20,16 +23,16 @@ RPC_PROTOCOL = 0xB2
 """First byte of a connection that carries RPC requests and replies."""
 
 CERTIFY_PROTOCOL = 0xB3
-"""The same for agents that have no certificate yet: they may only request one."""
+"""Protocol byte of an RPC connection from an agent that has no certificate yet, and may only request one."""
 
 FRAME_BYTES_MAX = 64 * 1024 * 1024
-"""A larger frame is refused before anything is allocated for it."""
+"""The maximum size of a frame's payload. A larger frame is refused before any memory is allocated for it."""
 
 HEADER_BYTES = 4
 
 
 def frame(payload: bytes) -> bytes:
-    """The payload with its length in front."""
+    """Returns the payload prefixed with its length."""
     return len(payload).to_bytes(HEADER_BYTES, "big") + payload
 
 
@@ -49,7 +52,10 @@ class FrameReader:
         return len(self._buffer)
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The payloads that ``data`` completes. Raises DecodeError for a frame over the limit."""
+        """Consumes received bytes and returns the payloads of all frames that they complete.
+
+        Raises DecodeError for a frame over the size limit.
+        """
         buffer = self._buffer
         if (
             not buffer

@@ -1,4 +1,4 @@
-"""The version handshake that begins an RPC connection: finds out the server's format and version."""
+"""The handshake at the start of an RPC connection, in which the client learns the server's data format and version."""
 
 from __future__ import annotations
 
@@ -15,8 +15,9 @@ from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.rpc import GET_VERSION, REDIAL, UNKNOWN, RpcReply, RpcRequest
 
 KNOWN_SINCE_SECOND = "status.peer-ids"
-"""A method without side effects, to tell apart the first two formats, which lack the ``version`` method. Servers of the
-first do not have it; those of the second reply, or refuse it as being for servers only.
+"""An RPC method without side effects that tells data formats 1 and 2 apart, as both lack the ``version`` method.
+
+A server of format 1 does not know this method. A server of format 2 replies, or refuses it as being for servers only.
 """
 
 OnFrames = Callable[[FrameConnection, list[bytes]], None]
@@ -29,7 +30,10 @@ _decode = msgspec.msgpack.Decoder(RpcReply).decode
 async def dial_with_handshake(
     dialer: Dialer, address: str, on_frames: OnFrames, on_close: OnClose
 ) -> tuple[FrameConnection, int, str]:
-    """A connection, with the format and the version of the server. Raises RpcError (not sent)."""
+    """Opens an RPC connection, and returns it with the server's data format and version.
+
+    Raises RpcError with ``sent=False`` on failure.
+    """
     state = _Handshake(on_frames, on_close)
     connection = await dialer.dial(address, RPC_PROTOCOL, state.frames, state.closed)
     try:
@@ -56,7 +60,7 @@ async def _version(state: _Handshake, connection: FrameConnection) -> tuple[int,
 
 
 class _Handshake:
-    """Receives a connection's frames during the handshake, then passes them to its owner."""
+    """Intercepts a connection's callbacks during the handshake, and forwards later ones to the connection's owner."""
 
     def __init__(self, on_frames: OnFrames, on_close: OnClose) -> None:
         self._on_frames = on_frames
@@ -65,7 +69,7 @@ class _Handshake:
         self._replies: asyncio.Queue[RpcReply | RpcError] = asyncio.Queue()
 
     async def call(self, connection: FrameConnection, name: str) -> RpcReply:
-        """Raises RpcError."""
+        """Calls the RPC method ``name`` and returns the reply. Raises RpcError if the connection closes."""
         connection.send(_encode(RpcRequest(1, name, b"")))
         reply = await self._replies.get()
         if isinstance(reply, RpcError):
@@ -73,7 +77,7 @@ class _Handshake:
         return reply
 
     def end(self, connection: FrameConnection) -> None:
-        """Raises RpcError if the connection has closed meanwhile."""
+        """Ends the handshake and hands the connection to its owner. Raises RpcError if the connection has closed."""
         if connection.closed:
             raise RpcError("failed to get conn: closed", sent=False)
         self._is_over = True

@@ -6,7 +6,7 @@ import socket
 from contextlib import suppress
 
 TYPE_CHECKING = False
-if TYPE_CHECKING:  # commands start without typing
+if TYPE_CHECKING:  # Importing `typing` at run time would slow down the start of CLI commands.
     from typing import Protocol
 
     class Configurable(Protocol):
@@ -19,9 +19,9 @@ PROBES = 5
 
 
 def set_optional(connection: Configurable, level: int, name: str, value: int) -> None:
-    """Sets an option that a connection works without, unless Python lacks it or the system refuses it.
+    """Sets a non-essential socket option by name, doing nothing if Python lacks it or the system refuses it.
 
-    macOS refuses all options once the peer has reset the connection, which the next read or write reports.
+    macOS refuses all options once the peer has reset the connection. The next read or write reports that reset.
     """
     if hasattr(socket, name):
         with suppress(OSError):
@@ -34,7 +34,7 @@ def keep_alive(connection: Configurable, seconds: int) -> None:
     That also keeps the connection's state alive in firewalls.
     """
     set_optional(connection, socket.SOL_SOCKET, "SO_KEEPALIVE", 1)
-    for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE", "TCP_KEEPINTVL"):  # macOS calls the first by the second name
+    for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE", "TCP_KEEPINTVL"):  # TCP_KEEPALIVE is macOS's name for TCP_KEEPIDLE.
         set_optional(connection, socket.IPPROTO_TCP, name, seconds)
 
 

@@ -29,18 +29,23 @@ class InboundProtocol(Protocol):
     """The protocol that handles an accepted connection after its first byte."""
 
     answers: bool
-    """Pause reading while the peer does not read."""
+    """Whether to apply backpressure, by pausing reading while the peer does not read its responses."""
     from_server: bool
-    """False if certificates are verified, and the peer's is not that of a server."""
+    """Whether the peer is trusted as a server. False only if certificates are verified and its own is not a
+    server's.
+    """
     unread_changed: Callable[[int, int], None]
-    """Call it with a counter that grows as the peer reads, and the bytes that wait for the peer's flow control window
-    although the socket is writable.
+    """A callback with which the protocol reports output that is held back by the peer's flow control window.
+
+    Such output waits although the socket is writable. The arguments are a counter that grows as the peer reads, and the
+    number of waiting bytes.
     """
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        """The sequence number of the partly received message, and its bytes so far. The number is ``OUR_TURN`` if
-        the bytes wait only for this server.
+        """The sequence number of the partly received message, and the number of bytes buffered for it.
+
+        The sequence number is ``OUR_TURN`` if the bytes are only waiting for this server to process them.
         """
 
     @property
@@ -55,7 +60,7 @@ class InboundProtocol(Protocol):
     def resume_writing(self) -> None: ...
 
     def eof_received(self) -> bool | None:
-        """The peer closed its sending side. True: the connection stays open for the reply."""
+        """Handles the peer's half-close. Returns True to keep the connection open for the reply."""
 
     def connection_lost(self, exc: Exception | None) -> None: ...
 
@@ -64,9 +69,12 @@ Acceptor = Callable[[], InboundProtocol]
 """The protocol factory for accepted connections."""
 
 BACKLOG = 4096
-"""Connections that wait in the kernel to be accepted. The system may allow fewer (``net.core.somaxconn``)."""
+"""The length of the kernel's accept queue. The system may cap it (``net.core.somaxconn``)."""
 ACCEPTS_PER_ITERATION = 16
-"""uvloop accepts one connection per iteration and descriptor, so the port is listened to with this many."""
+"""How many connections can be accepted per event loop iteration.
+
+uvloop accepts only one per iteration and file descriptor, so the listening socket is duplicated this many times.
+"""
 SWEEP_SECONDS = 1.0
 REDIAL_SECONDS = 5.0
 """How long peers may take to replace a connection that new TLS settings do not allow."""
@@ -87,7 +95,7 @@ class _Accepted(asyncio.Protocol):
         self._timer: FairTicker | None = None
         self._full = False
         self._unfinished_bytes = self._undelivered_bytes = 0
-        """As of the last ``count_progress``."""
+        """The sizes of the partial input and the undelivered output when ``count_progress`` last ran."""
         self._inner_protocol: int | None = None
         """The protocol inside TLS, if the byte before the handshake implies it."""
 
@@ -125,7 +133,10 @@ class _Accepted(asyncio.Protocol):
             self._tls.data_received(data)
 
     def received(self, data: bytes, transport: asyncio.Transport) -> None:
-        """Handles plaintext or decrypted data. ``transport``: where replies go."""
+        """Passes plaintext or decrypted data to the connection's protocol, which the first byte selects.
+
+        ``transport`` is the transport to which that protocol writes its replies.
+        """
         frames = self._frames
         if frames is None:
             first = data[0] if self._inner_protocol is None else self._inner_protocol
@@ -159,13 +170,14 @@ class _Accepted(asyncio.Protocol):
             self._listener.partial_frames.update(self, *self._frames.unfinished, self._listener.now)
 
     def count_progress(self) -> None:
-        """Credits the peer with what it has sent of an unfinished message, and read from the socket."""
+        """Tells the buffer budgets how much the peer has sent and read since the last call, to extend its timeouts."""
         if self._frames is None:
             return
         listener, unfinished = self._listener, self._frames.unfinished[1]
         undelivered = undelivered_bytes(self.transport)
         sent, read = unfinished - self._unfinished_bytes, self._undelivered_bytes - undelivered
-        listener.partial_frames.note_progress(self, read if self._full else sent, listener.now)  # full: reading pauses
+        # While the write buffer is full, this server reads nothing, so the peer can make progress only by reading.
+        listener.partial_frames.note_progress(self, read if self._full else sent, listener.now)
         listener.unread.note_progress(self, read, listener.now)
         self._unfinished_bytes, self._undelivered_bytes = unfinished, undelivered
 
@@ -189,7 +201,7 @@ class _Accepted(asyncio.Protocol):
             self._timer.cancel()
 
     def pause_writing(self) -> None:
-        """The peer does not read."""
+        """Tells the protocol that the write buffer is full, and counts the unsent bytes against the buffer budget."""
         self._full = True
         if self._frames is not None:
             self._frames.pause_writing()
@@ -211,14 +223,18 @@ class _Accepted(asyncio.Protocol):
 
     def request_redial(self) -> None:
         if isinstance(self._frames, FrameConnection):
-            self._frames.send(REDIAL)  # on a Raft connection any reply closes it, and Raft redials
+            # This also works for Raft connections: the peer closes one on any reply, and then reconnects.
+            self._frames.send(REDIAL)
 
     def refuse(self, why: str) -> None:
         self._listener.refusals.log(self.transport, why)
         self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Leaves no reference cycle: the garbage collector may never look at a connection again."""
+        """Notifies the listener and the inner protocols that the connection is closed.
+
+        It also breaks all reference cycles, because the garbage collector may never scan these objects again.
+        """
         self._stop_timer()
         tls, frames = self._tls, self._frames
         self._tls = self._frames = self._inner_transport = None
@@ -252,13 +268,13 @@ class _Decrypted(asyncio.Protocol):
 
 
 def certificate_of(transport: asyncio.Transport) -> dict[str, Any]:
-    """The peer's certificate; empty if it presented none, or none was requested."""
+    """Returns the peer's certificate, or an empty dict if none was presented or requested."""
     tls = transport.get_extra_info("ssl_object")
     return (tls.getpeercert() if tls is not None else None) or {}
 
 
 def root_of(transport: asyncio.Transport) -> bytes:
-    """The root (DER) against which the peer's certificate was verified; empty if there was nothing to verify."""
+    """Returns the root CA certificate (DER) that verified the peer's certificate, or b"" if none was verified."""
     tls: Any = transport.get_extra_info("ssl_object")
     if tls is None:
         return b""
@@ -270,17 +286,21 @@ def root_of(transport: asyncio.Transport) -> bytes:
 
 
 def _is_connect_spiffe_id(uri: str) -> bool:
-    """The Connect CA issues SPIFFE IDs of the form ``spiffe://CLUSTER.consul/…``."""
+    """Returns whether ``uri`` has the form of the Connect CA's SPIFFE IDs: ``spiffe://CLUSTER.consul/…``."""
     parts = urlsplit(uri)
     return parts.scheme == "spiffe" and parts.netloc.endswith(".consul")
 
 
 class Listener:
-    """Listens on one address. ``handshake_seconds``: the timeout for the protocol byte. ``per_address``: the limit of
-    connections from one address (0: none).
+    """Accepts connections on the server port, and hands each to the protocol that its first byte selects.
 
-    ``tls``: None if there is no certificate. ``only_tls``: plaintext connections are refused. ``server_name``: only a
-    peer with a certificate for this name counts as a server; empty: every peer does.
+    ``handshake_seconds`` is the timeout for that byte. ``per_address`` limits the connections from one address; 0 means
+    no limit. These attributes configure TLS:
+
+    - ``tls`` is None if the server has no certificate.
+    - ``only_tls`` refuses plaintext connections.
+    - ``server_name`` is the name that a peer's certificate must have for the peer to count as a server. If it is empty,
+      no name is required.
     """
 
     def __init__(
@@ -288,26 +308,34 @@ class Listener:
     ) -> None:
         clock = clock or SystemClock()
         self.admission = TimeSlices(clock)
-        """For new connections, until their protocol is known, and for reading those of Raft peers."""
+        """The scheduler for input from new connections until their protocol is known, and for RPC from Raft peers."""
         self.reads = TimeSlices(clock)
-        """For reading established connections, so that a keepalive is answered however many calls wait."""
+        """The scheduler for input from established connections.
+
+        It is separate from the one for calls, so that keepalives are answered however many calls are queued.
+        """
         self.time_slices = TimeSlices(clock)
-        """For their calls and subscriptions."""
+        """The scheduler for handling the RPC calls and subscriptions of established connections."""
         self.is_peer_host: Callable[[str], bool] = lambda host: False
-        """Whether a Raft peer has this IP address. That shortens waits, and permits nothing."""
+        """Tells whether an IP address belongs to a Raft peer. Such connections get priority, but no extra
+        permissions.
+        """
         self.now = 0.0
-        """The clock of the buffer budgets, in seconds. It stands still while this server is behind."""
+        """The time in seconds used for buffer timeouts. It stands still while this server is too busy to keep up."""
         self.queued = QueuedBytes()
         self.protocols: dict[int, Acceptor] = {}
         self.tls: TlsServer | None = None
         self.anonymous_tls: ssl.SSLContext | None = None
-        """For agents that request a certificate. It requests no client certificate: they would present an expired
-        one.
+        """The TLS context for agents that connect in order to obtain a certificate.
+
+        It does not ask for a client certificate, because such an agent might present an expired one.
         """
         self.only_tls = False
         self.server_name = ""
         self.agents_roots: frozenset[bytes] = frozenset()
-        """Roots (DER) that sign for client agents and services: their certificates never identify a server."""
+        """The root CAs (DER) for client agents and services. A certificate issued under them never identifies a
+        server.
+        """
         self.handshake_seconds = handshake_seconds
         self.clients = ClientLimit(per_address)
         self.partial_frames: BufferBudget[_Accepted] = BufferBudget("unfinished frames", _Accepted.refuse)
@@ -318,7 +346,7 @@ class Listener:
         self._sweeper: FairTicker | None = None
 
     async def start(self, host: str, port: int) -> int:
-        """Listens, and returns the bound port (``port`` 0: any). Raises OSError."""
+        """Listens on ``port``, or a free port if it is 0, and returns the bound port. Raises OSError on failure."""
         loop = asyncio.get_running_loop()
         with closing(bind_tcp(host, port)) as bound:
             for _ in range(ACCEPTS_PER_ITERATION):
@@ -331,13 +359,16 @@ class Listener:
         return SlicedConnection(_Accepted(self), self.admission, self.queued)
 
     def time_slices_for(self, protocol: int, address: str) -> TimeSlices | None:
-        """Where the data of an established connection waits. Raft's never does, and other servers' not for agents."""
+        """Returns the scheduler that queues an established connection's input, or None to handle input immediately.
+
+        Raft traffic is never queued. RPC from other servers does not share a queue with RPC from client agents.
+        """
         if protocol == RAFT_PROTOCOL:
             return None
         return self.admission if protocol == RPC_PROTOCOL and self.is_peer_host(address) else self.reads
 
     def opened(self, connection: _Accepted) -> str:
-        """Counts the connection. Returns why it is refused, or ""."""
+        """Registers a new connection and checks the limits. Returns the reason to refuse it, or "" to accept it."""
         self.accepted.add(connection)
         if are_descriptors_short(connection.transport, from_agent=True):
             return NO_DESCRIPTORS
@@ -346,10 +377,14 @@ class Listener:
         return "" if connection.counted else "too many connections of one address (limits.rpc_max_conns_per_client)"
 
     def is_server(self, transport: asyncio.Transport) -> bool:
-        """Whether a connection may do what only servers may. Certificates of client agents and services never do."""
+        """Returns whether the peer may act as a server, judging by its TLS certificate.
+
+        Certificates issued to client agents or services never qualify.
+        """
         if self.agents_roots and self.only_tls:
             root = root_of(transport)
-            if not root or root in self.agents_roots:  # a resumed session has no chain; servers never resume
+            # A resumed TLS session has no verified chain, and so no root. Servers never resume sessions.
+            if not root or root in self.agents_roots:
                 return False
         names = certificate_of(transport).get("subjectAltName", ())
         if any(kind == "URI" and _is_connect_spiffe_id(name) for kind, name in names):
@@ -378,10 +413,14 @@ class Listener:
             self.clients.leave(connection.address)
 
     def sweep(self) -> None:
-        """Another second has passed, not counting delays of this server. Closes connections that take too long."""
+        """Advances the clock of the buffer budgets by a second, and closes connections whose buffers have timed out.
+
+        A sweep that runs late still counts as one second, so that peers are not blamed for this server's delays.
+        """
         self.now += SWEEP_SECONDS
         for connection in list(self.partial_frames):
-            connection.count_unfinished()  # what waited for a time slice has been handled since
+            # Recount, because input that was queued for a time slice may have been handled in the meantime.
+            connection.count_unfinished()
         for connection in {*self.partial_frames, *self.unread}:
             connection.count_progress()
         self.partial_frames.expire(self.now)

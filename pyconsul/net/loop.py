@@ -1,4 +1,4 @@
-"""Which event loop runs agents: uvloop, where it exists."""
+"""Selects the event loop for agents: uvloop if it is installed, and otherwise asyncio's own."""
 
 from __future__ import annotations
 
@@ -9,17 +9,20 @@ from typing import Any
 
 
 def loop_factory() -> type[asyncio.AbstractEventLoop] | None:
-    """For ``asyncio.Runner``; None stands for the default."""
+    """Returns uvloop's loop class for ``asyncio.Runner``, or None for the default loop if uvloop is missing."""
     try:
         import uvloop
-    except ImportError:  # there is none for Windows
+    except ImportError:  # uvloop is not available on Windows.
         return None
 
     return uvloop.Loop
 
 
 def run_own_loop(main: Callable[[], Coroutine[Any, Any, None]], started: Future[Any]) -> None:
-    """Runs ``main`` on a new event loop, for a thread. An exception before ``started`` is resolved goes to that."""
+    """Runs ``main`` on a new event loop, as the body of a background thread.
+
+    An exception raised while the future ``started`` is still pending is set on that future instead of propagating.
+    """
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             runner.run(main())

@@ -17,14 +17,15 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class Method(Generic[A, R]):
-    """``Method[str, Session](name, since)``: an RPC method with the types of its argument and its result. ``bytes`` are
-    sent as they are, and None as no bytes.
+    """The declaration of an RPC method with its argument and result types, as in ``Method[str, Session](name, since)``.
 
-    ``since``: the format (formats.py) that introduced it. It is not sent to agents of older versions.
-    ``repeatable``: a call is sent again, to another server, although one may have executed it.
+    Values are serialized with msgpack, except that ``bytes`` are sent unchanged and None is sent as no bytes.
 
-    Once released, a method never changes. Another argument or result needs a new method with a new name; only the
-    records in them may get new fields at their end. Design: docs/design/formats.md.
+    ``since`` is the data format (formats.py) that introduced the method. Calls are not sent to agents with an older
+    format. ``repeatable`` allows a call to be retried on another server, even if the first may have executed it.
+
+    Once released, a method never changes. A different argument or result needs a new method with a new name; only the
+    records in them may get new fields at their end. See docs/design/formats.md.
     """
 
     def __init__(self, name: str, since: int, *, repeatable: bool = False) -> None:
@@ -43,7 +44,7 @@ class Method(Generic[A, R]):
 
     @cached_property
     def write(self) -> Callable[[A], bytes]:
-        """Encodes an argument."""
+        """The function that serializes the method's argument."""
         kind = self.kinds[0]
         if kind is bytes:
             return lambda argument: cast(bytes, argument)
@@ -51,12 +52,12 @@ class Method(Generic[A, R]):
 
     @cached_property
     def read(self) -> Callable[[bytes], A]:
-        """Decodes an argument. Raises DecodeError."""
+        """The function that parses the method's argument. It raises DecodeError for malformed data."""
         return _reader(self.kinds[0], f"unreadable request {self.name}")
 
     @cached_property
     def read_result(self) -> Callable[[bytes], R]:
-        """Raises DecodeError."""
+        """The function that parses the method's result. It raises DecodeError for malformed data."""
         return _reader(self.kinds[1], f"unreadable result of {self.name}")
 
 

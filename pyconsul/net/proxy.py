@@ -1,6 +1,6 @@
 """Chooses the HTTP proxy for a URL from ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``, by Go's rules.
 
-All clients that use proxies ask here (docs/reference/outbound-http.md).
+All of pyconsul's clients that support proxies use this module. See docs/reference/outbound-http.md.
 """
 
 from __future__ import annotations
@@ -17,11 +17,17 @@ PORTS = {"http": 80, "https": 443}
 METADATA_HOSTS = (
     "169.254.169.254", "169.254.170.2", "169.254.170.23", "fd00:ec2::254", "fd00:ec2::23", "metadata.google.internal",
 )  # fmt: skip
-"""The metadata services of clouds. A proxy would get the responses for its own machine, credentials included."""
+"""The hosts of cloud metadata services, which are never reached through a proxy.
+
+A proxy would return the metadata of its own machine, including that machine's credentials.
+"""
 
 
 def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
-    """None: connect directly, as always for loopback addresses and metadata services."""
+    """Returns the URL of the proxy to use for ``url``, or None to connect directly.
+
+    Loopback addresses and cloud metadata services are always reached directly.
+    """
     parts = _split(url)
     proxy = _variable(f"{parts.scheme}_proxy", environ)
     host, port = (parts.hostname or "").rstrip("."), parts.port or PORTS.get(parts.scheme, 0)
@@ -39,7 +45,10 @@ def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
 
 
 def describe_route(url: str, environ: Mapping[str, str] = os.environ) -> str:
-    """For errors: whether the URL's host is reached through the environment's proxy. Empty if there is none."""
+    """Returns a sentence for error messages that says whether the URL's host is reached through a proxy.
+
+    Returns "" if the environment sets no proxy for the URL's scheme.
+    """
     parts = _split(url)
     name = f"{parts.scheme}_proxy".upper()
     if proxy := proxy_for(url, environ):
@@ -49,20 +58,23 @@ def describe_route(url: str, environ: Mapping[str, str] = os.environ) -> str:
 
 
 def proxy_note(url: str) -> str:
-    """For the output of a failed check, since a proxy's refusal looks like that of the service. Empty without one."""
+    """Returns a note for a failed health check's output that names the proxy used, or "" if none was used.
+
+    Without the note, a refusal by the proxy would look like a failure of the service.
+    """
     try:
         return f" ({describe_route(url)})" if proxy_for(url) else ""
-    except ValueError:  # the check's error says that the URL is invalid
+    except ValueError:  # The URL is invalid, which the health check's own error already reports.
         return ""
 
 
 def with_both_no_proxy_lists(environ: Mapping[str, str] = os.environ) -> dict[str, str]:
-    """A copy of the environment in which ``NO_PROXY`` also has the entries of ``no_proxy``."""
+    """Returns a copy of the environment in which ``NO_PROXY`` also has the entries of ``no_proxy``."""
     return {**environ, "NO_PROXY": f"{environ.get('NO_PROXY', '')},{environ.get('no_proxy', '')}"}
 
 
 def _split(url: str) -> SplitResult:
-    """The parts of a URL. As in Go, an IPv6 address needs no brackets if a port follows it."""
+    """Splits a URL into its parts. As in Go, an IPv6 address needs no brackets if a port follows it."""
     parts = urlsplit(url)
     host, _, port = parts.netloc.rpartition("@")[2].rpartition(":")
     return parts._replace(netloc=f"[{host}]:{port}") if ":" in host and "[" not in host else parts

@@ -25,12 +25,15 @@ REDIAL = RetryPolicy(0.05, 1.0)
 QUEUE_WHILE_DIALLING_MAX = 64
 
 CHECK_SECONDS = 0.05
-"""How often a connection is checked while it has data in flight, and how soon a slow dial is joined by another."""
+"""The interval for checking a connection with unacknowledged data, and for adding a parallel dial to a slow one."""
 DIALS_MAX = 8
 STALL_SECONDS = 0.1
 """A connection is stalled if nothing was acknowledged for this long, plus two round trips."""
 STALLED_BYTES_MAX = 64 * 1024
-"""A connection with more to deliver is not replaced: a large message would begin again and again."""
+"""The largest backlog with which a stalled connection is replaced.
+
+Without this limit, a large message could be restarted on one new connection after another.
+"""
 LOSSY_STALLS, LOSSY_SECONDS = 3, 5.0
 """A link is lossy if this many of its connections were replaced within this time."""
 WARN_SECONDS = 60.0
@@ -49,7 +52,7 @@ class _Peer:
         self._failed_dials = 0
         self._not_before = 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self._has_sent = False  # since the last check
+        self._has_sent = False  # Whether `send` was called since the last `_check`.
         self._stalls: deque[float] = deque(maxlen=LOSSY_STALLS)
         self._warned = -math.inf
 
@@ -69,7 +72,11 @@ class _Peer:
         self._timer = self._loop.call_later(CHECK_SECONDS, self._check, busy_since)
 
     def _check(self, busy_since: float) -> None:
-        """``busy_since``: since when each check has found data in flight. The silence of an idle peer is no stall."""
+        """Checks whether the connection or its dial has stalled, and starts another dial if so.
+
+        ``busy_since`` is the time since which every check has found unacknowledged data. Silence before that time does
+        not count as a stall, because the connection was idle.
+        """
         self._timer = None
         has_sent, self._has_sent = self._has_sent, False
         connection = self._connection
@@ -81,7 +88,7 @@ class _Peer:
         flight = connection.in_flight
         if flight is None:
             self._cancel_dials()
-            if has_sent:  # the kernel may not have it yet
+            if has_sent:  # The data just sent may not have reached the kernel yet, so check again.
                 self._check_later(self._loop.time())
             return
         waited = min(flight.silent_seconds, self._loop.time() - busy_since)
@@ -105,7 +112,10 @@ class _Peer:
         self._dials.clear()
 
     async def _dial(self) -> None:
-        """The first dial that ends decides for all."""
+        """Dials the peer and switches to the new connection, closing any stalled one.
+
+        The first of the parallel dials to succeed or fail cancels the others.
+        """
         began = self._loop.time()
         try:
             connection = await self._transport.dialer.dial(self.address, RAFT_PROTOCOL, self._unexpected, self._closed)
@@ -156,13 +166,14 @@ class _Peer:
 
 
 class RaftTransport:
-    """Sends payloads to addresses and passes received ones to ``on_payloads`` (which raises DecodeError for bad ones).
+    """Sends serialized Raft messages to peers, and passes received ones to ``on_payloads``.
 
-    Without payloads, that call says that more of a large one has arrived.
+    ``on_payloads`` raises DecodeError for a malformed message. It is called with an empty list when another part of a
+    large message has arrived. The owner may set these callbacks, each of which takes the peer's address:
 
-    ``on_lost(address)``: a connection broke, was replaced or could not be made, so messages in flight are probably
-    lost. ``on_lossy(address)``: a connection was replaced, and its link is lossy. ``on_progress(address)``: large
-    messages are on their way, and the peer's host has just acknowledged a part.
+    - ``on_lost``: a connection broke, was replaced or could not be made, so messages in flight are probably lost.
+    - ``on_lossy``: a stalled connection was replaced, and this has happened several times in quick succession.
+    - ``on_progress``: large messages are being sent, and the peer's host has just acknowledged a part of them.
     """
 
     def __init__(
@@ -180,7 +191,7 @@ class RaftTransport:
         self.on_lossy: Callable[[str], None] = _ignore
 
     def send(self, address: str, payload: bytes) -> None:
-        if self._closed:  # the last disk writes finish after the close, and still send messages
+        if self._closed:  # Raft's last disk writes may finish after `close`, and still trigger messages.
             return
         peer = self._peers.get(address)
         if peer is None:
@@ -188,7 +199,7 @@ class RaftTransport:
         peer.send(payload)
 
     def keep_only(self, addresses: set[str]) -> None:
-        """Closes connections to all other peers."""
+        """Sets the current peers to ``addresses``, and closes the connections to all others."""
         self._hosts = {address.rpartition(":")[0].strip("[]") for address in addresses}
         self._close_except(addresses)
 
@@ -205,7 +216,7 @@ class RaftTransport:
             self._unreachable.discard(address)
 
     def accept(self) -> FrameConnection:
-        """The protocol factory for the Listener."""
+        """Creates the protocol for an incoming Raft connection. The ``Listener`` uses this as its factory."""
         connection = FrameConnection(lambda _, payloads: self._on_payloads(payloads), self._incoming_closed)
         connection.reports_progress = True
         return connection
@@ -233,4 +244,4 @@ class RaftTransport:
 
 
 def _ignore(address: str) -> None:
-    """Placeholder until the owner sets its callback."""
+    """Does nothing. This is the default for ``RaftTransport``'s callbacks."""

@@ -22,7 +22,7 @@ from pyconsul.system.limits import limit_reached
 T = TypeVar("T")
 
 LOOKUPS_MAX = 1024
-"""Names that are looked up at once. Each takes a thread and a file descriptor."""
+"""The maximum number of names being resolved concurrently. Each takes a thread and a file descriptor."""
 REMEMBERED_MAX = 16_384
 
 Target = tuple[socket.AddressFamily, tuple[Any, ...]]
@@ -31,9 +31,9 @@ _Outcome = list[Target] | Exception
 
 _lock = threading.Lock()
 _waiting: dict[bytes, set[asyncio.Future[_Outcome]]] = {}
-"""For each name that has a thread, who waits for it. They may be on several event loops."""
+"""Maps each name being resolved to the futures that wait for its result. They may belong to different event loops."""
 _remembered: dict[bytes, list[Target]] = {}
-"""The names whose last lookup succeeded, the oldest first. They are used only at the limit."""
+"""The addresses of names whose last lookup succeeded, oldest first. Used only when no lookup thread can be started."""
 
 
 def _forget_threads() -> None:
@@ -47,13 +47,19 @@ if hasattr(os, "register_at_fork"):  # not on Windows
 
 
 async def look_up(host: str, port: int) -> list[Target]:
-    """The socket addresses, in the resolver's order. Raises OSError, or ValueError for what cannot be a name."""
+    """Resolves a host to socket addresses, in the resolver's order.
+
+    Raises OSError if the lookup fails, or ValueError if ``host`` is not a valid name.
+    """
     found = _targets_of_address(host) if _is_address(host) else await _look_up_name(host.encode("idna"))
     return [(family, (address[0], port, *address[2:])) for family, address in found]
 
 
 async def try_addresses(host: str, connect: Callable[[str], Awaitable[T]]) -> T:
-    """Calls ``connect`` with one IP address of the host after the other, until it raises no OSError."""
+    """Calls ``connect`` with each IP address of the host in turn, and returns the first successful result.
+
+    If every call raises OSError, the last error propagates.
+    """
     if _is_address(host):
         return await connect(host)
     *others, last = (f"{each[0]}%{each[3]}" if any(each[3:]) else each[0] for _, each in await look_up(host, 0))
@@ -72,8 +78,10 @@ def _is_address(host: str) -> bool:
 
 
 def _targets_of_address(host: str) -> list[Target]:
-    """The socket address of an IP address. glibc takes an interface's name as the zone only of link-local addresses,
-    and its index for all. As in Go, the name of an unknown interface counts as no zone.
+    """Converts a literal IP address, with an optional IPv6 zone, into socket addresses.
+
+    An interface name in the zone is replaced by its index, because glibc accepts names only for link-local addresses.
+    As in Go, an unknown interface name counts as no zone.
     """
     address, _, zone = host.partition("%")
     if zone and not zone.isdecimal():
@@ -109,7 +117,7 @@ def _start_thread(name: bytes) -> bool:
         return False
     try:
         threading.Thread(target=_run, args=(name,), name="lookup", daemon=True).start()
-    except RuntimeError:  # the system's limit of threads
+    except RuntimeError:  # The system's thread limit was reached.
         return False
     return True
 
@@ -128,7 +136,7 @@ def _run(name: bytes) -> None:
                 del _remembered[next(iter(_remembered))]
         futures = list(_waiting.pop(name))
     for future in futures:
-        with suppress(RuntimeError):  # its event loop is closed
+        with suppress(RuntimeError):  # The future's event loop may have been closed.
             future.get_loop().call_soon_threadsafe(_deliver, future, outcome)
 
 

@@ -1,6 +1,6 @@
-"""TCP under packet loss: limits the waits between retransmissions, and tells when a connection waits for one.
+"""Tunes TCP for packet loss: limits the retransmission backoff, and reports a connection's unacknowledged data.
 
-Only Linux has the means for it. Elsewhere no limit is set, and no connection is seen to wait.
+Only Linux supports this. On other systems no limit is set, and no data is reported as unacknowledged.
 """
 
 from __future__ import annotations
@@ -16,18 +16,21 @@ TCP_THIN_LINEAR_TIMEOUTS, TCP_RTO_MAX_MS, TCP_RTO_MIN_US = 16, 44, 45
 """Linux's socket options, for which Python has no names. The last two exist since Linux 6.15."""
 
 LIMITS = {TCP_THIN_LINEAR_TIMEOUTS: 1, TCP_RTO_MAX_MS: 1000, TCP_RTO_MIN_US: 50_000}
-"""The first retransmissions of a few small segments come at even intervals, and each wait lasts from 50 ms to a second,
-not from 200 ms to two minutes. A peer may delay its acknowledgement by 40 ms.
+"""The socket options that shorten TCP's retransmission timeouts, with their values.
+
+With only a few segments in flight, the first retransmissions come at even intervals. Each timeout lasts from 50 ms to a
+second, instead of 200 ms to two minutes. The minimum allows for a peer that delays its acknowledgement by 40 ms.
 """
 
 _TCP_INFO = struct.Struct("24xI28xI88xI")
-"""Of ``struct tcp_info``: ``tcpi_unacked``, ``tcpi_last_ack_recv`` (ms) and ``tcpi_min_rtt`` (µs)."""
+"""Unpacks ``tcpi_unacked``, ``tcpi_last_ack_recv`` (ms) and ``tcpi_min_rtt`` (µs) from Linux's ``struct tcp_info``."""
 
 
 class InFlight(NamedTuple):
-    """What the peer's host has not acknowledged yet. ``size``: in bytes, with those that wait behind it.
+    """The state of a TCP connection that has unacknowledged data.
 
-    ``silent_seconds``: since the last acknowledgement. ``round_trip_seconds``: the shortest one that was measured.
+    ``size`` is the number of bytes in the kernel's send queue, whether transmitted or not. ``silent_seconds`` is the
+    time since the last acknowledgement. ``round_trip_seconds`` is the shortest round trip measured.
     """
 
     size: int
@@ -36,7 +39,7 @@ class InFlight(NamedTuple):
 
 
 def limit_backoff(connection: socket.socket) -> None:
-    """Sets those of the ``LIMITS`` that the kernel knows."""
+    """Shortens a socket's retransmission timeouts, by setting each option in ``LIMITS`` that the kernel supports."""
     if sys.platform == "linux":
         for option, value in LIMITS.items():
             with suppress(OSError):
@@ -44,9 +47,13 @@ def limit_backoff(connection: socket.socket) -> None:
 
 
 def in_flight(connection: socket.socket) -> InFlight | None:
-    """None if all that was transmitted is acknowledged, as by the host of a peer that does not read, or if unknown."""
+    """Returns the state of a socket's unacknowledged data, or None if there is none or the system cannot tell.
+
+    A peer that merely stops reading also gives None, because its host acknowledges all that was transmitted.
+    """
     if sys.platform == "linux" and hasattr(socket, "TCP_INFO"):
-        with suppress(OSError, ValueError, struct.error):  # closed just now, or a kernel that tells less
+        # The socket may just have been closed, or an older kernel may return a shorter `tcp_info`.
+        with suppress(OSError, ValueError, struct.error):
             info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
             segments, silent_ms, round_trip_us = _TCP_INFO.unpack(info)
             if segments:
@@ -55,9 +62,10 @@ def in_flight(connection: socket.socket) -> InFlight | None:
 
 
 def undelivered_bytes(transport: asyncio.WriteTransport) -> int:
-    """What was written and has not reached the peer's host. It falls as the peer reads.
+    """Returns how many written bytes have not reached the peer's host. The number falls as the peer reads.
 
-    The transport's buffer alone stands still until the kernel has room for a megabyte or more.
+    It includes the kernel's send queue, because the transport's own buffer does not shrink until the kernel has room
+    for a megabyte or more.
     """
     sock = transport.get_extra_info("socket")
     return transport.get_write_buffer_size() + (0 if sock is None else _send_queue_bytes(sock))
@@ -68,6 +76,6 @@ def _send_queue_bytes(connection: socket.socket) -> int:
         import fcntl
         import termios
 
-        with suppress(OSError, ValueError):  # closed just now
+        with suppress(OSError, ValueError):  # The socket may just have been closed.
             return int.from_bytes(fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
     return 0

@@ -26,7 +26,7 @@ from pyconsul.version import VERSION
 A = TypeVar("A")
 
 GET_VERSION = Method[None, tuple[int, str]]("version", 3)
-"""Result: the server's format (formats.py) and its version."""
+"""The RPC method that returns the server's data format (formats.py) and its pyconsul version."""
 
 
 class RpcRequest(msgspec.Struct, array_like=True, gc=False):
@@ -36,7 +36,7 @@ class RpcRequest(msgspec.Struct, array_like=True, gc=False):
 
 
 class RpcFailure(msgspec.Struct, array_like=True, gc=False):
-    """``kind`` names an exception class of errors.py, as server/rpc_methods.py maps them."""
+    """The error in an RPC reply. ``kind`` stands for an exception class in errors.py; see server/rpc_methods.py."""
 
     kind: str
     text: str
@@ -53,17 +53,17 @@ _decode_request = msgspec.msgpack.Decoder(RpcRequest).decode
 
 UNKNOWN = "unknown-method"
 UNREADABLE = "unreadable"
-"""Failure kinds: the server has another version, and has done nothing."""
+"""The failure kinds for a request that a server of another version did not understand, and so did not execute."""
 
 REDIAL = _encode(RpcReply(0, None, b""))
 """An unsolicited reply: the server wants the peer to replace this connection."""
 
 Reply = Callable[[RpcFailure | None, bytes], None]
 Handler = Callable[[A, Reply], object]
-"""Gets the argument and calls ``reply`` once, now or later."""
+"""The implementation of an RPC method. It receives the argument, and calls ``reply`` once, possibly after returning."""
 
 ConnectedHandler = Callable[[FrameConnection, A, Reply], object]
-"""A Handler with state per connection."""
+"""A ``Handler`` that also receives the caller's connection, so that it can keep state per connection."""
 
 
 class RpcServer:
@@ -79,32 +79,34 @@ class RpcServer:
         self.register_for_clients(GET_VERSION, lambda _, reply: reply(None, _encode((FORMAT, VERSION))))
 
     def register(self, method: Method[A, Any], handler: Handler[A]) -> None:
-        """A method for servers only, as far as the listener can authenticate the peer."""
+        """Registers a method that only servers may call, insofar as the listener can authenticate the peer."""
         self.register_for_clients(method, handler)
         self._for_servers.add(method.name)
 
     def register_for_clients(self, method: Method[A, Any], handler: Handler[A]) -> None:
-        """A method that client agents may call, too."""
+        """Registers a method that both servers and client agents may call."""
         self.register_connected(method, lambda _, argument, reply: handler(argument, reply))
 
     def register_connected(self, method: Method[A, Any], handler: ConnectedHandler[A]) -> None:
-        """A method that client agents may call, too."""
+        """Registers a method that any agent may call, with a handler that also receives the connection."""
         self._handlers[method.name] = method, handler
 
     def register_legacy(self, method: Method[A, Any], handler: ConnectedHandler[A]) -> None:
-        """A method for client agents of older versions. A current method of the same name is tried first."""
+        """Registers a method for client agents of older versions. A current method of the same name is tried first."""
         self._legacy_handlers[method.name] = method, handler
 
     def wrap(self, method: Method[A, Any], wrapper: Callable[..., None]) -> None:
-        """Calls ``wrapper`` in place of the registered ``ConnectedHandler``: with that, and with its arguments."""
+        """Wraps a method's registered handler, so that calls go to ``wrapper(handler, connection, argument,
+        reply)``.
+        """
         self.register_connected(method, partial(wrapper, self._handlers[method.name][1]))
 
     def on_close(self, callback: Callable[[FrameConnection], None]) -> None:
-        """``callback`` is called for each connection that closed: its pending replies are no longer needed."""
+        """Registers a callback for closed connections, so that work on their pending replies can be cancelled."""
         self._closed.append(callback)
 
     def accept(self) -> FrameConnection:
-        """The protocol factory for the Listener."""
+        """Creates the protocol for an incoming RPC connection. The ``Listener`` uses this as its factory."""
         return FrameConnection(self._on_frames, self._on_close)
 
     def _on_frames(self, connection: FrameConnection, payloads: list[bytes]) -> None:
@@ -133,7 +135,10 @@ class RpcServer:
                 reply(RpcFailure("other", INTERNAL), b"")
 
     def _handle(self, connection: FrameConnection, name: str, data: bytes, reply: Reply) -> None:
-        """Raises DecodeError before anything is done."""
+        """Parses a request's argument and calls the method's handler, falling back to a legacy method of the same name.
+
+        Raises DecodeError, before any handler runs, if the argument cannot be parsed.
+        """
         method, handler = self._handlers.get(name) or self._legacy_handlers[name]
         try:
             argument = method.read(data)

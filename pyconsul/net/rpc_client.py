@@ -25,23 +25,26 @@ R = TypeVar("R")
 OnRpcResult = Callable[[RpcFailure | RpcError | None, bytes], None]
 
 LARGE_CALL_BYTES = 64 << 10
-"""The time of a larger call tells the speed of the link."""
+"""The argument size above which a call is timed, in order to estimate the speed of the link."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_reply = msgspec.msgpack.Decoder(RpcReply).decode
 
 
 class LegacyAdapter(Protocol):
-    """Translates calls into the layouts of a server of an older version."""
+    """Translates RPC calls into the message formats that a server of an older version understands."""
 
     def handles(self, number: int, name: str, argument: bytes) -> bool:
-        """Whether the adapter handles this call. It then calls ``RpcClient.complete`` with this number."""
+        """Takes over a call if it needs translating, and returns whether it did.
+
+        If so, the adapter delivers the result by calling ``RpcClient.complete`` with ``number``.
+        """
 
 
 class RpcClient:
-    """This agent's RPC client for one server, with one connection that is dialed on demand.
+    """An RPC client for one server, with a single connection that is opened on demand.
 
-    ``older``: the adapters for servers of older versions, by their format.
+    ``older`` maps the data formats of older servers to the factories of their adapters.
     """
 
     def __init__(
@@ -60,7 +63,7 @@ class RpcClient:
         self._adapter: LegacyAdapter | None = None
         self._connection: FrameConnection | None = None
         self._dialling: asyncio.Task[None] | None = None
-        self._queued: dict[int, tuple[Method[Any, Any], bytes]] = {}  # until connected
+        self._queued: dict[int, tuple[Method[Any, Any], bytes]] = {}  # Requests that wait for the connection.
         self.waiting: dict[int, OnRpcResult] = {}
         """The callbacks of pending calls, by request number."""
         self.fetching = 0
@@ -69,14 +72,15 @@ class RpcClient:
         self._finishing = False
         self.dial_has_failed = False
         self.on_redial: Callable[[RpcClient], None] = RpcClient.finish
-        """Called when the server wants another connection."""
+        """Called when the server asks the client to replace this connection."""
         self.on_large_call: Callable[[int, float], None] = lambda size, seconds: None
-        """Called when one has succeeded. Its time does not include the dial."""
+        """Called with the size and duration of each successful call above ``LARGE_CALL_BYTES``, excluding dial time."""
 
     def call(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> int:
-        """Returns the number of the request, for ``forget``.
+        """Starts an RPC call, and returns its request number, with which ``forget`` can cancel it.
 
-        ``done`` is called once from the loop: with (None, result), with the peer's failure, or with an RpcError.
+        The event loop calls ``done(error, result)`` once. The error is None on success, an RpcFailure if the server
+        replied with an error, or an RpcError if the connection failed.
         """
         number = self._register(done)
         data = method.write(argument)
@@ -89,7 +93,10 @@ class RpcClient:
         return number
 
     def notify(self, method: Method[A, None], argument: A) -> bool:
-        """Sends a request that has no reply, about something on the open connection. Returns whether it could."""
+        """Sends a one-way request on the existing connection, and returns whether it could be sent.
+
+        It never dials, because such requests refer to state that belongs to the connection.
+        """
         self._number += 1
         request = RpcRequest(self._number, method.name, method.write(argument))
         return self._connection is not None and self._connection.send(_encode(request))
@@ -116,11 +123,15 @@ class RpcClient:
 
     @property
     def is_open(self) -> bool:
-        """Whether it is connected or dialing."""
+        """Whether the client is connected or dialing."""
         return self._connection is not None or self._dialling is not None
 
     async def invoke(self, method: Method[A, R], argument: A, seconds_max: float | None = 5.0) -> R:
-        """``call`` as a coroutine. Raises RpcError, also for the peer's failure and on timeout (None: no timeout)."""
+        """Calls an RPC method and returns its parsed result.
+
+        Raises RpcError if the connection fails, the server replies with an error, or ``seconds_max`` passes. None
+        disables the timeout.
+        """
         future: asyncio.Future[tuple[RpcFailure | RpcError | None, bytes]] = asyncio.get_running_loop().create_future()
 
         def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
@@ -157,7 +168,7 @@ class RpcClient:
             for number, (method, argument) in queued.items():
                 self._send(connection, number, method, argument)
         except Exception:
-            connection.close(INTERNAL)  # fails the calls that were not sent
+            connection.close(INTERNAL)  # Closing fails all pending calls, including those not sent yet.
             raise
 
     async def _connected(self) -> FrameConnection:
@@ -202,7 +213,7 @@ class RpcClient:
         return timed
 
     def send_legacy(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> None:
-        """Sends a request in the layout of an older server, for ``LegacyAdapter``."""
+        """Sends a request that a ``LegacyAdapter`` has translated for an older server."""
         if self._connection is None:
             asyncio.get_running_loop().call_soon(done, RpcError("EOF", sent=False), b"")
         else:
@@ -218,7 +229,9 @@ class RpcClient:
         done(failure, result)
 
     def _with_upgrade_hint(self, text: str) -> str:
-        """Adds which side has to be upgraded."""
+        """Extends an error message to say whether the server or this agent must be upgraded, if their formats
+        differ.
+        """
         if self.format == FORMAT:
             return text
         who, version = (f"server {self.address}", self.version) if self.format < FORMAT else ("this agent", VERSION)
@@ -238,7 +251,8 @@ class RpcClient:
 
     def _on_close(self, connection: FrameConnection, reason: str) -> None:
         if connection is not self._connection:
-            return  # closed while dialing, or replaced: its requests are queued for the next one
+            # This connection closed during the dial or was replaced. The pending requests belong to the next one.
+            return
         self._connection = self._adapter = None
         waiting, self.waiting = self.waiting, {}
         for number in self._queued:
@@ -247,12 +261,12 @@ class RpcClient:
         call_each(waiting.values(), error, b"")
 
     def finish(self) -> None:
-        """Drains: closes as soon as all replies are complete."""
+        """Closes the connection gracefully, as soon as all pending calls have their complete replies."""
         self._finishing = True
         self._close_if_finished()
 
     def fetched(self) -> None:
-        """A chunked reply is complete, or not needed any more."""
+        """Records that a chunked reply is complete or abandoned, so that it no longer keeps the connection open."""
         self.fetching -= 1
         self._close_if_finished()
 
@@ -261,8 +275,8 @@ class RpcClient:
             self.close()
 
     def close(self, reason: str = "closed") -> None:
-        """Closes; requests in progress fail with this reason."""
-        self._finishing = True  # later calls do not keep a connection open
+        """Closes the connection immediately. Pending calls fail with ``reason``."""
+        self._finishing = True  # If a later call reconnects, that connection closes after the reply.
         if self._dialling is not None:
             self._dialling.cancel()
             self._dialling = None

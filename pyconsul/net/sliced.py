@@ -1,7 +1,8 @@
-"""Passes what a socket receives to its protocol in time slices.
+"""Delivers received data to protocols in time slices, so that many busy sockets cannot block the event loop.
 
-The event loop reads all readable sockets in one iteration, and they may be thousands. Here each costs little more than
-its system call. Writes go to the socket at once, so that their cost falls into the time slice that causes them.
+The event loop reads all readable sockets in one iteration, and there may be thousands. Once the time slice is used up,
+their data is only queued, which costs little more than the system call. Writes go to the socket at once, so that their
+cost falls into the time slice that causes them.
 """
 
 from __future__ import annotations
@@ -15,11 +16,13 @@ from pyconsul.system.time_slices import TimeSlices
 
 QUEUED_BYTES_MAX = 32 * 1024 * 1024
 READ_AHEAD_BYTES = 16 * 1024
-"""With more than this queued, a connection is not read. The rest waits in the kernel, and slows the peer down."""
+"""The queued input above which a connection pauses reading, so that TCP's flow control slows the peer down."""
 
 
 class QueuedBytes:
-    """What the connections of a port have queued together. Over the limit, data is handled as it arrives."""
+    """The total size of the input queued by all connections of a port. Above ``size_max``, new input skips the
+    queue.
+    """
 
     def __init__(self) -> None:
         self.size = 0
@@ -27,9 +30,9 @@ class QueuedBytes:
 
 
 class SlicedConnection(asyncio.Protocol, asyncio.Transport):
-    """A protocol for the socket's transport, and a transport for the protocol ``above``.
+    """A layer between a socket's transport and the protocol ``above``, which delays input until a time slice is free.
 
-    ``time_slices`` may be replaced; None: nothing waits.
+    The attribute ``time_slices`` may be replaced. If it is None, input is delivered immediately.
     """
 
     def __init__(self, above: asyncio.Protocol, time_slices: TimeSlices, total: QueuedBytes) -> None:
@@ -41,7 +44,7 @@ class SlicedConnection(asyncio.Protocol, asyncio.Transport):
         self._queued = b""
         self._is_waiting = self._paused_above = self._paused = self._eof = self._lost = False
 
-    # For the transport below
+    # Protocol methods, called by the socket's transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert self._above is not None
@@ -87,7 +90,7 @@ class SlicedConnection(asyncio.Protocol, asyncio.Transport):
                 above.data_received(data)
             if self._eof and not self.is_closing() and not above.eof_received():
                 self.close()
-        except Exception as error:  # as the event loop treats a protocol that fails
+        except Exception as error:  # Abort and report, as the event loop does when a protocol raises.
             self.abort()
             asyncio.get_running_loop().call_exception_handler({"message": "a protocol failed", "exception": error})
         self._set_paused(self._paused_above)
@@ -116,7 +119,7 @@ class SlicedConnection(asyncio.Protocol, asyncio.Transport):
             else:
                 self._below.resume_reading()
 
-    # For the protocol above, which learns later than the transport that the connection is lost
+    # Transport methods, called by the wrapped protocol, which may not know yet that the connection is lost
 
     def write(self, data: Any) -> None:
         if data and not self.is_closing():

@@ -11,9 +11,9 @@ from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import errno_text
 
 HEAD_START_SECONDS = 0.5
-"""How long one attempt may stay silent before the outcome of another one counts."""
+"""How long to wait for a pending connection attempt before relying on an attempt from another source address."""
 WARNING_SECONDS = 600.0
-"""Between two warnings about one host."""
+"""The minimum interval between warnings that the same host cannot be reached from ``bind_addr``."""
 UNBOUND = (
     "Cannot connect from bind_addr, so the connection comes from another address. Check the routes and firewalls "
     "between bind_addr and this server"
@@ -23,7 +23,7 @@ Attempt = asyncio.Task[asyncio.Transport | OSError]
 
 
 class SourceAddress:
-    """``address``: a specific IP address of this host."""
+    """Opens connections from the local IP address ``address``, or from one that the system picks if that fails."""
 
     def __init__(self, address: str, logger: logging.Logger) -> None:
         self._address = address
@@ -31,9 +31,10 @@ class SourceAddress:
         self._muted: set[str] = set()
 
     async def connect(self, host: str, port: int) -> asyncio.Transport:
-        """A connection that has no protocol yet. The caller sets the timeout. Raises OSError.
+        """Connects to ``host:port``, and returns a transport on which the caller sets its own protocol.
 
-        The bound and the unbound attempt overlap, so that a dead server costs one timeout, not two.
+        The attempts with and without the bound source address overlap, so that a dead server costs one timeout, not
+        two. The caller must apply that timeout. Raises OSError on failure.
         """
         attempts: list[Attempt] = []
 
@@ -52,7 +53,7 @@ class SourceAddress:
             if first is _transport(bound) or _source_of(first) == self._address:
                 chosen = first
                 return chosen
-            # The server may have started, or a partition healed, between the two attempts.
+            # Retry from the bound address: the server may have started, or a partition healed, after the first attempt.
             again = start(self._address)
             await asyncio.wait([again], timeout=HEAD_START_SECONDS + min(loop.time() - began, HEAD_START_SECONDS))
             chosen = _transport(bound) or _transport(again) or first
@@ -86,7 +87,10 @@ async def _attempt(host: str, port: int, source: str | None) -> asyncio.Transpor
 
 
 async def _first_connected(bound: Attempt, unbound: Attempt) -> asyncio.Transport:
-    """Raises OSError if both fail, or if one is refused and the other stays silent: then the server is down."""
+    """Returns the transport of whichever connection attempt succeeds first.
+
+    Raises OSError if both fail, or if one is refused and the other gets no answer, which means that the server is down.
+    """
     while not (found := _transport(bound) or _transport(unbound)):
         errors = [error for each in (unbound, bound) if (error := _error(each))]
         refusal = next((each for each in errors if isinstance(each, ConnectionRefusedError)), None)

@@ -34,7 +34,10 @@ _REASONS = {
 
 
 def bind_tcp(host: str, port: int, *, one_family: bool = False) -> socket.socket:
-    """A bound, non-blocking, listening socket; "::" is dual-stack, unless ``one_family`` is set. Raises OSError."""
+    """Returns a non-blocking TCP socket that listens on ``host:port``. Raises OSError on failure.
+
+    The host "::" is dual-stack, unless ``one_family`` is set.
+    """
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_STREAM)
     try:
@@ -79,17 +82,21 @@ async def exchange(
 
 
 async def close(writer: asyncio.StreamWriter) -> None:
-    """Closes at once; what was written is still sent."""
+    """Closes a stream and waits up to a second for that to finish, ignoring errors. Buffered data is still sent."""
     writer.close()
     try:
         async with asyncio.timeout(1.0):
             await writer.wait_closed()
-    except OSError as error:  # closed either way
-        error.__traceback__ = error.__context__ = None  # the reader keeps the error, whose frames refer to the reader
+    except OSError as error:  # The stream is closed even after an error or a timeout.
+        # Break a reference cycle: the StreamReader stores the error, whose traceback refers to the StreamReader.
+        error.__traceback__ = error.__context__ = None
 
 
 class StreamServer:
-    """Passes each connection to ``handle``, which needs its own timeout. Connections over a limit are closed."""
+    """The TCP server for gossip, which runs ``handle`` for each connection.
+
+    ``handle`` must apply its own timeout. Connections beyond ``CONNECTIONS_MAX`` are closed.
+    """
 
     def __init__(
         self,

@@ -41,10 +41,12 @@ def _reason(error: ssl.SSLError) -> str:
 
 
 class TlsServer:
-    """What the TLS connections of a port share. ``context`` may be replaced; new connections use the new one.
+    """The TLS context, limits and handshake queues shared by all connections of one port.
 
-    ``plaintext_response`` is sent to clients that do not speak TLS. ``for_agents``: agents connect here, not clients.
-    ``handshakes``: limits concurrent handshakes per address; only the HTTPS port has such a limit.
+    - ``context`` may be replaced, which affects only new connections.
+    - ``plaintext_response`` is sent to clients that do not speak TLS.
+    - ``for_agents`` is True if the port serves other agents rather than API clients.
+    - ``handshakes`` limits concurrent handshakes per address. Only the HTTPS port has such a limit.
     """
 
     def __init__(
@@ -61,7 +63,7 @@ class TlsServer:
         self.context = context
         self.first_steps = time_slices.child()
         self.later_steps = time_slices.child()
-        """Handshakes that have begun are finished, however many others wait for their first step."""
+        """The queue for handshakes in progress, kept separate so that a flood of new handshakes cannot starve them."""
         self.refusals = refusals
         self.handshake_seconds = handshake_seconds
         self.plaintext_response = plaintext_response
@@ -71,14 +73,16 @@ class TlsServer:
     def accept(
         self, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext | None = None, *, urgent: bool = False
     ) -> TlsConnection:
-        """The protocol for an accepted connection. ``protocol`` is called after the handshake. ``context`` overrides
-        the server's. ``urgent``: it does not wait behind other new connections.
+        """Returns the TLS layer for a newly accepted connection.
+
+        The factory ``protocol`` is called after the handshake. ``context`` overrides the server's TLS context. An
+        ``urgent`` handshake does not queue behind other new connections.
         """
         return TlsConnection(self, protocol, context or self.context, self.later_steps if urgent else self.first_steps)
 
 
 class TlsConnection(asyncio.Protocol, asyncio.Transport):
-    """A protocol for the transport below, and a transport for the protocol above."""
+    """The server side of a TLS connection. It acts as the socket's protocol, and as the application's transport."""
 
     def __init__(
         self, server: TlsServer, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext, steps: TimeSlices
@@ -92,13 +96,13 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._waiting = b""
-        """What was received for the next step of the handshake. While it exceeds one record, reading is paused."""
+        """The bytes received for the next handshake step. Reading pauses while they exceed the size of one record."""
         self._timer: FairTicker | None = None
         self._begun = self._step_queued = self._ended = False
         self._counted = ""
-        """The client's address, as long as its handshake is counted."""
+        """The client's address while its handshake counts against the per-address limit, and "" otherwise."""
 
-    # For the transport below
+    # Protocol methods, called by the socket's transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._below = cast(asyncio.Transport, transport)
@@ -114,14 +118,15 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._timer = fair_timeout(self._server.first_steps, self._server.handshake_seconds, self._on_timeout)
 
     def _on_timeout(self) -> None:
-        if self._step_queued:  # it may complete the handshake
+        if self._step_queued:  # The queued step may complete the handshake, so let it run first.
             self._steps.later(self._abort_unfinished)
         else:
             self._abort_unfinished()
 
     def _abort_unfinished(self) -> None:
         if self._above is None and not self._ended:
-            if self._server.for_agents:  # browsers open connections that they never use
+            # Log this only for agents, because browsers routinely open connections that they never use.
+            if self._server.for_agents:
                 self._server.refusals.log(self._below, "no TLS handshake in time")
             self.abort()
 
@@ -160,7 +165,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                 self.data_received(rest)
             return
         except ssl.SSLError as error:
-            self._flush()  # sends the alert
+            self._flush()  # Send the TLS alert to the client.
             self._refuse(f"TLS handshake: {_reason(error)}")
             return
         self._flush()
@@ -192,17 +197,18 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                 self.abort()
                 return
             data += piece
-            ends = not piece  # close_notify
+            ends = not piece  # An empty read means that the client has sent close_notify.
             if fed == len(received) and not self._incoming.pending:
                 break  # another read would raise SSLWantReadError, which is slow
-        self._flush()  # TLS's own messages
+        self._flush()  # Reading may have produced TLS protocol messages to send.
         if data and self._above is not None:
             self._above.data_received(data)
         if ends and not self._ended and (self._above is None or not self._above.eof_received()):
             self.close()
 
     def eof_received(self) -> bool | None:
-        if self._step_queued and self._steps is self._server.later_steps:  # a request may wait behind the handshake
+        # Handle the EOF after the queued handshake step, because a request may be buffered behind the handshake.
+        if self._step_queued and self._steps is self._server.later_steps:
             self._steps.later(self._close_at_eof)
             return True
         if self._above is not None:
@@ -241,7 +247,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         if self._outgoing.pending:
             self._send(self._outgoing.read())
 
-    # For the protocol above
+    # Transport methods, called by the application's protocol
 
     def write(self, data: Any) -> None:
         if not data or self._ended:

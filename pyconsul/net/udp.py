@@ -14,7 +14,8 @@ Receive = Callable[[bytes, tuple[bytes, int]], None]
 
 RECEIVE_BUFFER = 2 * 1024 * 1024
 RECEIVE_BUFFER_MIN = 64 * 1024
-# Errors of one destination, or of a full queue: they count as packet loss, and gossip retransmits.
+# Socket errors that concern only one destination or a full queue. They count as packet loss, which gossip handles by
+# retransmitting.
 LOSSES = {
     errno.EAGAIN,
     errno.ENOBUFS,
@@ -31,9 +32,10 @@ LOSSES = {
 
 
 def bind_udp(host: str, port: int, *, one_family: bool = False) -> socket.socket:
-    """A bound, non-blocking socket with a receive buffer as large as the system allows. Raises OSError.
+    """Returns a non-blocking UDP socket bound to ``host:port``. Raises OSError on failure.
 
-    "::" is dual-stack, unless ``one_family`` is set.
+    Its receive buffer is as close to ``RECEIVE_BUFFER`` as the system allows. The host "::" is dual-stack, unless
+    ``one_family`` is set.
     """
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_DGRAM)
@@ -41,7 +43,7 @@ def bind_udp(host: str, port: int, *, one_family: bool = False) -> socket.socket
         sock.setblocking(False)
         size = RECEIVE_BUFFER
         while size >= RECEIVE_BUFFER_MIN:
-            with contextlib.suppress(OSError):  # too large for this system: try half
+            with contextlib.suppress(OSError):  # If the system refuses this size, try half of it.
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
                 break
             size //= 2
@@ -69,7 +71,7 @@ class _Protocol(asyncio.DatagramProtocol):
 
 
 class UdpEndpoint:
-    """``lost`` is called with socket errors other than packet loss."""
+    """Sends and receives gossip datagrams on a bound UDP socket."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
@@ -77,11 +79,12 @@ class UdpEndpoint:
         self._transport: asyncio.DatagramTransport | None = None
 
     async def start(self, receive: Receive, lost: Callable[[OSError], None]) -> None:
+        """Starts passing datagrams to ``receive``. Socket errors other than packet loss are passed to ``lost``."""
         loop = asyncio.get_running_loop()
         self._transport, _ = await loop.create_datagram_endpoint(lambda: _Protocol(receive, lost), sock=self._socket)
 
     def send(self, data: bytes, host: str, port: int) -> None:
-        """Never waits and never fails. Datagrams that cannot be sent are lost."""
+        """Sends a datagram without waiting or raising. A datagram that cannot be sent is dropped."""
         transport = self._transport
         if transport is None or transport.is_closing():
             return

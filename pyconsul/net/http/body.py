@@ -10,14 +10,18 @@ from pyconsul.net.http.head import FIELD_LINES, InvalidRequest
 SIZE_LINE_MAX = 4096
 TRAILER_MAX = 8192
 CHUNKS_MAX = 2048
-"""Tiny chunks are slow to parse for their size: at most this many are parsed in one step."""
+"""The maximum number of chunks parsed in one call, so that a body of many tiny chunks cannot block the event loop."""
 
 _size_line = re.compile(rb"([0-9A-Fa-f]{1,16})(?:;[\t -~\x80-\xff]*+)?\r\n").match
 _trailer = re.compile(rb"%b\r\n" % FIELD_LINES).match
 
 
 class BodyParser(Protocol):
-    """An incremental parser. ``complete``: the body has ended. ``paused``: ``take`` stopped early; call it again."""
+    """An incremental parser of a request body.
+
+    ``complete`` is True once the body has ended. ``paused`` is True if ``take`` stopped early and should be called
+    again.
+    """
 
     complete: bool
     paused: bool

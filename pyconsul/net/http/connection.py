@@ -36,12 +36,16 @@ from pyconsul.system.time_slices import TimeSlices
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 PARSE_AGAIN = b""
-"""An event of ``next_event``: nothing to send, more to parse. Empty, so that the hot path tests its truth."""
+"""The result of ``next_event`` when parsing has paused and the caller should call again.
+
+It is empty, so that a cheap truth test tells it apart from bytes to send.
+"""
 HEAD_CACHED_MAX = 2048
-"""The largest head that a connection caches: ten thousand connections must not hold megabytes."""
+"""The size of the largest header block that a connection caches. It bounds the memory of many idle connections."""
 BODY_UNCOUNTED_MAX = 524_288
-"""A larger body counts against the buffer budget until its response is sent. The body of a read always counts, because
-a blocking query keeps it for minutes.
+"""The size above which a request body counts against the buffer budget until its response is sent.
+
+The body of a GET, HEAD or OPTIONS request always counts, because a blocking query keeps it for minutes.
 """
 
 NO_TAIL = HeaderBlock(b" HTTP/1.0\r\n\r\n")
@@ -71,10 +75,13 @@ class ConnectionSettings(Protocol):
 
 
 class ServerConnection:
-    """The state of one connection.
+    """The sans-IO state machine of one HTTP connection, which parses requests and encodes responses.
 
-    ``must_close``: close after the current (or next) response. ``must_linger``: closed while the client may still be
-    sending. ``all_read``: all received bytes were consumed. ``peer``, ``time_slices``: for its requests.
+    - ``must_close``: the connection closes after the current (or next) response.
+    - ``must_linger``: the connection was closed while the client may still be sending.
+    - ``all_read``: all received bytes have been parsed.
+
+    The arguments ``peer`` and ``time_slices`` are copied into each ``Request``.
     """
 
     __slots__ = (
@@ -113,19 +120,18 @@ class ServerConnection:
         self.all_read = True
         self.body_uncounted_max = BODY_UNCOUNTED_MAX
         self.large_bytes = 0
-        """The size of the current request's head and body, if they are large: they are released as early as
-        possible.
-        """
+        """The bytes held by the current request's head and body if they are large, and so must be released early."""
         self._data = b""
         self._at = 0
         """The offset of the unparsed bytes in ``_data``."""
         self._partial = bytearray()
-        """An incomplete head, and whether its request line was validated."""
+        """The bytes received so far of an incomplete request line and headers."""
         self._line_seen = False
         self._tail_bytes = b""
         self._tail = NO_TAIL
-        """The last header block and its parse result: clients send the same headers with each request, except for
-        Content-Length. It may hold a token, so no other connection shares it.
+        """The previous request's parsed headers, cached because clients usually change only Content-Length.
+
+        The headers may hold an ACL token, so the cache is not shared with other connections.
         """
         self.request = NO_REQUEST
         """The request last returned by ``next_event``."""
@@ -135,7 +141,7 @@ class ServerConnection:
         self._size = 0
         self._chunked = False
         self._left: int | None = None
-        """Whether a streamed response is chunked, and how many bytes of its Content-Length are left."""
+        """The bytes of a streamed response that remain to be sent, or None if it has no Content-Length."""
 
     # From bytes to requests
 
@@ -244,7 +250,8 @@ class ServerConnection:
         if len(partial) > self._rules.head_bytes_max:
             raise InvalidRequest(431)
         if not self._line_seen and partial.find(b"\n", searched) >= 0:
-            if not has_request_line(partial):  # garbage may never be followed by an empty line
+            # Reject input that is not HTTP early, because it may never contain the blank line that ends headers.
+            if not has_request_line(partial):
                 raise InvalidRequest(400)
             self._line_seen = True
         return False
@@ -261,12 +268,12 @@ class ServerConnection:
         return self.continue_response() or self._read_body()
 
     def continue_response(self) -> bytes:
-        """``100 Continue``, if the client waits for it before it sends the body."""
+        """Returns ``100 Continue`` if the client is waiting for it before sending the body, and b"" otherwise."""
         waits, self._expects_continue = self._expects_continue and self._at == len(self._data), False
         return CONTINUE if waits else b""
 
     def _skip_body(self, request: Request) -> Request:
-        """The body is too large: the request is handled without it."""
+        """Discards a body that is too large, and returns the request with ``body`` set to None."""
         self._collected.clear()
         self._size = 0
         request.body = None
@@ -292,9 +299,9 @@ class ServerConnection:
         return request
 
     def take_piece(self) -> bytes | None:
-        """The next chunk of a streamed body; b"" if more must be received first, None at the end.
+        """Returns the next chunk of a streamed request body, b"" if more data is needed first, or None at the end.
 
-        Raises InvalidRequest.
+        Raises InvalidRequest if the chunked encoding is malformed.
         """
         if self.state is not UPLOAD:
             return None
@@ -308,7 +315,7 @@ class ServerConnection:
     # From responses to bytes
 
     def respond(self, response: Response) -> bytes:
-        """The response to the current request, as bytes to send."""
+        """Finishes the current request, and returns its response as bytes to send."""
         tail = self._tail
         if tail.keep_alive and self.state is RESPOND and not self.must_close:
             self.state = HEAD
@@ -327,7 +334,7 @@ class ServerConnection:
             self._data, self._at = b"", 0
 
     def begin_response(self, response: StreamedResponse) -> bytes:
-        """The headers of a streamed response."""
+        """Starts a streamed response, and returns its encoded status line and headers."""
         http_1_0, self._left = self._tail.http_1_0, response.size
         close_delimited = response.size is None and http_1_0
         self._chunked = response.size is None and not http_1_0
@@ -342,7 +349,10 @@ class ServerConnection:
         return b"%x\r\n%b\r\n" % (len(data), data) if self._chunked else data
 
     def end_response(self) -> bytes:
-        """The end of a streamed response. Raises ValueError if it was shorter than its Content-Length."""
+        """Ends a streamed response, and returns the terminating chunk if one is needed.
+
+        Raises ValueError if the body did not match its Content-Length.
+        """
         if self._left:
             raise ValueError(f"{self._left} bytes are missing in the response")
         if self.must_close:

@@ -8,7 +8,7 @@ from pyconsul.system.clock import Clock
 
 
 class DateLine:
-    """``line()`` returns the header for the current second."""
+    """A cache of the HTTP Date header line, which is formatted at most once a second."""
 
     def __init__(self, clock: Clock) -> None:
         self._wall = clock.wall

@@ -26,7 +26,7 @@ class ResponseEncoder:
         self._date = DateLine(clock)
 
     def encode(self, request: Request, response: Response, keep_alive: bool, http_1_0: bool = False) -> bytes:
-        """The whole response as bytes."""
+        """Returns the status line, headers and body of a response as bytes."""
         body, status, style = response.body, response.status, request.style
         size = len(body)
         if (
@@ -46,12 +46,16 @@ class ResponseEncoder:
             body = gzip.compress(body, GZIP_LEVEL, mtime=0)
             headers += GZIPPED
         head = self._head(request, status, headers, keep_alive, http_1_0)
-        if status == 304:  # a Content-Length would be that of the client's cached copy (RFC 9110, 8.6)
+        # In a 304 response, Content-Length would have to be the size of the client's cached copy (RFC 9110, 8.6).
+        if status == 304:
             return head + b"\r\n"
         return b"%bContent-Length: %d\r\n\r\n%b" % (head, len(body), b"" if request.method == b"HEAD" else body)
 
     def stream_head(self, request: Request, response: StreamedResponse, keep_alive: bool, http_1_0: bool) -> bytes:
-        """The headers of a streamed response. HTTP/1.0 has no chunked encoding."""
+        """Encodes the status line and headers of a streamed response.
+
+        A body of unknown size is announced as chunked, except in HTTP/1.0, which has no chunked encoding.
+        """
         length = b""
         if response.size is not None:
             length = b"Content-Length: %d\r\n" % response.size
@@ -60,7 +64,7 @@ class ResponseEncoder:
         return self._head(request, response.status, response.render_head(), keep_alive, http_1_0) + length + b"\r\n"
 
     def _head(self, request: Request, status: int, headers: bytes, keep_alive: bool, http_1_0: bool) -> bytes:
-        """The status line and all headers except the length."""
+        """Encodes the status line and all headers except Content-Length and Transfer-Encoding."""
         start = request.style.starts[status]
         connection = b"" if keep_alive else b"Connection: close\r\n"
         if http_1_0:
@@ -70,7 +74,7 @@ class ResponseEncoder:
 
 
 def is_one_piece(request: Request, response: Response) -> bool:
-    """Whether a large response is ready to be sent, and a stream of it would have only one chunk."""
+    """Returns whether a response can skip streaming: it fits into one chunk and needs no indenting or compression."""
     is_ready = type(response) is Response and not request.style.indents and not _may_compress(request, response)
     return is_ready and len(response.body) <= PIECE_BYTES
 
@@ -93,7 +97,7 @@ def as_stream(request: Request, response: Response) -> StreamedResponse:
 
 
 def _rendered_body(request: Request, response: Response) -> bytes:
-    """The body, pretty-printed if the request wants that."""
+    """Returns the response body, pretty-printed if it is JSON and the request asks for that."""
     return json.pretty(response.body) if response.is_json and request.style.indents else response.body
 
 

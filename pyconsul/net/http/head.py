@@ -16,7 +16,7 @@ TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
 FIELD_LINES = rb"(?:%b:[\t -~\x80-\xff]*+\r\n)*+" % TOKEN
 
 read_head = re.compile(rb"(%b) (/[!-~\x80-\xff]*|\*|[A-Za-z]+://[!-~\x80-\xff]+)(.*)" % TOKEN, re.DOTALL).match
-"""Method, target, and all that follows them: a ``HeaderBlock``."""
+"""Splits a request head into three groups: the method, the target, and the rest, which ``HeaderBlock`` parses."""
 
 _tail_of = re.compile(rb" HTTP/([0-9]\.[0-9])\r\n(%b)\r\n" % FIELD_LINES).fullmatch
 _fields_of = re.compile(rb"(%b):[\t ]*([^\r]*)" % TOKEN).findall
@@ -36,7 +36,7 @@ _LISTS = (b"connection", b"transfer-encoding")
 
 
 class InvalidRequest(Exception):
-    """The input is not a valid request. Send ``response``, then close the connection."""
+    """The input is not a valid HTTP request. The server should send ``response``, then close the connection."""
 
     def __init__(self, status: int, text: bytes = b"") -> None:
         reason = _REASONS[status]
@@ -49,16 +49,18 @@ class InvalidRequest(Exception):
 
 
 class HeaderBlock:
-    """The rest of the request line after the target, and the headers.
+    """The parsed HTTP version and headers of a request.
 
-    ``headers``: values by lower-case name; the first one counts if a header is repeated. ``length``: Content-Length,
-    None for a chunked body. ``expects_continue``: it has ``Expect: 100-continue``. ``from_page``: a browser sent it.
+    - ``headers`` maps lower-case names to values. If a header is repeated, the first value counts.
+    - ``length`` is the Content-Length, or None for a chunked body.
+    - ``expects_continue`` is True if the request has ``Expect: 100-continue``.
+    - ``from_page`` is True if a browser sent the request.
     """
 
     __slots__ = ("_around_length", "expects_continue", "from_page", "headers", "http_1_0", "keep_alive", "length")
 
     def __init__(self, data: bytes) -> None:
-        """Raises InvalidRequest."""
+        """Parses the part of a request head that follows the target. Raises InvalidRequest if it is malformed."""
         if data.count(b"\n") > HEADER_LINES_MAX:
             raise InvalidRequest(431)
         found = _tail_of(data)
@@ -86,7 +88,10 @@ class HeaderBlock:
             self.expects_continue = True
 
     def update_length(self, data: bytes) -> bool:
-        """Becomes the block ``data`` if that differs only in the digits of Content-Length. Else returns False."""
+        """Reuses these parsed headers for the raw headers ``data``, if the two differ only in Content-Length.
+
+        Updates the length and returns True in that case. Otherwise it changes nothing and returns False.
+        """
         if self._around_length is None:
             return False
         before, after = self._around_length
@@ -94,7 +99,7 @@ class HeaderBlock:
         if not (digits.isdigit() and len(digits) <= LENGTH_DIGITS_MAX and data == before + digits + after):
             return False
         self.length = int(digits)
-        self.headers = self.headers.copy()  # earlier requests may still be in use
+        self.headers = self.headers.copy()  # Earlier requests may still be using the old dict.
         self.headers[b"content-length"] = digits
         return True
 

@@ -16,7 +16,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.net.http.request import Request, without_token
 
 BATCH_MAX = 64
-"""The most connections in one batch, so that the first response does not wait long for the last."""
+"""The maximum number of connections written in one batch, so that the first response is not delayed for long."""
 
 FinishedRequests = list[tuple[Request, float, str]]
 """Requests, each with its start time and client address."""
@@ -35,9 +35,10 @@ class Writer(Protocol):
 
 
 class Outbox:
-    """The connections that have data to write. One per HTTP server.
+    """The queue of an HTTP server's connections that have responses to write at the end of this loop iteration.
 
-    ``finished``: the requests whose responses are in this batch. ``measure`` gets them after the write, with the time.
+    ``finished`` lists the requests whose responses are in the batch. After writing, the list and the current time are
+    passed to ``measure``.
     """
 
     __slots__ = ("_due", "_loop", "_measure", "_now", "finished")
@@ -57,7 +58,8 @@ class Outbox:
     def add(self, writer: Writer) -> None:
         """Schedules ``writer.write_out`` for the end of this event loop iteration."""
         due = self._due
-        if not due:  # first: if this raises, the next writer tries again
+        # Schedule before appending: if `call_soon` raises, `due` stays empty and the next call tries again.
+        if not due:
             self._loop.call_soon(self._write)
         due.append(writer)
         if len(due) == BATCH_MAX:

@@ -1,4 +1,4 @@
-"""Connects ``connection.Connection`` with a socket, timers and the application."""
+"""The asyncio side of an HTTP connection: joins the sans-IO ``ServerConnection`` to a socket and the application."""
 
 from __future__ import annotations
 
@@ -27,17 +27,20 @@ from pyconsul.system.time_slices import FREE_SECONDS, SerialSlices, TimeSlices
 log = logging.getLogger("agent.http")
 
 OUT_MAX = 16
-"""The most pipelined responses that are written together."""
+"""The maximum number of pipelined responses that are collected before they are written."""
 READ_AHEAD_BYTES = 65_536
 """How much a client may pipeline behind the request in progress; then reading pauses."""
 LINGER_SECONDS = 0.5
 """Lingering close: how long input is still read and discarded, so that the client gets the response, not a reset."""
 LINGER_SECONDS_MAX = 30.0
-"""While the body of a refused request keeps arriving: most clients read only when they have sent it all."""
+"""The longest time that a closing connection stays open while the body of a rejected request keeps arriving.
+
+Most clients read the response only after they have sent the whole body.
+"""
 
 
 class Application(ConnectionSettings, Protocol):
-    """What a server serves."""
+    """The interface of the application that handles an ``HttpServer``'s requests."""
 
     clock: Clock
 
@@ -46,7 +49,7 @@ class Application(ConnectionSettings, Protocol):
 
     @property
     def time_slices(self) -> TimeSlices:
-        """The time slices in which requests are handled."""
+        """The scheduler that limits how long request handling may occupy the event loop at a time."""
 
     def handle(self, request: Request) -> Response | Deferred:
         """Handles a request. Must not raise."""
@@ -56,7 +59,7 @@ class Application(ConnectionSettings, Protocol):
 
 
 class ConnectionOwner(Protocol):
-    """What a connection needs of its ``HttpServer``."""
+    """The part of ``HttpServer``'s interface that its connections use."""
 
     app: Application
     loop: asyncio.AbstractEventLoop
@@ -76,9 +79,9 @@ class ConnectionOwner(Protocol):
 
 
 class HttpProtocol(asyncio.Protocol):
-    """One client connection.
+    """The asyncio protocol that serves one HTTP client connection.
 
-    ``_deferred`` or ``_stream`` is the response in progress. ``_full``: the write buffer is full.
+    ``_deferred`` or ``_stream`` holds the response in progress. ``_full`` is True while the write buffer is full.
     """
 
     __slots__ = (
@@ -114,7 +117,9 @@ class HttpProtocol(asyncio.Protocol):
         self._buffers = False
         self._reads = True
         self._waits_since_seconds = self._received_seconds = 0.0
-        """Since when the rest of a request is awaited (0: it is not), and when its last bytes arrived."""
+        """When the server began to wait for the rest of a request (0 if not waiting), and when it last received
+        bytes.
+        """
         self.counted = False
         self.stuck_since_seconds = 0.0
         self.stuck_bytes = 0
@@ -135,7 +140,8 @@ class HttpProtocol(asyncio.Protocol):
         self._transport = None
         self._http.state = CLOSED
         self._out.clear()
-        self._time_slices.later(self._clean_up)  # thousands may close at the same moment
+        # Cleanup is deferred, because thousands of connections may close at the same moment.
+        self._time_slices.later(self._clean_up)
 
     def _clean_up(self) -> None:
         self._unfinished.forget(self)
@@ -143,22 +149,25 @@ class HttpProtocol(asyncio.Protocol):
         self._server.closed(self, self._http.peer)
         deferred, self._deferred = self._deferred, None
         if deferred is not None and (self._http.request.method in READ_METHODS or self._upload is not None):
-            deferred.cancel()  # a write that has begun is completed
+            deferred.cancel()  # Only reads and uploads are cancelled. Other write requests run to completion.
         if self._task is not None:
             self._task.cancel()
-        self._task = self._upload = None  # these and the request refer back to the connection
+        # Break reference cycles: the task, the upload and the request all refer back to this connection.
+        self._task = self._upload = None
         self._http.forget()
 
     def data_received(self, data: bytes) -> None:
-        """A single request is handled at once. Several are handled in a row after all sockets have been read: code runs
-        much slower just after a system call.
+        """Buffers received bytes, and handles their requests now or in a later time slice.
+
+        A lone request is handled at once. When several arrive together, they are handled in a row after all sockets
+        have been read, because code runs much slower just after a system call.
         """
         if self._ended:
             self._received_seconds = self._loop.time()
             return
         unread_bytes = self._http.receive(data)
         if self._upload is not None:
-            self._stop_waiting()  # until the handler wants more
+            self._stop_waiting()  # The read timeout is suspended until the handler asks for more of the body.
             self._upload.received()
         if self._queued or not self._time_slices.is_first():
             self._wait_for_slice()
@@ -168,24 +177,31 @@ class HttpProtocol(asyncio.Protocol):
             self._set_reading(False)
 
     def eof_received(self) -> bool:
-        """The client half-closed. Its requests still get responses, except for blocking queries."""
+        """Handles the client's half-close. Pending requests still get responses, except for blocking queries."""
         self._eof = True
         if self._is_plain:
             self._serve()
         else:
-            self._serve_now()  # TLS has no half-close: a later time slice would find it closed
+            self._serve_now()  # TLS has no half-close, so the connection would already be closed in a later time slice.
         stays = self._is_plain and not self._ended
         if stays:
             self._server.half_closed.add(self)
         return stays
 
     def close_if_abandoned(self) -> None:
-        """A blocking query may have begun to wait only after its client half-closed."""
+        """Closes a half-closed connection if its pending request is a blocking query or is otherwise abortable.
+
+        The server checks this periodically, because a query may start to block only after the client has half-closed.
+        """
         if self._deferred is not None and not self._full and self._is_abandoned():
             self._close()
 
     def _is_abandoned(self) -> bool:
-        """After a half-close: whether only a blocking query, or nothing, is left to respond to."""
+        """Returns whether a half-closed connection can be closed, because no response is worth waiting for.
+
+        That is the case if it has no complete request, or only a blocking query, an endless stream or an abortable
+        request.
+        """
         if self._http.state is UPLOAD:
             return self._upload is None or self._upload.waits
         if self._http.state is not RESPOND:
@@ -212,8 +228,10 @@ class HttpProtocol(asyncio.Protocol):
     def count_buffers(
         self, above: int, unfinished: BufferBudget[HttpProtocol], unread: BufferBudget[HttpProtocol]
     ) -> None:
-        """Makes a new connection count request bodies and unsent responses of more than ``above`` bytes, and against
-        these budgets instead of the server's usual ones.
+        """Gives a new connection its own buffer threshold and budgets, in place of the server's defaults.
+
+        Request bodies of more than ``above`` bytes count against ``unfinished``, and unsent responses of that size
+        against ``unread``.
         """
         self._unfinished, self._unread = unfinished, unread
         self._http.body_uncounted_max = above
@@ -262,7 +280,7 @@ class HttpProtocol(asyncio.Protocol):
                         break
                     if event:
                         self._out.append(event)
-                    elif self._time_slices.is_over():  # PARSE_AGAIN
+                    elif self._time_slices.is_over():  # An empty event is PARSE_AGAIN.
                         self._serving = False
                         self._wait_for_slice()
                         return
@@ -278,7 +296,9 @@ class HttpProtocol(asyncio.Protocol):
                     self._respond(result)
                 else:
                     if event.body and len(event.body) > LARGE_BYTES:
-                        self._time_slices.end()  # it is logged and replicated at the end of this iteration
+                        # End the time slice early: Raft has to log and replicate this large body at the end of the loop
+                        # iteration.
+                        self._time_slices.end()
                     self._deferred = result
                     result.then(self._respond)
                     if self._deferred is not None:
@@ -302,7 +322,9 @@ class HttpProtocol(asyncio.Protocol):
                 self._own_slices.charge(seconds)
 
     def _settle(self) -> None:
-        """Updates socket and timers after requests were parsed and handled."""
+        """Schedules the output, and updates flow control, timeouts and the buffer budget after requests were
+        handled.
+        """
         if self._out:
             self._outbox.add(self)
         http = self._http
@@ -310,7 +332,7 @@ class HttpProtocol(asyncio.Protocol):
             if self._buffers:
                 self._buffers = False
                 self._unfinished.forget(self)
-            return  # the common case
+            return  # Usually all input has been consumed, and nothing else needs updating.
         state = http.state
         if state is CLOSED or (self._eof and not self._full and self._is_abandoned()):
             self._close()
@@ -332,7 +354,9 @@ class HttpProtocol(asyncio.Protocol):
             self._transport.pause_reading()
 
     def _want_more(self) -> None:
-        """Called when the handler of an upload waits for more of the body."""
+        """Lets the client send more of an upload when its handler runs out of data. Sends ``100 Continue`` if
+        expected.
+        """
         interim = self._http.continue_response()
         if interim:
             self._out.append(interim)
@@ -350,7 +374,7 @@ class HttpProtocol(asyncio.Protocol):
         self._server.reading.discard(self)
 
     def extend_timeouts(self, seconds: float, now: float) -> None:
-        """The server was late by ``seconds``."""
+        """Extends the client's read and write timeouts by ``seconds``, to make up for a delay in the server."""
         if self._waits_since_seconds:
             self._waits_since_seconds = min(now, self._waits_since_seconds + seconds)
             self._received_seconds = min(now, self._received_seconds + seconds)
@@ -374,7 +398,7 @@ class HttpProtocol(asyncio.Protocol):
     # Responses
 
     def _respond(self, response: Response) -> None:
-        """The response to the current request is ready."""
+        """Sends or starts streaming the response to the current request, then continues with the next request."""
         self._deferred = self._upload = None
         if self._transport is None:
             return
@@ -388,13 +412,14 @@ class HttpProtocol(asyncio.Protocol):
             else:
                 response = self._stream = as_stream(http.request, response)
                 self._out.append(http.begin_response(response))
-                self._outbox.add(self)  # the first chunk may take long
+                self._outbox.add(self)  # Send the headers without waiting for the first chunk, which may take long.
                 self._task = self._loop.create_task(self._own_slices.charged(self._send_pieces(response)))
                 return
             self._finished()
             if not self._serving:
                 self._serve_next()
-        except Exception as error:  # the caller may be the Raft loop, or have other clients to serve
+        # The error must not reach the caller, which may be the Raft loop or have other clients to serve.
+        except Exception as error:
             self.fail(error)
 
     async def _send_pieces(self, response: StreamedResponse) -> None:
@@ -405,14 +430,17 @@ class HttpProtocol(asyncio.Protocol):
                     if piece:
                         self._out.append(http.piece(piece))
                         self.write_out()
-                    if response.hurry is None or self._time_slices.is_over():  # an endless body mostly waits
+                    # Yield after each chunk. An endless stream (one with `hurry`) is mostly waiting anyway, so it
+                    # yields only when the time slice is over.
+                    if response.hurry is None or self._time_slices.is_over():
                         await self._own_slices.next()
                     if self._full:
                         self._drained = self._loop.create_future()
                         await self._drained
             self._out.append(http.end_response())
         except Exception as error:
-            trace = None if isinstance(error, PyconsulError) else error  # a lost server is not a bug
+            # An expected failure, such as losing the connection to a server, needs no traceback.
+            trace = None if isinstance(error, PyconsulError) else error
             log.error("Response aborted: url=%s error=%r", without_token(http.request.target), error, exc_info=trace)
             self.abort()
             return
@@ -466,7 +494,7 @@ class HttpProtocol(asyncio.Protocol):
         now = self._received_seconds = self._loop.time()
         if self._http.state is CLOSED:
             self._loop.call_later(LINGER_SECONDS, self._linger, transport, now + LINGER_SECONDS_MAX, now)
-        else:  # rejected, so no limit counts this connection
+        else:  # A rejected connection counts against no limit, so it may linger only briefly.
             self._server.close_later(transport, LINGER_SECONDS)
 
     def _linger(self, transport: asyncio.Transport, deadline: float, last_received: float) -> None:
@@ -477,7 +505,7 @@ class HttpProtocol(asyncio.Protocol):
             transport.close()
 
     def finish(self) -> None:
-        """Drains: closes the connection after the response in progress. Blocking queries return now."""
+        """Closes the connection gracefully, after the response in progress. Blocking queries return immediately."""
         http = self._http
         http.must_close = True
         if http.state is HEAD:
@@ -491,7 +519,8 @@ class HttpProtocol(asyncio.Protocol):
     def reject(self, response: bytes, *, lingers: bool = True) -> None:
         """Sends ``response`` and closes the connection, without reading a request.
 
-        Unless it ``lingers``, its descriptor is free at once, but the client may see a reset instead of the response.
+        With ``lingers=False`` the file descriptor is freed at once, but the client may see a reset instead of the
+        response.
         """
         self._http.must_linger = lingers
         self._out.append(response)

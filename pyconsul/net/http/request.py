@@ -16,19 +16,19 @@ READ_METHODS = (b"GET", b"HEAD", b"OPTIONS")
 _token = re.compile(
     b"([?&]%b=)[^&]*" % b"".join(b"(?:%c|%%%02x)" % (letter, letter) for letter in b"token"), re.IGNORECASE
 )
-"""Also if letters of the name are escaped."""
+"""Matches the ``token`` query parameter, even if letters of its name are percent-encoded."""
 
 
 class Request(msgspec.Struct, eq=False):
-    """A parsed request.
+    """A parsed HTTP request.
 
-    - ``headers``: values by lower-case name; the first one counts if a header is repeated.
-    - ``body``: None if it was too large to read. ``stream``: the body, if the application streams it.
-    - ``announced``: Content-Length, None if there was none.
-    - ``from_page``: a browser sent it.
-    - ``style``, ``subject``: set by the application: the format of the response, and the key under which metrics count
-      the request (None: not at all).
-    - ``time_slices``: of its connection, if it has one.
+    - ``headers`` maps lower-case names to values. If a header is repeated, the first value counts.
+    - ``body`` is None if the body was too large to read. ``stream`` yields the body if the application streams it.
+    - ``announced`` is the length of the body according to the headers, or None if it is unknown.
+    - ``from_page`` is True if a browser sent the request.
+    - ``style``, set by the application, is the format of the response.
+    - ``subject``, set by the application, is the key under which metrics count the request. None means uncounted.
+    - ``time_slices`` is the scheduler of the request's connection, if there is one.
     """
 
     method: bytes
@@ -45,10 +45,13 @@ class Request(msgspec.Struct, eq=False):
 
     @property
     def is_abortable(self) -> bool:
-        """Whether it ends when its client half-closes, although it is no blocking query. Its subject may say so."""
+        """Whether the request is cancelled when the client half-closes, even if it is not a blocking query.
+
+        The application opts in by setting ``subject`` to an object whose ``is_abortable`` is true.
+        """
         return getattr(self.subject, "is_abortable", False)
 
 
 def without_token(target: bytes) -> str:
-    """The target as it may appear in logs: without a token, which is a secret."""
+    """Returns the request target with the value of its ``token`` parameter hidden, so that it is safe to log."""
     return to_text(_token.sub(rb"\1<hidden>", target))

@@ -1,4 +1,4 @@
-"""What an application returns: a Response, at once or through a Deferred."""
+"""The types that HTTP handlers return: a complete ``Response``, a ``StreamedResponse``, or a ``Deferred`` one."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ RAW_HEAD = b"Content-Type: text/plain\r\nX-Content-Type-Options: nosniff\r\nCont
 
 
 class Response(msgspec.Struct, eq=False):
-    """A complete response.
+    """A complete HTTP response.
 
-    ``head``: the header lines that ``info`` has no field for, each ending in CR LF. ``is_json``: it may be
-    pretty-printed. ``error``: the kind of the error that it reports, if that was an exception.
+    ``head`` holds the header lines that ``info`` has no field for, each ending in CR LF. ``is_json`` allows the body to
+    be pretty-printed. ``error`` is the class of the exception that the response reports, if any.
     """
 
     status: int = 200
@@ -33,7 +33,7 @@ class Response(msgspec.Struct, eq=False):
     error: type[PyconsulError] | None = None
 
     def render_head(self) -> bytes:
-        """All header lines, to write them to a client or send them to another agent."""
+        """Returns the header lines of both ``head`` and ``info``, for sending to a client or another agent."""
         return self.head + self.info.render()
 
     def __repr__(self) -> str:
@@ -41,9 +41,9 @@ class Response(msgspec.Struct, eq=False):
 
 
 class Deferred:
-    """A response that comes later. Lighter than a task or future, and with a single reader.
+    """A promise of an HTTP response. It is cheaper than a task or a future, and supports only one callback.
 
-    ``stop``: called when nobody needs the response any more.
+    ``stop`` is called on cancellation, when nobody needs the response any more.
     """
 
     __slots__ = ("_done", "_followed", "_hurried", "_resolved_with", "_stop")
@@ -74,7 +74,10 @@ class Deferred:
                 response.hurry()
 
     def hand_over(self, work: Deferred) -> None:
-        """Forwards ``cancel`` to work that replies by itself. ``follow`` would wait for it, in a reference cycle."""
+        """Arranges for ``cancel`` to be forwarded to ``work``, which delivers the response by itself.
+
+        Unlike ``follow``, this registers no callback with ``work``, and so creates no reference cycle.
+        """
         self._followed = work
 
     def then(self, done: Callable[[Response], None]) -> None:
@@ -86,7 +89,7 @@ class Deferred:
             self._done = done
 
     def cancel(self) -> None:
-        """The client is gone; the response is not needed any more."""
+        """Cancels the work on the response and drops the callback, because the client has gone away."""
         if self._followed is not None:
             self._followed.cancel()
         self._done = None
@@ -95,21 +98,21 @@ class Deferred:
 
     @property
     def waits_for_news(self) -> bool:
-        """Whether it is a blocking query, which is abandoned when its client half-closes."""
+        """Whether this is the response to a blocking query, which is abandoned when the client half-closes."""
         return self._followed is not None and self._followed.waits_for_news
 
     @property
     def is_awaited(self) -> bool:
-        """Whether its reader still waits for the response."""
+        """Whether a callback registered with ``then`` is still waiting for the response."""
         return self._done is not None
 
     @property
     def is_unstarted(self) -> bool:
-        """Whether it is certain that nothing was done for the request yet, so that it may be begun again."""
+        """Whether the request has certainly had no effect yet, so that it can safely be restarted."""
         return False
 
     def hurry(self) -> None:
-        """The server is stopping: blocking queries return now, as if their wait time had run out."""
+        """Makes a blocking query return immediately, as if its wait time had run out. Used when the server stops."""
         self._hurried = True
         if self._followed is not None:
             self._followed.hurry()
@@ -118,9 +121,9 @@ class Deferred:
 class StreamedResponse(Response, eq=False, kw_only=True):
     """A response whose body is produced as fast as the client reads it.
 
-    ``size``: of the whole body, None if unknown. ``is_json``: the pieces are JSON lists, which are joined into one, or
-    a single value. b"" stands for a step without output.
-    ``hurry``: ends an endless body when the server stops; None for all others.
+    ``pieces`` yields the body, and may yield b"" to let the event loop run. With ``is_json``, the pieces are either
+    JSON lists, which are joined into one, or a single JSON value. ``size`` is the length of the whole body, or None if
+    unknown. ``hurry`` is set only for an endless body, and is called to end it when the server stops.
     """
 
     pieces: AsyncGenerator[bytes, None]
@@ -132,17 +135,17 @@ Answer = Union[Response, Deferred]  # noqa: UP007
 
 
 def json_response(value: object, status: int = 200, head: bytes = b"", info: ResponseInfo = NO_INFO) -> Response:
-    """Encodes dicts and lists as JSON."""
+    """Returns a response whose body is ``value`` serialized as JSON."""
     return Response(status, json.encode(value), JSON_HEAD + head, True, info)
 
 
 def json_bytes(body: bytes, head: bytes = b"", info: ResponseInfo = NO_INFO) -> Response:
-    """A response with a body that is JSON already."""
+    """Returns a 200 response whose body is already serialized JSON."""
     return Response(200, body, JSON_HEAD + head, True, info)
 
 
 def text_response(status: int, text: str, head: bytes = b"", info: ResponseInfo = NO_INFO) -> Response:
-    """A plain-text response. Without text there is no Content-Type either."""
+    """Returns a plain-text response. If ``text`` is empty, the response has no Content-Type."""
     if not text:
         return Response(status, b"", head, info=info)
     return Response(status, text.encode("utf-8", "replace"), TEXT_HEAD + head, info=info)

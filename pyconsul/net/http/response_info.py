@@ -1,4 +1,7 @@
-"""What a response says about its result, and the only place where that becomes ``X-Consul-*`` headers."""
+"""Response metadata, such as the index and cache status, and its conversion to and from ``X-Consul-*`` headers.
+
+No other module builds these headers.
+"""
 
 from __future__ import annotations
 
@@ -24,31 +27,31 @@ _INDEX = b"X-Consul-Index: %d\r\n"
 _LEADER = b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n"
 _BACKEND = b"X-Consul-Query-Backend: %b\r\n"
 _USUAL_READ = _INDEX + _LEADER % (b"true", 0) + _BACKEND % BLOCKING_QUERY
-"""Nearly all reads are served by the leader, or right after contact with it."""
+"""The prebuilt headers of the most common read: one served by the leader, or right after contact with the leader."""
 
 
 class ResponseInfo(msgspec.Struct, frozen=True, gc=False):
-    """A field that has its default gives no header."""
+    """The metadata that a response sends in headers such as ``X-Consul-Index``. Unset fields produce no header."""
 
     index: int | None = None
     known_leader: bool | None = None
     last_contact_ms: int = 0
-    """Sent together with ``known_leader``."""
+    """The time since the server's last contact with the leader. It is sent whenever ``known_leader`` is not None."""
     backend: bytes = b""
     consistency: str = ""
     filtered_by_acls: bool = False
     cache_hit: bool | None = None
     age_seconds: int = 0
-    """Sent for a cache hit."""
+    """The age of a cached result. It is sent in the ``Age`` header if ``cache_hit`` is True."""
     next_after: bytes | None = None
-    """The last name of a page of keys, if more follow."""
+    """The pagination cursor of a key listing: the last key of this page, or None if no more keys follow."""
     content_hash: str = ""
     reason: str = ""
     warnings: tuple[str, ...] = ()
-    """About a request that has succeeded. Clients of Consul ignore them."""
+    """Warnings about a successful request, sent in ``X-Pyconsul-Warnings``. Consul's clients ignore that header."""
 
     def render(self) -> bytes:
-        """The header lines."""
+        """Returns the metadata as HTTP header lines."""
         index = self.index
         if index is not None and self.known_leader and self.last_contact_ms == 0 and self.backend == BLOCKING_QUERY:
             head = _USUAL_READ % index
@@ -79,18 +82,18 @@ NO_INFO = ResponseInfo()
 
 
 def render_agent_settings(default_policy: str, *, translates_addresses: bool) -> bytes:
-    """The header lines that all API responses of an agent have."""
+    """Returns the header lines that report the agent's settings in every API response."""
     translates = b"X-Consul-Translate-Addresses: true\r\n" if translates_addresses else b""
     return b"X-Consul-Default-Acl-Policy: %b\r\n%b" % (default_policy.encode(), translates)
 
 
 def with_warnings(info: ResponseInfo, warnings: Sequence[str]) -> ResponseInfo:
-    """Adds as much of the warnings as a header can take."""
+    """Returns a copy of ``info`` with the warnings, limited in number and length to fit into a header."""
     return replace(info, warnings=tuple(each[:WARNING_CHARACTERS_MAX] for each in warnings[:WARNINGS_MAX]))
 
 
 def with_cache_status(info: ResponseInfo, age_seconds: float | None) -> ResponseInfo:
-    """Adds a cache hit of this age; with None, a miss."""
+    """Returns a copy of ``info`` marked as a cache hit of this age, or as a miss if ``age_seconds`` is None."""
     return replace(info, cache_hit=age_seconds is not None, age_seconds=int(age_seconds or 0))
 
 
@@ -112,12 +115,16 @@ _FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
 
 
 def parse_head(head: bytes) -> tuple[bytes, ResponseInfo]:
-    """Splits the header lines that another agent has sent into the rest and the info. Raises DecodeError."""
+    """Extracts a ``ResponseInfo`` from the header lines that another agent has sent.
+
+    Returns the remaining header lines and the info. Raises DecodeError for a malformed value.
+    """
     before, _, after = head.partition(b"\r\nX-Consul-Index: ")
     index, _, after = after.partition(b"\r\n")
     if not (index.isdigit() and len(index) <= _INDEX_DIGITS_MAX):
         return _parse_lines(head)
-    rest, info = _parse_lines(b"%b\r\n%b" % (before, after))  # without the index, it is nearly always cached
+    # With the index removed, the headers rarely vary and nearly always hit the cache of `_parse_lines`.
+    rest, info = _parse_lines(b"%b\r\n%b" % (before, after))
     return rest, replace(info, index=int(index))
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, accepting, are_descriptors_short
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.http.outbox import Outbox
-from pyconsul.net.http.protocol import Application as Application  # released under this module
+from pyconsul.net.http.protocol import Application as Application  # Re-exported for compatibility.
 from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.net.keepalive import keep_alive
 from pyconsul.net.tls import TlsServer
@@ -24,9 +24,15 @@ BACKLOG = 1024
 SWEEP_SECONDS = 1.0
 KEEP_ALIVE_SECONDS = 30
 WRITE_BUFFER_HIGH_BYTES = 262_144
-"""With more unsent bytes, a connection stops serving, and they count against the budget of unread responses."""
+"""The high-water mark of a connection's write buffer.
+
+Above it, the connection stops handling requests, and its unsent bytes count against the budget for unread responses.
+"""
 SMALL_BUFFER_BYTES = 16_384
-"""The same for the connections of an address beyond ``http_roomy_conns_per_client``, and for their request bodies."""
+"""The lower buffer threshold for the connections of a client address beyond ``http_roomy_conns_per_client``.
+
+It is their write buffer's high-water mark, and the size above which their request bodies count against a budget.
+"""
 ON_FURTHER_CONNECTIONS = "on the many connections of one address (to allow more, set limits.http_max_conns_per_client)"
 
 TOO_MANY_CONNECTIONS = (
@@ -48,14 +54,15 @@ class HttpServer:
         self.stuck: set[HttpProtocol] = set()
         """Connections whose client does not read."""
         self.half_closed: set[HttpProtocol] = set()
-        """Connections whose client sends no more, but may read the response."""
+        """Connections whose client has shut down its sending side, but may still read the response."""
         self._clients = ClientLimit(app.settings.http_max_conns_per_client)
         self.unfinished = BufferBudget("unfinished requests", HttpProtocol.refuse)
         self.unread = BufferBudget("responses that are not read", HttpProtocol.refuse)
         self.further_unfinished = BufferBudget(f"requests {ON_FURTHER_CONNECTIONS}", HttpProtocol.refuse)
         self.further_unread = BufferBudget(f"responses {ON_FURTHER_CONNECTIONS}", HttpProtocol.refuse)
-        """The connections of an address beyond ``http_roomy_conns_per_client`` have budgets of their own, so that they
-        never displace those of an ordinary client.
+        """Separate buffer budgets for the connections of a client address beyond ``http_roomy_conns_per_client``.
+
+        They keep a client with very many connections from getting an ordinary client's connections closed.
         """
         self.refusals = RefusalLog(logging.getLogger("agent.http"), "HTTP connection refused")
         self._servers: list[asyncio.Server] = []
@@ -73,10 +80,10 @@ class HttpServer:
         unix_sockets: Iterable[str] = (),
         tls: TlsServer | None = None,
     ) -> list[tuple[str, int]]:
-        """Listens on all addresses with the same port (0: any free one) and on Unix sockets, with TLS if it is given.
-        May be called again.
+        """Listens on ``port`` (0 picks a free one) at each address, and on the Unix sockets, with TLS if given.
 
-        Returns the addresses with their ports. Raises OSError if one is not available; then this call leaves none open.
+        It may be called again to add listeners. Returns the bound addresses with their ports. Raises OSError if an
+        address is not available, after closing the listeners that this call has opened.
         """
 
         @accepting
@@ -132,12 +139,12 @@ class HttpServer:
         self._servers.clear()
         self._sockets.clear()
 
-    # For the connections
+    # Callbacks used by HttpProtocol
 
     def opened(self, connection: HttpProtocol, peer: str, transport: asyncio.Transport) -> None:
         self.connections.add(connection)
         self._idle.clear()
-        if self._is_closing:  # accepted just before, so ``close`` has not seen it
+        if self._is_closing:  # The connection was accepted just before `close` ran, so `close` has missed it.
             connection.abort()
             return
         transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH_BYTES)
@@ -148,7 +155,8 @@ class HttpServer:
         raw = transport.get_extra_info("socket")
         if not peer:
             if raw is not None and raw.family != socket.AF_UNIX:
-                connection.abort()  # already reset: its requests would have no client address
+                # The TCP connection was already reset, so its requests would have no client address.
+                connection.abort()
             return
         connection.counted = self._clients.enter(peer)
         if raw is not None:
@@ -156,7 +164,8 @@ class HttpServer:
         if not connection.counted:
             self.refusals.log(transport, "too many connections of one address (limits.http_max_conns_per_client)")
             text = TOO_MANY_CONNECTIONS % self._clients.maximum
-            # No limit counts a lingering connection, so those get only the first half of the clients' descriptors.
+            # A rejected connection lingers so that the client can read the 429, but counts against no limit. It may
+            # therefore linger only while less than half of the file descriptors for clients are in use.
             lingers = raw is None or raw.fileno() < unreserved(from_agent=False) // 2
             connection.reject(
                 b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n"
@@ -180,16 +189,19 @@ class HttpServer:
         self.loop.call_later(seconds, transport.close)
 
     def tick(self, now: float) -> None:
-        """Sweeps. Whatever has passed beyond ``SWEEP_SECONDS`` since the last time is not held against clients."""
+        """Runs the periodic check for timed-out connections.
+
+        If the check itself is late, the timeouts are first extended by the delay, which is not the clients' fault.
+        """
         late_seconds, self._swept_seconds = max(0.0, now - self._swept_seconds - SWEEP_SECONDS), now
         for connection in self.reading | self.stuck:
             connection.extend_timeouts(late_seconds, now)
         self.sweep(now)
 
     def sweep(self, now: float) -> None:
-        """Called once a second: closes connections that send or read too slowly, or are abandoned.
+        """Closes the connections that send or read too slowly, or whose client has abandoned them.
 
-        ``now``: the event loop's time.
+        It runs once a second. ``now`` is the event loop's time.
         """
         settings = self.app.settings
         for connection in list(self.half_closed):

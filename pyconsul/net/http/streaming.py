@@ -20,7 +20,7 @@ GZIP_LEVEL = 1
 GZIP_WINDOW = 16 + zlib.MAX_WBITS
 
 compressing = WorkThread("compress")
-"""One thread, however many clients there are: the other cores are left to consensus."""
+"""The single thread that compresses responses for all clients, which leaves the other cores free for Raft."""
 
 
 def in_parts(rows: Iterable[T], size: Callable[[T], int]) -> Iterator[list[T]]:
@@ -44,7 +44,10 @@ async def in_pieces(body: bytes) -> AsyncGenerator[bytes, None]:
 
 
 async def join_json(parts: AsyncGenerator[bytes, None], indented: bool) -> AsyncGenerator[bytes, None]:
-    """Joins JSON lists into one. Any other value comes as one part. An empty part yields to the event loop."""
+    """Streams several serialized JSON lists as one list. A value that is not a list must be the only part.
+
+    Empty parts are passed through, so that the consumer can yield to the event loop.
+    """
     end_size, end = len(b"\n]\n") if indented else len(b"]"), b""
     async for part in parts:
         if not part:

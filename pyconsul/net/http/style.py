@@ -13,18 +13,18 @@ _CONTROLS_TO_SPACES = dict.fromkeys((*range(9), *range(10, 32), 127), " ")
 
 
 class ResponseStyle:
-    """``head``: header lines of every response. ``indents``: JSON is pretty-printed."""
+    """The formatting that many responses share: the header lines ``head``, and whether JSON is pretty-printed."""
 
     __slots__ = ("indents", "starts")
 
     def __init__(self, head: bytes = b"", indents: bool = False) -> None:
         self.indents = indents
         self.starts = _StatusLines(head)
-        """The status line and ``head``, by status."""
+        """Maps a status code to the first bytes of a response: the status line followed by ``head``."""
 
 
 class _StatusLines(dict[int, bytes]):
-    """A cache that is filled on first use."""
+    """A lazily filled map from a status code to its status line followed by the common headers."""
 
     def __init__(self, head: bytes) -> None:
         self._head = head
@@ -39,7 +39,7 @@ PLAIN = ResponseStyle()
 
 
 def header_lines(headers: Mapping[str, str]) -> bytes:
-    """Configured headers as lines, without characters that would break a response."""
+    """Encodes configured headers as header lines, removing characters that would corrupt a response."""
     return b"".join(
         b"%b: %b\r\n" % (_name(name), header_value(value)) for name, value in headers.items() if _name(name)
     )

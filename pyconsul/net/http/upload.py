@@ -11,7 +11,10 @@ from pyconsul.net.http.head import InvalidRequest
 
 
 class Upload(AsyncIterator[bytes]):
-    """Calls ``wants_more`` when the client should send more. Call ``received`` when it did."""
+    """An async iterator over the chunks of a request body that is still arriving.
+
+    It calls ``wants_more`` when it has run out of data. The connection must call ``received`` when more has arrived.
+    """
 
     __slots__ = ("_http", "_more", "_wants_more")
 
@@ -26,7 +29,7 @@ class Upload(AsyncIterator[bytes]):
         return self._more is not None and not self._more.done()
 
     async def __anext__(self) -> bytes:
-        """Raises CallerError if the body is malformed."""
+        """Waits for the next chunk of the body. Raises CallerError if the body is malformed."""
         while True:
             try:
                 piece = self._http.take_piece()
@@ -41,7 +44,7 @@ class Upload(AsyncIterator[bytes]):
             await self._more
 
     def received(self) -> None:
-        """More data has arrived."""
+        """Wakes the handler that is waiting for more of the body."""
         more, self._more = self._more, None
         if more is not None and not more.done():
             more.set_result(None)

@@ -1,7 +1,7 @@
-"""Connections and HTTP requests to other people's servers: for health checks, watch handlers, logins and clouds.
+"""Connections and HTTP requests to external servers, for health checks, watch handlers, ACL logins and cloud APIs.
 
-They follow the rules of Go's client, so that a service is healthy here exactly if it is in Consul
-(docs/design/agent-services.md). The interface: ``fetch.fetch`` and ``fetch.download`` for a request,
-``connect.connected`` for a connection, ``aws.AwsSession`` for clients of boto3. A failure is an OSError whose text is
-the whole message. Nothing here repeats a request.
+They follow the rules of Go's HTTP client, so that a health check passes here exactly if it passes in Consul
+(docs/design/agent-services.md). Use ``fetch.fetch`` or ``fetch.download`` for a request, ``connect.connected`` for a
+connection, and ``aws.AwsSession`` for boto3 clients. A failure is an OSError whose text is the complete error message.
+Requests are not retried.
 """

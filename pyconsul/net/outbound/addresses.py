@@ -18,7 +18,7 @@ from pyconsul.system.oserrors import errno_text
 from pyconsul.system.windows import IS_WINDOWS
 
 NEXT_ADDRESS_SECONDS = 0.3
-"""How long an address of a host may stay silent before the next one is tried as well (RFC 8305)."""
+"""How long to wait for a connection attempt before also trying the host's next address (Happy Eyeballs, RFC 8305)."""
 
 KNOWN_PORTS = {
     "tcp": {
@@ -27,11 +27,14 @@ KNOWN_PORTS = {
     },
     "udp": {"domain": 53},
 }  # fmt: skip
-"""The names that Consul knows even without ``/etc/services``."""
+"""The port numbers of the service names that Consul knows even without ``/etc/services``."""
 
 
 def dial_target(address: str, network: str = "tcp") -> tuple[str, int]:
-    """Host and port. The default host is loopback, and the port may be a service's name. Raises OSError."""
+    """Splits ``host:port`` into a host and a port number. Raises OSError if the address is invalid.
+
+    An empty host means loopback, and the port may be a service name such as ``http``.
+    """
     host, port = partition_address(address)
     failed = f"dial {network}: address {address}"
     if "://" in address:
@@ -53,11 +56,15 @@ def dial_target(address: str, network: str = "tcp") -> tuple[str, int]:
 
 
 async def resolve(address: str, network: str = "tcp") -> list[Target]:
-    """The socket addresses, in the resolver's order but with alternating families. Raises OSError."""
+    """Resolves ``host:port`` to socket addresses. Raises OSError on failure.
+
+    The addresses keep the resolver's order, except that IPv4 and IPv6 alternate.
+    """
     host, port = dial_target(address, network)
     try:
         targets = await look_up(ascii_host(host), port)
-    except (OSError, ValueError, DecodeError) as error:  # ValueError: an empty label, for one
+    # A malformed name, such as one with an empty label, raises ValueError.
+    except (OSError, ValueError, DecodeError) as error:
         is_unknown = not isinstance(error, OSError) or error.errno == socket.EAI_NONAME
         why = "no such host" if is_unknown else str(error.args[-1]).lower()
         raise OSError(f"dial {network}: lookup {host}: {why}") from error
@@ -69,7 +76,7 @@ async def resolve(address: str, network: str = "tcp") -> list[Target]:
 
 
 async def dial(address: str) -> OutboundStream:
-    """A connection to the first address of the host that accepts one. Raises OSError."""
+    """Connects to ``host:port``, using whichever of the host's addresses accepts first. Raises OSError if all fail."""
     targets = await resolve(address)
     attempts: list[asyncio.Task[socket.socket | OSError]] = []
     chosen = None
@@ -108,8 +115,12 @@ async def _attempt(family: socket.AddressFamily, target: tuple[Any, ...]) -> soc
 
 
 async def _connect(connection: socket.socket, target: tuple[Any, ...]) -> None:
-    """uvloop's ``sock_connect`` resolves the address again, and loses its IPv6 zone."""
-    if IS_WINDOWS:  # whose event loop has no add_writer; the server for tests runs checks there
+    """Connects a non-blocking socket to a resolved address.
+
+    This avoids uvloop's ``sock_connect``, which resolves the address again and loses its IPv6 zone.
+    """
+    # The event loop on Windows has no `add_writer`. pyconsul's test server runs health checks on Windows too.
+    if IS_WINDOWS:
         await asyncio.get_running_loop().sock_connect(connection, target)
         return
     with suppress(BlockingIOError):

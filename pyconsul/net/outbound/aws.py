@@ -1,6 +1,7 @@
-"""Clients of boto3 with this project's CAs and proxy rules, and with credentials from the first source that works.
+"""Creates boto3 clients that follow pyconsul's rules for CAs and proxies, and use the first credentials that work.
 
-Importing it needs boto3, and takes long. A session changes the process's environment, so the agent itself makes none.
+Importing this module needs boto3, and is slow. A session modifies ``os.environ``, so the agent's own process never
+creates one.
 """
 
 from __future__ import annotations
@@ -28,20 +29,23 @@ from pyconsul.system.pem import as_file, verifying_context
 from pyconsul.system.text_files import read_text
 
 OTHER_NAMES = {"AWS_ACCESS_KEY_ID": "AWS_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY": "AWS_SECRET_KEY"}
-"""What Go's SDK reads, too."""
+"""The alternative names of the credential environment variables, which the AWS SDK for Go also accepts."""
 METADATA_ATTEMPTS_MIN = 3
 
 
 class AwsSession(botocore.session.Session):  # type: ignore[misc]
-    """``skipped``: why sources of credentials were passed over. It has no secrets.
+    """A botocore session that skips broken credential sources, and follows pyconsul's rules for CAs and proxies.
 
-    ``proxy_environ``: the variables that choose a request's proxy.
+    ``skipped`` lists the reasons why credential sources were skipped, and contains no secrets. ``proxy_environ`` holds
+    the environment variables that select each request's proxy.
     """
 
     def __init__(self, proxy_environ: Mapping[str, str] = os.environ) -> None:
         for name, value in list(os.environ.items()):
             if not value and (name.startswith("AWS_") or name == "REQUESTS_CA_BUNDLE"):
-                del os.environ[name]  # empty means unset, as in Go. botocore reads them in many places
+                # An empty variable counts as unset, as in Go. It is deleted because botocore reads the environment in
+                # many places.
+                del os.environ[name]
         self.skipped: list[str] = []
         self._proxy_environ = proxy_environ
         self._routes: dict[str, None] = {}
@@ -50,9 +54,10 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
         self.register_component("response_parser_factory", _LenientParsers())
 
     def open(self, region: str | None, *keys: str | None) -> Any:
-        """A session of boto3. ``keys``: the access key, its secret and a token; by default, they are looked for.
+        """Returns a boto3 session for ``region``.
 
-        Raises BotoCoreError and ValueError for invalid settings.
+        ``keys`` are the access key ID, the secret key and a session token. Without them, the usual credential sources
+        are searched. Raises BotoCoreError or ValueError for invalid settings.
         """
         with ExitStack() as copies:
             for variable in ("config_file", "credentials_file"):
@@ -66,7 +71,7 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
         return session
 
     def explain(self, error: str) -> str:
-        """The text of an error, with what may have caused it."""
+        """Appends possible causes to an error message: the skipped credential sources and the proxies used."""
         return "; ".join([error, *self.skipped, *self._routes])
 
     def close(self) -> None:
@@ -80,7 +85,10 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
             return {}
 
     def create_client(self, *arguments: Any, **options: Any) -> Any:
-        """botocore also calls it for the clients that fetch credentials."""
+        """Creates a client whose requests use pyconsul's proxy and CA rules.
+
+        botocore also calls this method for the clients with which it fetches credentials.
+        """
         client = super().create_client(*arguments, **options)
         ca_bundle = self.get_config_variable("ca_bundle") or os.environ.get("REQUESTS_CA_BUNDLE")
         self._transports.append(_Transport(client.meta.config, ca_bundle, self._proxy_environ, self._routes))
@@ -88,7 +96,7 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
         return client
 
     def _read_profiles(self, path: str) -> str:
-        """The file in a form that botocore reads; empty if it is missing or damaged."""
+        """Returns the text of an AWS config or credentials file, normalized for botocore, or "" if it is unreadable."""
         path = os.path.expanduser(os.path.expandvars(path))  # noqa: PTH111 - never raises
         profiles, normalized = configparser.RawConfigParser(strict=False), io.StringIO()
         try:
@@ -99,7 +107,7 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
             self.skipped.append(go_error("open", path, error))
         except ConfigError as error:
             self.skipped.append(str(error))
-        except configparser.Error:  # its text repeats the line
+        except configparser.Error:  # The error's text is left out, because it quotes a line that may hold a secret.
             self.skipped.append(f"failed to parse {path}: it needs lines with [profile] or key = value")
         else:
             for section in profiles.values():
@@ -110,7 +118,8 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
     def _find_credentials(self) -> None:
         attempts = self.get_config_variable("metadata_service_num_attempts")
         self.set_config_variable("metadata_service_num_attempts", max(attempts, METADATA_ATTEMPTS_MIN))
-        with _without_proxies():  # its client of the metadata service chooses a proxy when it is made
+        # botocore creates its client for the instance metadata service here, and that client picks a proxy on creation.
+        with _without_proxies():
             resolver = self.get_component("credential_provider")
         others = {name: os.environ[other] for name, other in OTHER_NAMES.items() if other in os.environ}
         sources = [
@@ -119,11 +128,14 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
         ]
         resolver.providers = [_FirstThatWorks(sources, self.skipped)]
         if self.get_credentials() is None:
-            resolver.providers = []  # each new client would ask all sources again
+            resolver.providers = []  # Otherwise each new client would search all credential sources again.
 
 
 class _FirstThatWorks:
-    """A source of credentials. botocore's chain ends at the first source that is incomplete or fails."""
+    """A botocore credential provider that tries ``sources`` in order, and skips those that fail or are incomplete.
+
+    botocore's own chain gives up at the first such source.
+    """
 
     METHOD = "first-that-works"
 
@@ -135,11 +147,12 @@ class _FirstThatWorks:
         for source in self._sources:
             try:
                 found = source.load()
-                if found is not None and all(found.get_frozen_credentials()[:2]):  # a role is assumed only now
+                # botocore assumes roles lazily, so only freezing the credentials shows whether they work.
+                if found is not None and all(found.get_frozen_credentials()[:2]):
                     return found
             except (BotoCoreError, ClientError, OSError, ValueError, LookupError, RuntimeError) as error:
                 self._skipped.append(f"the credentials from {source.METHOD} are not used: {type(error).__name__}")
-                if isinstance(source, ContainerProvider):  # a task must not act with the role of its host
+                if isinstance(source, ContainerProvider):  # A container must not fall back to its host's IAM role.
                     break
         return None
 
@@ -156,7 +169,7 @@ def _without_proxies() -> Iterator[None]:
 
 
 class _LenientParsers(ResponseParserFactory):  # type: ignore[misc]
-    """An error that is not in the format of AWS, such as a proxy's, is still an error with its status."""
+    """A factory of response parsers that keep the HTTP status of errors not in AWS's format, such as a proxy's."""
 
     def create_parser(self, protocol_name: str) -> Any:
         parser = super().create_parser(protocol_name)
@@ -176,7 +189,10 @@ class _LenientParsers(ResponseParserFactory):  # type: ignore[misc]
 
 
 class _Transport:
-    """Sends the requests of a client. Each has its own route: the host of a bucket is not that of the endpoint."""
+    """Sends the HTTP requests of one botocore client.
+
+    The proxy is chosen per request, because an S3 bucket's host name differs from that of the client's endpoint.
+    """
 
     def __init__(self, config: Any, ca_bundle: str | None, environ: Mapping[str, str], routes: dict[str, None]) -> None:
         self._config = config
@@ -184,7 +200,7 @@ class _Transport:
         self._environ = environ
         self._routes = routes
         self._pools: dict[tuple[str, str | None], Any] = {}
-        self._lock = threading.Lock()  # parts are uploaded by several threads
+        self._lock = threading.Lock()  # Multipart uploads send from several threads.
 
     def send(self, request: Any, **_: Any) -> Any:
         if route := describe_route(request.url, self._environ):
@@ -206,7 +222,9 @@ class _Transport:
 
 
 class _HostCaPool(URLLib3Session):  # type: ignore[misc]
-    """Trusts the host's CAs. botocore adds its own list, which hosts without any depend on."""
+    """A connection pool that trusts the system's CAs. botocore adds its bundled CAs, which covers systems that have
+    none.
+    """
 
     def _get_ssl_context(self) -> ssl.SSLContext:
         return verifying_context()

@@ -34,9 +34,10 @@ SOCKS_ERRORS = {
 
 
 def proxy_of(scheme: str, address: str, given: str | None = None) -> Url | None:
-    """The proxy that the environment names for ``host:port``. Raises OSError.
+    """Returns the proxy through which to reach ``host:port``, or None for a direct connection.
 
-    ``given``: the URL of another one, or empty for none.
+    ``given`` overrides the environment's proxy variables: it is a proxy URL, or "" for no proxy. Raises OSError if the
+    address or the proxy URL is invalid.
     """
     host, port = dial_target(address)
     source = f"{scheme.upper()}_PROXY" if given is None else "the configured proxy"
@@ -52,7 +53,10 @@ def proxy_of(scheme: str, address: str, given: str | None = None) -> Url | None:
 
 @cache
 def _warn_once(variable: str, proxy: str) -> None:
-    """The variable is often meant for other programs, and a proxy's refusal looks like that of the service."""
+    """Warns, once per variable and proxy, that an environment variable routes outgoing requests through a proxy.
+
+    The variable is often meant for other programs, and a refusal by the proxy looks like a failure of the service.
+    """
     log.warning(
         "Checks, watch handlers and logins go through a proxy: list in NO_PROXY the hosts to reach directly",
         extra=pairs(variable=variable, proxy=proxy),
@@ -60,14 +64,14 @@ def _warn_once(variable: str, proxy: str) -> None:
 
 
 def basic_authorization(header: str, url: Url) -> Headers:
-    """The header for the URL's credentials, if it has any."""
+    """Returns a Basic authentication header with the URL's user and password, or an empty list if it has none."""
     credentials = url.credentials
     return [(header, f"Basic {b64encode(b':'.join(credentials)).decode()}")] if credentials else []
 
 
 @asynccontextmanager
 async def connected(address: str, tls: Tls | None = None, proxy: Url | None = None) -> AsyncIterator[OutboundStream]:
-    """A connection to ``host:port``, through a tunnel if there is a proxy. Raises OSError."""
+    """Opens a connection to ``host:port``, tunneled through ``proxy`` if there is one. Raises OSError on failure."""
     host, port = dial_target(address)
     with closing(await (dial(address) if proxy is None else dial_proxy(proxy, tls or Tls()))) as stream:
         if proxy is not None:
@@ -82,7 +86,7 @@ async def connected(address: str, tls: Tls | None = None, proxy: Url | None = No
 
 @asynccontextmanager
 async def connected_to_unix_socket(path: str, tls: Tls | None = None) -> AsyncIterator[OutboundStream]:
-    """A connection to a Unix socket. With TLS, its host counts as ``localhost``. Raises OSError."""
+    """Opens a connection to a Unix socket. TLS uses the host name ``localhost``. Raises OSError on failure."""
     try:
         transport, stream = await asyncio.get_running_loop().create_unix_connection(OutboundStream, path)
     except OSError as error:
@@ -97,7 +101,7 @@ async def connected_to_unix_socket(path: str, tls: Tls | None = None) -> AsyncIt
 
 
 async def dial_proxy(proxy: Url, tls: Tls) -> OutboundStream:
-    """``tls`` applies if the proxy itself speaks TLS. Raises OSError."""
+    """Connects to the proxy itself, using ``tls`` if its URL has the scheme https. Raises OSError on failure."""
     try:
         with ExitStack() as on_failure:
             stream = on_failure.enter_context(closing(await dial(proxy.address)))
@@ -115,7 +119,7 @@ async def _connect(stream: OutboundStream, proxy: Url, host: str, port: int) -> 
     stream.write(
         encode_head("CONNECT", address, [("Host", address), *basic_authorization("Proxy-Authorization", proxy)])
     )
-    # Byte by byte: what follows the head belongs to the tunnel.
+    # Read one byte at a time, because whatever follows the response headers belongs to the tunnel.
     head = await ResponseReader(lambda: stream.read(1)).head()
     if head.code != 200:
         raise ConnectionError(head.status)

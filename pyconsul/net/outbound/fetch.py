@@ -21,11 +21,11 @@ from pyconsul.system.lazy_import import import_in_thread
 
 REQUESTS_MAX = 10
 BODY_BYTES_MAX = 16 * 1024 * 1024
-"""No more of a body is read, or decompressed."""
+"""The maximum number of bytes of a response body that ``fetch`` reads, counted after decompression."""
 PIECE_COST_BYTES = 256
-"""What a piece of a body counts at least, so that the limit bounds the work, too."""
+"""The minimum that each chunk counts towards ``BODY_BYTES_MAX``, so that the limit also bounds the number of chunks."""
 INFLATED_BYTES_MAX = 262_144
-"""The most that is decompressed in one turn of the event loop."""
+"""The maximum number of bytes decompressed in one event loop iteration."""
 TIMED_OUT = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
 
 REDIRECTS_TO_GET = (301, 302, 303)
@@ -39,7 +39,10 @@ _control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
 
 
 class FetchRequest(NamedTuple):
-    """``proxy``: its URL, or empty for none. By default, the environment says."""
+    """An outgoing HTTP request.
+
+    ``proxy`` is a proxy URL, "" for a direct connection, or None to follow the environment's proxy variables.
+    """
 
     method: str
     url: str
@@ -51,7 +54,11 @@ class FetchRequest(NamedTuple):
 
 
 class FetchResponse(NamedTuple):
-    """``status``: the code with its reason. ``tail``: the end of the body, as far as it came in time."""
+    """The status of an HTTP response, and the end of its body.
+
+    ``status`` is the code with its reason phrase. ``tail`` holds the last bytes received before the body ended or the
+    request timed out.
+    """
 
     code: int
     status: str
@@ -59,9 +66,10 @@ class FetchResponse(NamedTuple):
 
 
 class FetchError(ConnectionError):
-    """Its text is such as ``Get "http://web/": stopped after 10 redirects``, where ``why`` follows the colon.
+    """A failed HTTP request, with a message like Go's: ``Get "http://web/": stopped after 10 redirects``.
 
-    ``is_final``: the request is invalid or the server untrusted, so that another attempt would fail, too.
+    ``why`` is the part of the message after the URL. ``is_final`` is True if a retry would fail too, because the
+    request is invalid or the server's certificate is not trusted.
     """
 
     def __init__(self, method: str, url: str, why: str, is_final: bool) -> None:
@@ -71,7 +79,7 @@ class FetchError(ConnectionError):
 
 
 class _Hop(NamedTuple):
-    """The first request, or one after a redirect."""
+    """One request in a chain of redirects, including the original request."""
 
     method: str
     url: Url
@@ -81,7 +89,10 @@ class _Hop(NamedTuple):
 
 
 async def fetch(request: FetchRequest, timeout_seconds: float, tail_bytes: int) -> FetchResponse:
-    """Once the head of the response is there, nothing that happens to its body is an error. Raises FetchError."""
+    """Sends an HTTP request, and returns the response's status and the last ``tail_bytes`` of its body.
+
+    Raises FetchError if no response headers arrive. Errors and timeouts while reading the body are ignored.
+    """
     head, tail, bytes_left = None, bytearray(), BODY_BYTES_MAX
     try:
         async with _response(request, timeout_seconds) as (head, body):
@@ -99,7 +110,10 @@ async def fetch(request: FetchRequest, timeout_seconds: float, tail_bytes: int) 
 
 
 async def download(request: FetchRequest, timeout_seconds: float, bytes_max: int) -> tuple[Head, bytes]:
-    """The response with its whole body. Raises FetchError."""
+    """Sends an HTTP request, and returns the response's head and its complete body.
+
+    Raises FetchError if the request fails or the body exceeds ``bytes_max``.
+    """
     content = bytearray()
     async with _response(request, timeout_seconds) as (head, body):
         async for piece in body:
@@ -111,7 +125,10 @@ async def download(request: FetchRequest, timeout_seconds: float, bytes_max: int
 
 @asynccontextmanager
 async def _response(request: FetchRequest, timeout_seconds: float) -> AsyncIterator[tuple[Head, Body]]:
-    """The response after all redirects. The timeout and FetchError also cover the block that reads its body."""
+    """Sends a request, follows redirects, and yields the final response's head and body.
+
+    The timeout, and the conversion of errors into FetchError, also apply inside the caller's ``async with`` block.
+    """
     shown, first = without_password(request.url), None
     try:
         async with asyncio.timeout(timeout_seconds):
@@ -144,7 +161,10 @@ def _first_hop(request: FetchRequest) -> _Hop:
 
 
 def _redirected(hop: _Hop, head: Head, origin: Url) -> _Hop:
-    """The next request. Secrets go to the first host and its subdomains only, on any port."""
+    """Returns the request that follows a redirect.
+
+    Credential and cookie headers are sent only to the original host and its subdomains, on any port.
+    """
     location = head.first("location")
     try:
         url = parse_url(location, hop.url)
@@ -196,7 +216,7 @@ def _ascii_authority(text: str) -> str:
 
 
 def _headers(hop: _Hop) -> Headers:
-    """All but ``Host``."""
+    """Returns the headers to send with a request, except for ``Host``."""
     headers = [each for each in hop.headers if each[0].lower() not in _FRAMING]
     given = {name.lower() for name, value in headers if value}
     if hop.body or hop.method in ("POST", "PUT", "PATCH"):
@@ -214,7 +234,7 @@ def _headers(hop: _Hop) -> Headers:
 
 
 async def _inflated(body: Body) -> Body:
-    """Decompresses gzip, up to the first damage."""
+    """Decompresses a gzip body. If the data is corrupt, it yields what precedes the corruption and stops silently."""
     gzip = zlib.decompressobj(zlib.MAX_WBITS | 16)
     with suppress(zlib.error):
         async for piece in body:
@@ -223,13 +243,13 @@ async def _inflated(body: Body) -> Body:
                 before = gzip.copy()
                 try:
                     yield gzip.decompress(data, INFLATED_BYTES_MAX)
-                except zlib.error:  # zlib discards the output of a call that fails
+                except zlib.error:  # zlib discards the output of a failed call, so repeat it byte by byte.
                     for at in range(len(data)):
                         if plain := before.decompress(data[at : at + 1]):
                             yield plain
                     return
                 data = gzip.unused_data or gzip.unconsumed_tail
-                if gzip.eof:  # another member may follow
+                if gzip.eof:  # A gzip stream may consist of several members.
                     gzip = zlib.decompressobj(zlib.MAX_WBITS | 16)
                 if data:
                     await asyncio.sleep(0)

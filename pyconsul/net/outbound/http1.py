@@ -11,9 +11,9 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.outbound.message import Body, Head, Headers
 
 HEAD_BYTES_MAX = 10 * 1024 * 1024
-"""For all heads of a response together, informational ones included."""
+"""The limit on the total size of a response's status line and headers, including any 1xx responses before it."""
 LINE_COST_BYTES = 64
-"""What a line counts beyond its length, so that the limit bounds the work, too."""
+"""The extra bytes that each line counts towards ``HEAD_BYTES_MAX``, so that the limit also bounds the line count."""
 CHUNK_LINE_BYTES_MAX = 4096
 STATUS_BYTES_MAX = 4096
 KEPT_HEADERS_MAX = 1000
@@ -40,7 +40,10 @@ def _malformed(what: str, text: bytes) -> DecodeError:
 
 
 class ResponseReader:
-    """Reads one response from the pieces that ``read`` returns. Raises DecodeError, and what ``read`` raises."""
+    """A parser of one HTTP/1 response, which gets its input by awaiting ``read``.
+
+    Its methods raise DecodeError for a malformed response, and pass on any exception from ``read``.
+    """
 
     def __init__(self, read: Callable[[], Awaitable[bytes]]) -> None:
         self._read = read
@@ -50,7 +53,9 @@ class ResponseReader:
         self._length: int | None = None
 
     async def head(self) -> Head:
-        """The head of the final response, with only those headers that a client acts on."""
+        """Reads the response's status and headers, skipping 1xx responses. Keeps only the headers that the client
+        needs.
+        """
         self._buffer += await self._read()
         if not self._buffer:
             raise DecodeError("EOF: the server closed the connection without a response")
@@ -74,7 +79,7 @@ class ResponseReader:
         return line
 
     async def _line(self, bytes_max: int) -> bytes:
-        """The next line, which may end with a bare LF."""
+        """Reads the next line, and returns it without its ending, which may be CR LF or a bare LF."""
         searched = 0
         while (end := self._buffer.find(b"\n", searched)) < 0 and len(self._buffer) <= bytes_max:
             searched = len(self._buffer)
@@ -106,7 +111,7 @@ class ResponseReader:
             elif parts is None:
                 raise _malformed("MIME header initial line", line)
             else:
-                value = line  # continues the line before
+                value = line  # A folded header: this line continues the previous one.
             if len(value.translate(None, _CONTROLS)) != len(value):
                 raise _malformed("MIME header line", line)
             parts.append(value.strip(b" \t"))
@@ -131,7 +136,7 @@ class ResponseReader:
             self._is_chunked, self._length = False, 0
 
     async def body(self) -> Body:
-        """Call it after ``head``, and not for a response to HEAD."""
+        """Yields the response body in chunks. Call it after ``head``, and never for the response to a HEAD request."""
         while True:
             left = self._length
             if self._is_chunked:

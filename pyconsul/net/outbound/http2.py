@@ -27,7 +27,10 @@ _ONLY_HTTP1 = ("connection", "proxy-connection", "keep-alive", "transfer-encodin
 
 
 def new_h2(owner: object, **settings: Any) -> H2Connection:
-    """The client side of a connection. It refers to itself, so it is emptied when ``owner`` is freed."""
+    """Creates a client-side ``H2Connection`` that is freed together with ``owner``.
+
+    The object is part of a reference cycle, so a finalizer on ``owner`` clears its attributes.
+    """
     from h2.config import H2Configuration
     from h2.connection import H2Connection
 
@@ -37,13 +40,16 @@ def new_h2(owner: object, **settings: Any) -> H2Connection:
 
 
 class Http2Connection:
-    """Its methods raise OSError if the other side ends the connection or the request, or does not speak HTTP/2."""
+    """An HTTP/2 client connection for a single request or ping.
+
+    Its methods raise OSError if the server closes the connection, resets the stream, or does not speak HTTP/2.
+    """
 
     def __init__(self, stream: OutboundStream) -> None:
         from h2.settings import SettingCodes, Settings
 
         self.trailers: dict[str, list[str]] = {}
-        """Of the response, once its body has been read."""
+        """The response's trailers, available once its body has been read."""
         self._h2 = new_h2(self, validate_inbound_headers=False, validate_outbound_headers=False)
         self._h2.decoder.max_header_list_size = HEAD_BYTES_MAX
         settings = {SettingCodes.ENABLE_PUSH: 0, SettingCodes.MAX_HEADER_LIST_SIZE: HEAD_BYTES_MAX}
@@ -94,7 +100,9 @@ class Http2Connection:
 
         while not self._events:
             try:
-                if frame := self._next_frame():  # one at a time: what follows a response must not spoil it
+                # Feed h2 one frame at a time, so that an invalid frame after a complete response cannot fail the
+                # request.
+                if frame := self._next_frame():
                     self._events += self._h2.receive_data(frame)
                     continue
                 self._send()
@@ -112,9 +120,10 @@ class Http2Connection:
         return event
 
     def _next_frame(self) -> bytes:
-        """Empty if none is complete. Skips a GOAWAY that still allows the response: h2 reads nothing after one.
+        """Takes the next complete frame from the receive buffer, or returns b"" if there is none.
 
-        nginx sends it before the response to the last request that it allows on a connection.
+        A graceful GOAWAY that still allows the response is skipped, because h2 reads nothing after a GOAWAY. nginx
+        sends one before it responds to the last request that it allows on a connection.
         """
         while len(self._received) >= FRAME_HEAD_BYTES:
             length = int.from_bytes(self._received[:3])

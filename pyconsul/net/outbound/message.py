@@ -1,4 +1,4 @@
-"""What HTTP/1 and HTTP/2 have in common."""
+"""The header and body types shared by the HTTP/1 and HTTP/2 clients."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ Headers = list[tuple[str, str]]
 
 
 class Head(NamedTuple):
-    """Of a response. ``status``: the code with its reason. ``headers``: the values by lower-case name."""
+    """The status and headers of an HTTP response.
+
+    ``status`` is the code with its reason phrase. ``headers`` maps lower-case names to their values.
+    """
 
     code: int
     status: str
@@ -20,11 +23,11 @@ class Head(NamedTuple):
 
 
 Body = AsyncGenerator[bytes, None]
-"""The pieces of a response's body. Raises OSError and DecodeError."""
+"""The chunks of a response body. Iterating may raise OSError or DecodeError."""
 
 
 def with_defaults(headers: Sequence[tuple[str, str]], defaults: Headers) -> Headers:
-    """The headers, with each default that they lack or leave empty."""
+    """Returns ``headers`` with ``defaults`` filled in for the headers that are missing or empty."""
     given = {name.lower() for name, value in headers if value}
     added = {name.lower(): (name, value) for name, value in defaults if name.lower() not in given}
     return [*added.values(), *(each for each in headers if each[0].lower() not in added)]

@@ -1,4 +1,4 @@
-"""A connection that is read piece by piece."""
+"""The byte stream of an outgoing connection, which is read in small chunks so that parsing never blocks the loop."""
 
 from __future__ import annotations
 
@@ -8,25 +8,29 @@ import ssl
 from pyconsul.system.oserrors import errno_text
 
 PIECE_BYTES = 16_384
-"""The most that is parsed in one turn of the event loop."""
+"""The default size limit of one read, which bounds how much is parsed in one event loop iteration."""
 BUFFER_BYTES_MAX = 262_144
 
 
 def cause_of(error: BaseException) -> str:
-    """Why a connection broke, without OpenSSL's codes and file names."""
+    """Returns a short message for a connection error, without OpenSSL's codes and file names."""
     if isinstance(error, ssl.SSLError):
         return f"tls: {(error.reason or 'connection closed').lower().replace('_', ' ')}"
     return errno_text(error) if isinstance(error, OSError) else str(error)
 
 
 class OutboundStream(asyncio.Protocol):
-    """Unlike asyncio's streams, it hands out what arrived before a reset: many servers reset right after a response."""
+    """An outgoing connection with a buffered, asynchronous ``read``.
+
+    Unlike asyncio's streams, it still returns the data that arrived before a reset. Many servers reset the connection
+    right after their response.
+    """
 
     def __init__(self) -> None:
         self.transports: list[asyncio.Transport] = []
-        """The socket's, then one for each layer of TLS."""
+        """The stack of transports: first the socket's, then one for each layer of TLS."""
         self.protocol = ""
-        """What the TLS handshake has chosen by ALPN."""
+        """The application protocol negotiated by ALPN, such as "h2", or "" if there is none."""
         self._buffer = bytearray()
         self._changed = asyncio.Event()
         self._paused: asyncio.Transport | None = None
@@ -54,7 +58,9 @@ class OutboundStream(asyncio.Protocol):
         return self._has_ended or any(transport.is_closing() for transport in self.transports)
 
     async def read(self, bytes_max: int = PIECE_BYTES) -> bytes:
-        """The next piece; empty at the end. Raises OSError."""
+        """Returns up to ``bytes_max`` bytes, or b"" at the end of the stream. Raises OSError if the connection
+        broke.
+        """
         await asyncio.sleep(0)
         while not self._buffer and not self._has_ended:
             if self._paused is not None and not self._paused.is_closing():
@@ -70,12 +76,15 @@ class OutboundStream(asyncio.Protocol):
         return piece
 
     def write(self, data: bytes) -> None:
-        """Does not wait, nor fail: a server may respond without reading. The next ``read`` tells of a failure."""
+        """Queues data for sending, without waiting or raising.
+
+        A server may respond without reading the request, so a failure is reported only by a later ``read``.
+        """
         if data and not self.has_ended:
             self.transports[-1].write(data)
 
     def close(self) -> None:
-        """Announces the end of TLS, and closes the socket without waiting for the other side."""
+        """Sends TLS's close_notify, if TLS is in use, and closes the socket without waiting for the peer."""
         for transport in reversed(self.transports[1:]):
             transport.close()
         self.transports[0].abort()

@@ -1,4 +1,4 @@
-"""TLS to other people's servers: which of them are accepted, and the handshake."""
+"""Client-side TLS for connections to external servers: the handshake, and certificate checks by Go's rules."""
 
 from __future__ import annotations
 
@@ -19,19 +19,22 @@ from pyconsul.system.pem import load_system_cas
 ONLY_HTTP1 = ("http/1.1",)
 ONLY_HTTP2 = ("h2",)
 ANY_HTTP = ("h2", "http/1.1")
-"""What a handshake offers by ALPN."""
+"""The lists of protocols that a TLS handshake can offer through ALPN."""
 
 Contexts = dict[tuple[bool, tuple[str, ...]], ssl.SSLContext]
-"""By whether they verify, and the protocols that they offer."""
+"""TLS contexts, keyed by whether they verify certificates and by the ALPN protocols that they offer."""
 
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1:kRSA+AESGCM:kRSA+AES+SHA1:!aNULL:!PSK"
-"""Go's suites for TLS 1.2. Python's lack those of old appliances."""
+"""Go's cipher suites for TLS 1.2. Python's defaults lack the suites that old appliances need."""
 LEGACY_SERVER_CONNECT = 0x4
 """OpenSSL's option to accept servers that do not know RFC 5746. Python names it from 3.12 on."""
 
 
 def accept_as_go(context: ssl.SSLContext, verifies: bool, ciphers: str = "") -> None:
-    """Makes a client context accept the servers that Consul accepts. ``secure`` verifies the name."""
+    """Configures a client TLS context to accept the same servers as Consul.
+
+    OpenSSL's host name check is turned off, because the function ``secure`` checks the name by Go's rules.
+    """
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED if verifies else ssl.CERT_NONE
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # an intermediate CA may be the trust anchor
@@ -42,7 +45,10 @@ def accept_as_go(context: ssl.SSLContext, verifies: bool, ciphers: str = "") -> 
 
 
 class SystemContexts:
-    """Contexts that trust the system's CAs. Each is made on first use, in a thread: it reads hundreds of files."""
+    """A cache of client TLS contexts that trust the system's CAs.
+
+    Each context is created on first use, in a thread, because loading the CAs reads hundreds of files.
+    """
 
     def __init__(self) -> None:
         self._made: Contexts = {}
@@ -52,11 +58,11 @@ class SystemContexts:
         return self._made.get((verifies, protocols)) or await asyncio.to_thread(self._make, verifies, protocols)
 
     def forget(self) -> None:
-        """The next connections read the system's CAs again."""
+        """Clears the cached contexts, so that later connections load the system's CAs again."""
         self._made = {}
 
     def _make(self, verifies: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:
-        with self._making:  # all checks begin at about the same time
+        with self._making:  # All health checks start at about the same time, and only one should load the CAs.
             context = self._made.get((verifies, protocols))
             if context is None:
                 context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -73,8 +79,10 @@ SYSTEM_CONTEXTS = SystemContexts()
 
 
 class Tls(NamedTuple):
-    """How to secure a connection. ``server_name``: sent and expected instead of the host. ``contexts``: instead of
-    those that trust the system's CAs.
+    """The TLS options of an outgoing connection.
+
+    ``server_name``, if set, replaces the host name in SNI and in certificate verification. ``contexts``, if set,
+    replaces the default contexts, which trust the system's CAs.
     """
 
     verifies: bool = True
@@ -84,7 +92,7 @@ class Tls(NamedTuple):
 
     @classmethod
     def of(cls, context: ssl.SSLContext, server_name: str = "") -> Tls:
-        """HTTP/1 with a context that verifies as it is set to."""
+        """Returns options for HTTP/1.1 over the given context, whose ``verify_mode`` decides whether to verify."""
         verifies = context.verify_mode != ssl.CERT_NONE
         return cls(verifies, server_name, ONLY_HTTP1, {(verifies, ONLY_HTTP1): context})
 
@@ -106,7 +114,8 @@ async def secure(stream: OutboundStream, host: str, tls: Tls) -> None:
         )
         if transport is None:
             raise ConnectionResetError
-    except (OSError, ValueError, DecodeError) as error:  # the last two: the name cannot be sent
+    # ValueError and DecodeError mean that the name is not valid for SNI.
+    except (OSError, ValueError, DecodeError) as error:
         failure = UntrustedError if isinstance(error, ssl.SSLCertVerificationError) else ConnectionError
         raise failure(_handshake_error_text(error, name)) from error
     stream.transports.append(transport)
@@ -130,10 +139,10 @@ def _handshake_error_text(error: Exception, name: str) -> str:
 
 
 def verify_name(name: str, alternative_names: Sequence[tuple[str, str]]) -> None:
-    """Raises OSError unless the certificate is for this name or address.
+    """Checks a host name or IP address against a certificate's subject alternative names, by Go's rules.
 
-    OpenSSL's rules differ from Go's: it falls back to the Common Name, and its wildcards match neither underscores nor
-    below a top-level name, as in ``*.consul``.
+    Raises UntrustedError if none matches. OpenSSL's own check differs: it falls back to the Common Name, its wildcards
+    do not match underscores, and it rejects a wildcard directly below a top-level name, such as ``*.consul``.
     """
     try:
         address = ip_address(name)
@@ -142,7 +151,7 @@ def verify_name(name: str, alternative_names: Sequence[tuple[str, str]]) -> None
         if any(kind == "DNS" and value.lower() in matching for kind, value in alternative_names):
             return
     else:
-        with suppress(ValueError):  # an address of an invalid length
+        with suppress(ValueError):  # The certificate may hold an IP address of an invalid length.
             if any(kind == "IP Address" and ip_address(value) == address for kind, value in alternative_names):
                 return
     valid = [value for kind, value in alternative_names if kind in ("DNS", "IP Address")]
