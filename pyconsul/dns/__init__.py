@@ -1,11 +1,13 @@
-"""Service discovery over DNS: the ``consul`` zone, and recursion for other names. docs/reference/dns.md.
+"""Service discovery over DNS: serves the ``consul`` zone, and forwards other names to recursors.
 
-The interface is ``server.DnsServer``, configured with ``settings.DnsSettings``. It gets its data from a
+The entry point is ``server.DnsServer``, configured with ``settings.DnsSettings``. It gets its data from a
 ``backend.DnsBackend``. ``wire`` is the message codec (docs/decisions/0014-own-dns-messages.md).
 
-A query passes ``server``, ``responder``, the backend and ``zone``. The zone makes records one by one, until
-``truncation`` has filled the answer.
+A query passes through ``server``, ``responder``, the backend and ``zone``. The zone builds the records, and
+``truncation`` encodes as many as fit into the response.
 
 A client agent has no catalog. A server returns the records (rpc/forwarding/dns.py), and the client agent encodes them
-and asks its own recursors. With ``dns_config.use_cache``, it evaluates the zone itself, from its cache.
+and asks its own recursors. With ``dns_config.use_cache``, the client agent builds the records itself, from its cache.
+
+See docs/reference/dns.md.
 """

@@ -39,11 +39,13 @@ OnLookup = Callable[[Reply | PyconsulError], None]
 
 
 class DnsRequest(msgspec.Struct, array_like=True, frozen=True):
-    """A DNS question with its context. Client agents send it to servers.
+    """A DNS question with the context needed to answer it. Client agents send these requests to servers.
 
-    ``domain``: as the question spells it; "" for names below ``arpa``. ``settings``: of the agent that received it.
-    ``secret``, ``node``: the token and the node of a client agent that forwards it. ``client``: the client's address or
-    subnet. ``most``: the maximum number of answers needed.
+    - ``domain``: the zone's domain, in the letter case of the question; "" for names below ``arpa``.
+    - ``settings``: the DNS settings of the agent that received the question.
+    - ``secret``, ``node``: the ACL token and the node name of the client agent that forwards the question.
+    - ``client``: the DNS client's address or subnet.
+    - ``most``: the maximum number of answer records needed.
     """
 
     name: str
@@ -57,7 +59,7 @@ class DnsRequest(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def needs_catalog(self) -> bool:
-        """Whether it asks for name servers or a reverse name, which lookups cannot answer."""
+        """Whether this is an SOA, NS or reverse query, which needs the whole catalog rather than a lookup by name."""
         return not self.domain or self.type in (wire.SOA, wire.NS)
 
 
@@ -66,15 +68,23 @@ CachedLookup = Callable[[ParsedName, DnsRequest], Awaitable[LookupResult]]
 
 
 class DnsBackend(Protocol):
+    """The source of the records with which an agent answers DNS questions."""
+
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
-        """A cache version that changes with any node and with ACLs. None: answers cannot be served from a cache."""
+        """Returns a value for validating cached responses, which changes whenever a node or the ACLs change.
+
+        Returns None if responses must not be served from a cache.
+        """
 
     def ask(self, request: DnsRequest, done: OnLookup) -> None:
-        """Calls ``done`` once, perhaps at once."""
+        """Answers the request by calling ``done`` once with a reply or an error, possibly before returning."""
 
 
 class Answerer:
-    """Answers questions with the results of lookups. ``datacenter``: the agent's."""
+    """Builds the reply to a DNS question, and rebuilds it after any asynchronous lookups have finished.
+
+    ``datacenter`` is the agent's own datacenter.
+    """
 
     def __init__(self, datacenter: str, clock: Clock, random: Random) -> None:
         self._datacenter = datacenter
@@ -107,11 +117,14 @@ class Answerer:
 
 
 class LocalDnsBackend:
-    """Answers from this server's state. ``node``: its own node.
+    """A server's DNS backend, which answers from the local state store.
 
-    ``see`` returns the store filtered for a token's secret, and may raise PyconsulError. ``default``: the secret for
-    questions without one. ``prefetch``: fetches a remote token, as for a ``Resolver``. ``cached``: for remote
-    datacenters, if the question's settings want the cache.
+    - ``node`` is the server's node name.
+    - ``see`` takes the secret of an ACL token and returns the store as filtered for that token. It may raise
+      PyconsulError.
+    - ``default`` returns the secret to use for requests that carry none.
+    - ``prefetch`` fetches an ACL token that is not stored locally, as it does for an ACL ``Resolver``.
+    - ``cached`` looks up names in remote datacenters if the request's settings have ``use_cache``.
     """
 
     def __init__(
@@ -244,7 +257,10 @@ class LocalDnsBackend:
 
 
 class CachingDnsBackend:
-    """A client agent's: with ``dns_config.use_cache`` it answers from its cache, otherwise ``servers`` does."""
+    """A client agent's DNS backend, which answers from the agent's cache if ``dns_config.use_cache`` is set.
+
+    Otherwise, and for SOA, NS and reverse queries, it forwards the request to ``servers``.
+    """
 
     def __init__(self, servers: DnsBackend, cached: CachedLookup, answerer: Answerer) -> None:
         self._servers = servers

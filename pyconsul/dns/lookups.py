@@ -1,7 +1,7 @@
-"""The lookups of one question: its own name, and the targets of its CNAME and SRV records, in any datacenter.
+"""Runs the catalog lookups for one DNS question: the queried name, and the targets of its CNAME and SRV records.
 
-The zone does no IO. If a lookup has to wait, the zone gets nothing for it, and is evaluated again when the results are
-there.
+These names may be in any datacenter, but ``Zone``, which builds the reply, does no IO. A lookup that has to wait
+therefore gives an empty result at first, and the reply is built again when all results have arrived.
 """
 
 from __future__ import annotations
@@ -21,17 +21,24 @@ from pyconsul.system.tasks import Tasks
 T = TypeVar("T")
 
 FETCHES_MAX = 64
-"""Lookups that one question may wait for. Further targets get no addresses."""
+"""The maximum number of asynchronous lookups per DNS question. Further CNAME or SRV targets get no addresses."""
 
 Fetch = Callable[[], Awaitable[LookupResult]]
 Lookup = Callable[[ParsedName], LookupResult | Fetch]
-"""Finds a node, the healthy instances of a service, or those of a prepared query. Both may raise PyconsulError."""
+"""A function that looks up a node, the healthy instances of a service, or the instances of a prepared query.
+
+It returns the result, or a ``Fetch`` if it has to wait. Both the function and the ``Fetch`` may raise PyconsulError.
+"""
 
 NOTHING = LookupResult([], "")
 
 
 def after(first: T | Callable[[], Awaitable[T]], then: Callable[[T], LookupResult | Fetch]) -> LookupResult | Fetch:
-    """Continues a lookup with a value, or with the function that fetches it."""
+    """Chains two steps of a lookup, passing the value of ``first`` to ``then``.
+
+    ``first`` is either the value or an async function that fetches it. In the latter case, the result is a ``Fetch``
+    that runs both steps.
+    """
     if not callable(first):
         return then(first)
 
@@ -43,7 +50,10 @@ def after(first: T | Callable[[], Awaitable[T]], then: Callable[[T], LookupResul
 
 
 class Shuffled:
-    """Shuffles lazily, because usually only a few of many instances are needed. Each iteration has the same order."""
+    """Service instances in random order, shuffled lazily because a response usually needs only the first few.
+
+    Every iteration yields the same order.
+    """
 
     __slots__ = ("_items", "_placed", "_random")
 
@@ -69,7 +79,7 @@ class Shuffled:
 
 
 class Lookups:
-    """Looks each name up once."""
+    """The lookups of one DNS question. Results and errors are remembered, so each name is looked up only once."""
 
     __slots__ = ("_evaluate", "_fetches", "_found", "_lookup", "_random", "_tasks", "pending")
 
@@ -83,7 +93,10 @@ class Lookups:
         self._evaluate: Callable[[], None] | None = None
 
     def find(self, wanted: ParsedName) -> LookupResult:
-        """The instances of a service are in random order. Raises PyconsulError."""
+        """Returns the result of looking up a name, or an empty result while the lookup is pending.
+
+        The instances of a service come in random order. Raises PyconsulError if the lookup failed.
+        """
         if wanted not in self._found:
             try:
                 self._begin(wanted)
@@ -95,7 +108,7 @@ class Lookups:
         return found
 
     def then(self, evaluate: Callable[[], None]) -> None:
-        """Calls it when no lookup is pending any more."""
+        """Registers ``evaluate`` to be called when the last pending lookup finishes."""
         self._evaluate = evaluate
 
     def _begin(self, wanted: ParsedName) -> None:
@@ -123,5 +136,6 @@ class Lookups:
 
     def _keep(self, wanted: ParsedName, found: LookupResult) -> None:
         if wanted.kind != QUERY and len(found.instances) > 1:
-            found = LookupResult(Shuffled(found.instances, self._random), *found[1:])  # _replace is slow
+            # The constructor is faster than NamedTuple's `_replace`.
+            found = LookupResult(Shuffled(found.instances, self._random), *found[1:])
         self._found[wanted] = found

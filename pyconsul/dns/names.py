@@ -1,4 +1,4 @@
-"""Parses the names in the zone. docs/reference/dns.md, "Names"."""
+"""Parses DNS names such as ``web.service.dc1.consul``. See "Names" in docs/reference/dns.md."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _is_host_label = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)").fullmatch
 
 
 class ParsedName(NamedTuple):
-    """``tag``: of a service, "" for any. ``datacenter``: "" for the local one."""
+    """The parts of a DNS name in the ``consul`` zone, which say what to look up.
+
+    ``tag`` is a service tag to filter by, or "" for no filter. ``datacenter`` is "" for the local datacenter.
+    """
 
     kind: str
     name: str
@@ -30,16 +33,21 @@ def in_domain(name: str, domain: str) -> bool:
 
 @lru_cache(65_536)
 def is_host_name(name: str) -> bool:
-    """By RFC 1123, but with underscores. Go's resolver fails a whole lookup if one target is anything else."""
+    """Returns whether ``name`` is a valid host name by RFC 1123, except that underscores are allowed.
+
+    Go's resolver fails a whole lookup if a single target is not such a name.
+    """
     labels = name.split(".")
     return len(name) <= HOST_NAME_MAX and all(map(_is_host_label, labels)) and not all(map(str.isdigit, labels))
 
 
 @lru_cache(1024)
 def parse_name(name: str, is_srv: bool) -> ParsedName | None:
-    """``name``: in lower case, without the domain. None if it is not a valid name in the zone.
+    """Parses a name in the ``consul`` zone, or returns None if the name is invalid.
 
-    The last label that is a kind decides; for SRV questions also one that begins with an underscore.
+    ``name`` must be in lower case and without the domain. The rightmost label that is in ``KINDS``, such as
+    ``service``, selects the kind of lookup. In SRV questions, a label that begins with an underscore also counts, and
+    selects a service lookup.
     """
     labels = name.split(".")
     for at in range(len(labels) - 1, -1, -1):
@@ -64,7 +72,7 @@ def _parse_labels(kind: str, labels: list[str], suffix: list[str]) -> ParsedName
 
 
 def reversed_address(name: str) -> str:
-    """The address in a name such as ``1.0.0.10.in-addr.arpa``; empty if there is none."""
+    """Returns the IP address in a reverse name such as ``1.0.0.10.in-addr.arpa``, or "" if there is none."""
     if name.endswith(".in-addr.arpa"):
         parts = name.removesuffix(".in-addr.arpa").split(".")
         return ".".join(reversed(parts)) if len(parts) == 4 else ""

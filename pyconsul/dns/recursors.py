@@ -16,7 +16,7 @@ from pyconsul.system.limits import limit_reached
 
 ANSWERED = (wire.NOERROR, wire.NXDOMAIN)
 IN_FLIGHT_MAX = 1000
-"""Questions in flight: a flood of them must not exhaust the file descriptors."""
+"""The maximum number of concurrent queries to recursors, so that a flood cannot exhaust the file descriptors."""
 
 
 class Recursors:
@@ -48,12 +48,12 @@ class Recursors:
         return None
 
     async def resolve(self, settings: DnsSettings, name: str, family: int) -> list[Record]:
-        """The CNAME and address records of a name. ``family``: A or AAAA."""
+        """Asks the recursors for a name's CNAME and address records. ``family`` is the record type, A or AAAA."""
         try:
             answer = await self.ask(settings, wire.write_question(name, family), False)
             return [] if answer is None else wire.read_records(answer)
         except DecodeError:
-            return []  # an invalid name, or a malformed answer
+            return []  # The name is invalid, or the response is malformed.
 
 
 def _in_order(settings: DnsSettings, random: Random) -> list[str]:
@@ -64,7 +64,10 @@ def _in_order(settings: DnsSettings, random: Random) -> list[str]:
 
 
 class _Exchange(asyncio.DatagramProtocol):
-    """Waits for the answer to ``message``. The socket is connected, so the kernel drops datagrams from others."""
+    """A UDP protocol that waits for a recursor's response to the query ``message``.
+
+    The socket is connected, so the kernel drops datagrams from other senders.
+    """
 
     def __init__(self, message: bytes) -> None:
         self.answer: asyncio.Future[bytes | Exception] = asyncio.get_running_loop().create_future()

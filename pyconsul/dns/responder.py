@@ -32,7 +32,7 @@ from pyconsul.telemetry.names import DNS_DOMAIN, DNS_REVERSE
 
 REVERSE = ("in-addr.arpa", "ip6.arpa")
 EXTERNAL_NAMES_MAX = 16
-"""External names that are resolved for one answer, at most."""
+"""The maximum number of names outside the zone that are resolved through recursors for one response."""
 
 MISSING_INSTANCES = (
     "Not all instances fit into an SRV answer. If the client needs all, raise its EDNS size "
@@ -45,7 +45,10 @@ Send = Callable[[bytes], None]
 
 
 class DnsMetrics:
-    """Latency metrics of DNS questions. ``node``: the agent's. ``now``: monotonic seconds."""
+    """The latency metrics of DNS questions.
+
+    ``node`` is the agent's node name, and ``now`` returns the monotonic time in seconds.
+    """
 
     def __init__(self, metrics: Metrics, node: str, now: Callable[[], float]) -> None:
         self.now = now
@@ -54,14 +57,17 @@ class DnsMetrics:
 
 
 class Responder:
-    """``settings`` may be replaced at any time."""
+    """Turns DNS query messages into response messages, using the cache, the backend or a recursor.
+
+    The attribute ``settings`` may be replaced at any time.
+    """
 
     def __init__(self, directory: DnsBackend, random: Random, logger: logging.Logger, times: DnsMetrics) -> None:
         self.settings = DnsSettings()
         self._directory = directory
         self._times = times
         self.cache: Cache[bytes] = Cache(CACHE_BYTES_MAX)
-        """Answers about nodes, keyed by the question without its ID."""
+        """Encoded responses to node lookups, keyed by the query message without its ID."""
         self._recursors = Recursors(random)
         self._logger = logger
         self._warnings = OnceWarnings(logger)
@@ -73,9 +79,9 @@ class Responder:
     def respond(
         self, message: bytes, over_tcp: bool, send: Send, client: str = "", size_max: int = wire.MESSAGE_MAX
     ) -> None:
-        """Calls ``send`` once, perhaps later. Raises DecodeError for a message that is no question: it gets no answer.
+        """Answers a DNS query by calling ``send`` once with the response, possibly after returning.
 
-        ``client``: the source address.
+        ``client`` is the query's source address. Raises DecodeError, and sends nothing, if the message is not a query.
         """
         began = self._times.now()
         settings, question_bytes = self.settings, message[2:]
@@ -121,7 +127,8 @@ class Responder:
         def done(reply: Reply | PyconsulError) -> None:
             try:
                 if isinstance(reply, PyconsulError):
-                    level = logging.DEBUG if isinstance(reply, RateLimitError) else logging.WARNING  # it is a flood
+                    # Rate limit errors come in large numbers, and would flood the log as warnings.
+                    level = logging.DEBUG if isinstance(reply, RateLimitError) else logging.WARNING
                     self._logger.log(
                         level, "Cannot answer a DNS question", extra=pairs(name=question.name, error=reply)
                     )
@@ -150,7 +157,11 @@ class Responder:
             self._fail(question, send)
 
     def _warn_of_missing_instances(self, name: str, reply: Reply, size: int) -> None:
-        """Once for each name. They may have fitted with 0.4.0's compressed targets, and a load balancer drops them."""
+        """Warns, once per name, that an SRV response has no room for all instances of the service.
+
+        A load balancer drops the missing instances. They may have fitted in pyconsul 0.4.0, which compressed SRV
+        targets.
+        """
         is_due = self._warnings.is_due(MISSING_INSTANCES, name)
         if is_due and all(is_host_name(item.record.target) for item in reply.items):
             self._warnings.warn(MISSING_INSTANCES, name, name=name, bytes=size)
@@ -177,7 +188,10 @@ class Responder:
         send(answer or wire.write_rcode(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
 
     async def _resolve_external(self, reply: Reply, kind: int, done: Callable[[Reply], None]) -> None:
-        """Adds the recursors' records for external names. ``kind``: the question's type."""
+        """Resolves the reply's targets outside the zone through the recursors, and calls ``done`` with the result.
+
+        ``kind`` is the record type that the question asks for.
+        """
         names = list(dict.fromkeys(item.outside for item in reply.items if item.outside))[:EXTERNAL_NAMES_MAX]
         family = wire.AAAA if kind == wire.AAAA else wire.A
         answers = await asyncio.gather(*(self._recursors.resolve(self.settings, name, family) for name in names))

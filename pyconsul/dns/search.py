@@ -27,8 +27,10 @@ def search(
     find: Callable[[Sequence[Service]], Iterable[Health]],
     finish: Callable[[list[Health]], list[Health]],
 ) -> list[Health] | Search:
-    """The results of ``find`` for all services, passed through ``finish``. If there are many, a function that gets them
-    in steps.
+    """Applies ``find`` to the services in batches, and returns the combined results passed through ``finish``.
+
+    If there are many services, it returns an async function instead, which completes the search and yields to the event
+    loop between batches.
     """
     found: list[Health] = []
     steps = in_batches(services, lambda part: found.extend(find(part)))
@@ -50,7 +52,9 @@ class InstanceCache:
         self._cache: Cache[list[Health]] = Cache(CACHE_BYTES_MAX)
 
     def healthy(self, store: Store, wanted: names.ParsedName, only_passing: bool) -> list[Health] | Search:
-        """In the order of the catalog."""
+        """Returns a service's healthy instances in catalog order, or an async function that finds them if there are
+        many.
+        """
         catalog = store.catalog
         index: object = catalog.service_index(wanted.name)
         if wanted.kind != names.SERVICE:
@@ -62,7 +66,7 @@ class InstanceCache:
             return cached
 
         def keep(found: list[Health]) -> list[Health]:
-            if found:  # questions for nonexistent names must not evict the others
+            if found:  # Queries for nonexistent services must not evict useful cache entries.
                 self._cache.put(key, version, found, len(found) * INSTANCE_BYTES)
             return found
 
@@ -76,7 +80,8 @@ def _services(store: Store, wanted: names.ParsedName) -> list[Service]:
     is_ingress = wanted.kind == names.INGRESS
     found = catalog.gateway_instances(INGRESS, name) if is_ingress else catalog.connect_instances(name)
     if isinstance(store.viewer, Authorizer) and not store.viewer.allows("service:read", name):
-        return [each for each in found if each.kind not in (INGRESS, TERMINATING)]  # they would reveal the service
+        # Gateways would reveal a service that the token may not read.
+        return [each for each in found if each.kind not in (INGRESS, TERMINATING)]
     return found
 
 

@@ -29,19 +29,28 @@ CONNECTIONS_MAX = 100
 IDLE_SECONDS = 10.0
 """A connection has to send its next complete question within this time."""
 PIPELINED_MAX = 64
-"""Pipelined questions per connection that await an answer. Beyond that, reading pauses."""
+"""The maximum number of unanswered queries per TCP connection. At this limit, the connection pauses reading."""
 LARGE_ANSWERS_MAX = 1000
-"""Per second and address, over UDP. It limits amplification attacks with spoofed source addresses."""
+"""The maximum number of UDP responses above 512 bytes per second and client address.
+
+This limits amplification attacks with spoofed source addresses.
+"""
 LARGE_ANSWER_BYTES = 4096
-"""An answer counts once for each of these that it begins."""
+"""The unit of the rate limit: a response counts as its size divided by this number, rounded up."""
 BUSY_COUNT_MAX = 64
-"""A busy address gets answers of full size until they count this much. They show whether it is still busy."""
+"""How many units of ``LARGE_ANSWER_BYTES`` a busy client may receive each second in responses of unrestricted size.
+
+A client is busy if it needed its whole rate limit in the previous second. These responses show whether it still does.
+"""
 SEND_BUFFER_BYTES = 1024 * 1024
-"""For a burst of large answers. By default, macOS sends no datagram above 9,216 bytes at all."""
+"""The size of a UDP socket's send buffer, which has to hold a burst of large responses.
+
+With the default size, macOS sends no datagram above 9,216 bytes at all.
+"""
 
 
 class DnsHandler(Protocol):
-    """Answers DNS messages: ``Responder``, or a handler for another zone."""
+    """The interface through which a listener gets DNS messages answered. ``Responder`` is one implementation."""
 
     def respond(self, message: bytes, over_tcp: bool, send: Send, client: str, size_max: int, /) -> None: ...
 
@@ -49,7 +58,10 @@ class DnsHandler(Protocol):
 
 
 class DnsListener:
-    """Listens on any number of sockets. ``connections_max``: per client address."""
+    """Receives DNS queries on any number of UDP and TCP sockets, and passes them to ``responder``.
+
+    ``connections_max`` limits the TCP connections per client address.
+    """
 
     def __init__(
         self, responder: DnsHandler, clock: Clock, logger: logging.Logger, connections_max: int = CONNECTIONS_MAX
@@ -60,18 +72,20 @@ class DnsListener:
         self.connections: set[_Connection] = set()
         self.large_answers = ResponseRateLimit(clock)
         self.time_slices = TimeSlices(clock)
-        """Shared by all connections: each may have pipelined thousands of questions."""
+        """Limits how long all TCP connections together occupy the event loop. Each may pipeline thousands of
+        queries.
+        """
         self._servers: list[asyncio.Server] = []
         self._transports: list[asyncio.DatagramTransport] = []
 
     async def serve_tcp(self, **where: Any) -> asyncio.Server:
-        """``where``: as ``create_server`` takes it. Raises OSError."""
+        """Starts accepting TCP connections. ``where`` is passed to ``loop.create_server``, which may raise OSError."""
         server = await asyncio.get_running_loop().create_server(accepting(lambda: _Connection(self)), **where)
         self._servers.append(server)
         return server
 
     async def serve_udp(self, sock: socket.socket) -> None:
-        """``sock`` is bound."""
+        """Starts answering queries on a UDP socket that is already bound."""
         transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(lambda: _Datagrams(self), sock=sock)
         self._transports.append(transport)
 
@@ -86,7 +100,7 @@ class DnsListener:
 
 
 class DnsServer(DnsListener):
-    """Answers questions about the catalog."""
+    """The agent's DNS server, which answers queries about the catalog."""
 
     def __init__(
         self,
@@ -103,14 +117,14 @@ class DnsServer(DnsListener):
         self.responder.settings = settings
 
     async def start_tcp(self, host: str, port: int) -> int:
-        """Listens, and returns the port; 0 picks a free one. Raises OSError."""
+        """Listens on a TCP port, or a free one if ``port`` is 0, and returns the port. Raises OSError on failure."""
         server = await self.serve_tcp(sock=bind_tcp(host, port, one_family=True))
         return int(server.sockets[0].getsockname()[1])
 
     async def start_udp(self, host: str, port: int) -> None:
-        """Raises OSError."""
+        """Binds a UDP port and starts answering queries on it. Raises OSError on failure."""
         sock = bind_udp(host, port, one_family=True)
-        with suppress(OSError):  # above this system's limit: the default stays
+        with suppress(OSError):  # If the size exceeds the system's limit, the socket keeps its default.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         if host in wildcard_udp.ANY and wildcard_udp.IS_SUPPORTED:
             self._transports.append(wildcard_udp.WildcardTransport(sock, _Datagrams(self)))
@@ -119,16 +133,21 @@ class DnsServer(DnsListener):
 
 
 class _Usage:
-    """An address's large answers in one second: how many there were, what they count, and what the largest counts."""
+    """Counters of the large UDP responses sent to one client address in one second.
+
+    ``answers`` is the number of responses. ``count`` is their total size and ``largest`` the size of the largest, both
+    in units of ``LARGE_ANSWER_BYTES``.
+    """
 
     answers = count = largest = 0
 
 
 class ResponseRateLimit:
-    """Response rate limiting: counts the large answers of the current second by client address.
+    """Limits the rate of large UDP responses per client address. Beyond the limit, responses are cut to 512 bytes.
 
-    An address is busy if its answers of the previous second, at their full size, would have reached the limit. Most of
-    its answers then count only once, so that a few huge ones do not leave 512 bytes for the rest.
+    An address is "busy" if its responses of the previous second, at their full size, would have reached the limit. Most
+    of its responses are then capped at ``LARGE_ANSWER_BYTES``, so that a few huge ones do not use up the whole
+    allowance.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -138,7 +157,7 @@ class ResponseRateLimit:
         self._busy: set[str] = set()
 
     def size_max(self, address: str) -> int:
-        """How large the next answer may be."""
+        """Returns the maximum size in bytes of the next response to ``address``."""
         if self._usage and int(self._clock.monotonic()) != self._second:
             self._busy = {each for each, usage in self._usage.items() if self._is_busy(each, usage)}
             self._usage.clear()
@@ -185,7 +204,7 @@ class _Datagrams(asyncio.DatagramProtocol):
         try:
             self._respond(data, False, send, addr[0], self._large.size_max(addr[0]))
         except DecodeError:
-            return  # not a question: answering it could start a packet loop
+            return  # The datagram is not a query, and answering it could start a packet loop.
 
 
 class _Connection(asyncio.Protocol):
@@ -224,7 +243,7 @@ class _Connection(asyncio.Protocol):
         self._process()
 
     def eof_received(self) -> bool:
-        """The client half-closed. Its questions still get their answers."""
+        """Handles the client's half-close, keeping the connection open until its queries are answered."""
         self._half_closed = True
         self._process()
         return True
@@ -253,14 +272,17 @@ class _Connection(asyncio.Protocol):
             self._process()
 
     def _end_of_next(self) -> int:
-        """The end of the next question that can be answered now; 0 if there is none."""
+        """Returns the buffer offset at which the next query ends, or 0 if no query can be answered yet."""
         if self._pending >= PIPELINED_MAX or self._write_paused or len(self._data) < self._at + 2:
             return 0
         end = self._at + 2 + int.from_bytes(self._data[self._at : self._at + 2], "big")
         return end if end <= len(self._data) else 0
 
     def _answer_next(self, end: int) -> bool:
-        """Returns False if the message was no question; the connection is then closed."""
+        """Passes the next buffered message, which ends at offset ``end``, to the responder.
+
+        If the message is not a query, it closes the connection and returns False.
+        """
         message, self._at = self._data[self._at + 2 : end], end
         self._pending += 1
         self._timer.cancel()

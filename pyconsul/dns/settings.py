@@ -12,14 +12,15 @@ from pyconsul.config.setting import default
 DEFAULTS = default(DnsConfig)
 
 Seconds = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
-"""The range of DNS's 32-bit times. It is checked when a client agent's settings are decoded."""
+"""A duration that fits DNS's 32-bit fields. The range is checked when a server decodes a client agent's settings."""
 
 
 class DnsSettings(msgspec.Struct, frozen=True):
-    """Times are in seconds, domains without a trailing dot.
+    """The settings that govern how an agent answers DNS queries.
 
-    ``service_ttl``: by service name, ``web*`` for a prefix. ``udp_answer_limit``: records in answers to clients without
-    EDNS. ``a_record_limit``: addresses in any answer (0: no limit).
+    Times are in seconds, and domains have no trailing dot. ``service_ttl`` maps service names, or prefixes such as
+    ``web*``, to TTLs. ``udp_answer_limit`` limits the records in responses to clients without EDNS. ``a_record_limit``
+    limits the addresses in any response; 0 means no limit.
     """
 
     domain: str = "consul"
@@ -39,22 +40,29 @@ class DnsSettings(msgspec.Struct, frozen=True):
     soa_expire: Seconds = DEFAULTS.soa_expire
     soa_min_ttl: Seconds = DEFAULTS.soa_min_ttl
     recursors: tuple[str, ...] = ()
-    """As ``host:port``."""
+    """The upstream DNS servers, each as ``host:port``."""
     recursor_timeout: float = DEFAULTS.recursor_timeout_seconds
     random_recursor: bool = False
     translate_wan_addrs: bool | None = None
-    """Format 4. None from older client agents, for which the server's setting applies."""
+    """Whether to answer with WAN addresses for remote datacenters.
+
+    Client agents older than data format 4 do not send this field. It is then None, and the server's setting applies.
+    """
     use_cache: bool = False
     cache_max_age: float = 0.0
 
     @property
     def domains(self) -> tuple[str, ...]:
-        """In lower case. The longer one comes first, as it may be a subdomain of the other."""
+        """The domain and the alternative domain in lower case, the longer first as it may be a subdomain of the
+        other.
+        """
         domains = (domain.lower() for domain in (self.domain, self.alt_domain) if domain)
         return tuple(sorted(domains, key=len, reverse=True))
 
     def ttl_of(self, service: str) -> int:
-        """The TTL for the exact name, else for the longest prefix, else for ``*``."""
+        """Returns a service's TTL from ``service_ttl``: by its exact name, else by the longest prefix or ``*``, else
+        0.
+        """
         name, rules = service.lower(), self.service_ttl
         if name in rules:
             return rules[name]

@@ -1,4 +1,4 @@
-"""Encodes answers, truncated to what the client can receive. docs/reference/dns.md, "Limits"."""
+"""Encodes DNS responses, truncated to what the client can receive. See "Limits" in docs/reference/dns.md."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyconsul.dns.zone import Item, Reply
 
 PLAIN_ANSWERS_MAX = 8
 RECORD_BYTES_MIN = 16
-"""The smallest address record is an A record whose name is a compression pointer."""
+"""The size of the smallest address record: an A record whose name is a compression pointer."""
 SRV_BYTES_MIN = 21
 TXT_BYTES_MIN = 13
 SRV_ANSWERS_MAX = 1024
@@ -22,10 +22,11 @@ def encode_reply(
     question: Question, reply: Reply, settings: DnsSettings, flags: int, limits: tuple[int, int],
     on_addresses_dropped: Callable[[], None],
 ) -> bytes:  # fmt: skip
-    """The whole message. ``flags``: to be set in its header. ``limits``: from ``limits_of``.
+    """Encodes a reply as a DNS message within ``limits``, the record count and size from ``limits_of``.
 
-    If it is too large, answers are dropped from the end. Of the other sections, only their targets' addresses stay.
-    ``on_addresses_dropped`` is called if an answer stays without them.
+    ``flags`` are set in the header. If the message is too large, answer records are dropped from the end, and the other
+    sections keep only the addresses of the remaining targets. ``on_addresses_dropped`` is called if some of these
+    addresses have to be dropped too.
     """
     count, size = limits
     flags |= reply.code
@@ -36,12 +37,13 @@ def encode_reply(
         writer.add(item.record for item in items)
         writer.add(reply.authority)
         others = chain.from_iterable(chain(item.addresses, item.texts) for item in items)
-        # One more than can fit shows the overflow. All of them could exceed the header's 16-bit count.
+        # One record more than can fit is enough to detect an overflow. Writing all additional records could exceed the
+        # header's 16-bit count.
         writer.add(islice(dict.fromkeys(chain(reply.additional, others)), size // TXT_BYTES_MIN + 1))
         data = writer.end(flags, scope)
         if _size_at_client(data, writer, size) <= size:
             return data
-    if not items:  # the answer section is complete: drop the additional section
+    if not items:  # There are no answer records to drop, so try without the additional section.
         writer = MessageWriter(question, not settings.disable_compression)
         writer.add(())
         writer.add(reply.authority)
@@ -72,7 +74,7 @@ def encode_reply(
             for own, item in zip(sizes, items, strict=True)
         ]
         if costs[0] > sum(sizes) + sum(sizes_of_addresses.values()) - excess and items[0].record.type == wire.SRV:
-            del items[0]  # it does not even fit alone
+            del items[0]  # This SRV record and its addresses would not fit even on their own.
             continue
         # Several items may share an address: then too few are dropped here, and more in the next round.
         while excess > 0 and items:
@@ -82,14 +84,20 @@ def encode_reply(
 
 
 def _size_at_client(data: bytes, writer: MessageWriter, size_max: int) -> int:
-    """Over TCP, the uncompressed size: c-ares encodes each answer anew, and rejects it if that overflows."""
+    """Returns the message size to compare with the limit: the encoded size, or over TCP the uncompressed size.
+
+    The resolver library c-ares re-encodes each response, and rejects it if the result is too large.
+    """
     return len(data) if size_max < wire.MESSAGE_MAX else len(data) + writer.saved_bytes
 
 
 def _with_fewer_addresses(
     question: Question, items: list[Item], sizes_of_addresses: dict[wire.Record, int], excess: int
 ) -> MessageWriter:
-    """A client can ask for missing addresses, unlike for missing instances."""
+    """Writes a response with all answer records, but drops additional address records to save ``excess`` bytes.
+
+    A client can look up a missing address, but has no way to learn of a missing instance.
+    """
     while excess > 0 and sizes_of_addresses:
         address, written = sizes_of_addresses.popitem()
         excess -= written and len(address.owner) + RECORD_BYTES_MIN
@@ -100,14 +108,17 @@ def _with_fewer_addresses(
 
 
 def _with_one_address(item: Item) -> Item:
-    """One of each family, with the CNAMEs that lead to it: a target's many addresses must not crowd out instances."""
+    """Returns the item with only one A and one AAAA record for its target, plus the CNAMEs that lead to them.
+
+    This keeps a target with many addresses from crowding other instances out of the response.
+    """
     if len(item.addresses) <= 1:
         return item
     return Item(item.record, list({(record.owner, record.type): record for record in item.addresses}.values()))
 
 
 def limits_of(question: Question, settings: DnsSettings, over_tcp: bool, size_max: int) -> tuple[int, int]:
-    """The maximum numbers of answers and of bytes."""
+    """Returns the maximum number of answer records and the maximum size in bytes of the response to ``question``."""
     size = size_max if over_tcp else min(question.payload or 0, wire.DATAGRAM_MAX, size_max)
     if size <= wire.PLAIN_MAX:
         return max(1, min(settings.udp_answer_limit, PLAIN_ANSWERS_MAX)), wire.PLAIN_MAX

@@ -1,4 +1,4 @@
-"""Warnings about answers, which clients ask for again and again."""
+"""Logs each warning about a DNS response only once, because clients repeat the same queries constantly."""
 
 from __future__ import annotations
 

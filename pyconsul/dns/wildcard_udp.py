@@ -17,7 +17,7 @@ READS_MAX = 32
 """Datagrams read per iteration of the event loop, as many as uvloop reads from other sockets."""
 QUESTION_MAX = 65_535
 IP_PKTINFO = 8
-"""From Linux' headers; the module ``socket`` has no name for it."""
+"""The number of this socket option in Linux's headers. Python's ``socket`` module has no constant for it."""
 INFO_SPACE = socket.CMSG_SPACE(20) if IS_SUPPORTED else 0
 
 Control = tuple[int, int, bytes]
@@ -25,8 +25,10 @@ Control = tuple[int, int, bytes]
 
 
 class WildcardTransport(asyncio.DatagramTransport):
-    """For a socket that is bound to one of ANY. The addresses that ``protocol`` gets end with the local address, and
-    are only good for ``sendto``. Answers that cannot be sent at once are dropped, as UDP allows.
+    """A UDP transport for a socket bound to ``0.0.0.0`` or ``::``, which replies from the address that was queried.
+
+    The address tuples that ``protocol`` receives carry the local address as an extra last element, and are meant only
+    for this transport's ``sendto``. Responses that cannot be sent at once are dropped, as UDP allows.
     """
 
     def __init__(self, sock: socket.socket, protocol: asyncio.DatagramProtocol) -> None:
@@ -66,11 +68,14 @@ class WildcardTransport(asyncio.DatagramTransport):
 
 @lru_cache
 def _source(received: Control) -> tuple[Control]:
-    """Turns received packet info into that for the answer. The kernel chooses the interface, except for link-local
-    addresses, which several interfaces may have.
+    """Converts a query's packet info into the ancillary data that sets the source address of the response.
+
+    The kernel is left to choose the interface, except for a link-local address, which several interfaces may have.
     """
     level, kind, info = received
-    if level == socket.IPPROTO_IP:  # interface, local address, and destination address, which may be a broadcast
+    # IPv4 packet info holds the interface, the local address and the destination address. Only the local address is
+    # kept, because the destination may be a broadcast address.
+    if level == socket.IPPROTO_IP:
         info = bytes(4) + info[4:8] + bytes(4)
     elif not info.startswith(b"\xfe\x80"):
         info = info[:16] + bytes(4)

@@ -20,7 +20,7 @@ from pyconsul.errors import DecodeError
 
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
 BADVERS = 16
-"""The only extended RCODE here: it needs EDNS."""
+"""The RCODE for an unsupported EDNS version. It is the only extended RCODE used here, and needs an OPT record."""
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, AXFR, ANY = 1, 2, 5, 6, 12, 16, 28, 33, 41, 252, 255
 
 RESPONSE, AUTHORITATIVE, TRUNCATED, RECURSION_DESIRED, RECURSION_AVAILABLE = 0x8000, 0x400, 0x200, 0x100, 0x80
@@ -34,7 +34,7 @@ PLAIN_MAX = 512
 """The UDP message size that every client accepts, without EDNS."""
 MESSAGE_MAX = 65_535
 DATAGRAM_MAX = MESSAGE_MAX - 68
-"""What is left of a packet after the longest IPv4 header and that of UDP."""
+"""The largest UDP payload: the maximum IP packet size minus the longest IPv4 header and the UDP header."""
 TTL_MAX = 2**31 - 1
 LABEL_MAX = 63
 NAME_MAX = 255
@@ -42,7 +42,7 @@ TEXT_MAX = 255
 WITH_TARGET = frozenset((NS, CNAME, PTR, SRV))
 SUBNET_OPTION = 8
 ADDRESS_BITS = {1: 32, 2: 128}
-"""By the address family of a client subnet."""
+"""The address length for each address family of the EDNS Client Subnet option: 1 is IPv4, and 2 is IPv6."""
 POINTER = 0xC000
 POINTED_MAX = 0x4000
 OWN_NAME = b"\xc0\x0c"
@@ -67,7 +67,10 @@ class ClientSubnet(NamedTuple):
 
 
 class Question(NamedTuple):
-    """``raw``: the question section. ``payload``: the EDNS UDP payload size, None without EDNS."""
+    """A parsed DNS query.
+
+    ``raw`` holds the bytes of the question section. ``payload`` is the EDNS UDP payload size, or None without EDNS.
+    """
 
     id: int
     flags: int
@@ -79,7 +82,10 @@ class Question(NamedTuple):
 
 
 class RcodeError(DecodeError):
-    """A question that is answered with only an RCODE. ``question``: as much of it as was decoded."""
+    """A malformed or unsupported query, which is answered with only the RCODE ``code``.
+
+    ``question`` holds as much of the query as could be parsed.
+    """
 
     def __init__(self, text: str, code: int, question: Question) -> None:
         super().__init__(text)
@@ -88,7 +94,11 @@ class RcodeError(DecodeError):
 
 
 class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A resource record. ``owner``: "" for the name in the question. ``target``: a name at the end of the RDATA."""
+    """A DNS resource record.
+
+    An empty ``owner`` stands for the name in the question. The RDATA consists of ``data`` followed by the domain name
+    ``target``, if there is one.
+    """
 
     owner: str
     type: int
@@ -101,7 +111,11 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 def read_question(data: bytes) -> Question:
-    """Raises ``RcodeError``, or DecodeError for a message that must not be answered at all."""
+    """Parses a DNS query message.
+
+    Raises ``RcodeError`` if the query should get an error response, or a plain DecodeError if the message must not be
+    answered at all.
+    """
     if len(data) < HEADER_BYTES:
         raise DecodeError("shorter than the head of a DNS message")
     message_id, flags, questions, answers, authorities, additionals = _header.unpack_from(data)
@@ -128,8 +142,9 @@ def read_question(data: bytes) -> Question:
 
 
 def _read_labels(data: bytes, at: int) -> tuple[str, int]:
-    """An uncompressed name, and the offset after it. A dot inside a label is treated as a separator. Invalid UTF-8 is
-    replaced: nothing has such a name.
+    """Reads an uncompressed name, and returns it with the offset after it.
+
+    A dot inside a label is treated as a separator. Invalid UTF-8 is replaced, since no node or service has such a name.
     """
     labels, begin = [], at
     while length := data[at]:
@@ -144,7 +159,7 @@ def _read_labels(data: bytes, at: int) -> tuple[str, int]:
 
 
 def _after_name(data: bytes, at: int) -> int:
-    """The offset after a name, which may end in a pointer."""
+    """Returns the offset after the name at ``at``, which may end in a compression pointer."""
     while length := data[at]:
         if length >= POINTER >> 8:
             return at + 2
@@ -184,7 +199,7 @@ def _subnet(options: bytes) -> ClientSubnet | None:
 
 
 def address_record(owner: str, ttl: int, address: str) -> Record | None:
-    """A or AAAA; None if it is no IP address."""
+    """Returns an A or AAAA record for ``address``, or None if it is not an IP address."""
     packed = packed_address(address)
     if packed is None:
         return None
@@ -193,9 +208,9 @@ def address_record(owner: str, ttl: int, address: str) -> Record | None:
 
 @lru_cache(65_536)
 def packed_address(text: str) -> bytes | None:
-    """4 or 16 bytes; None for a host name."""
+    """Returns the 4 or 16 bytes of an IP address, or None if ``text`` is not an IP address."""
     with suppress(OSError, ValueError):
-        return inet_pton(AF_INET, text)  # the usual case, ten times faster
+        return inet_pton(AF_INET, text)  # IPv4 is the usual case, and this is ten times faster than `parse_ip`.
     try:
         return parse_ip(text).packed
     except ValueError:
@@ -207,7 +222,7 @@ def srv_record(owner: str, ttl: int, weight: int, port: int, target: str) -> Rec
 
 
 def txt_record(owner: str, ttl: int, text: str) -> Record:
-    """A text of more than 255 bytes is split into several strings."""
+    """Returns a TXT record, splitting a text of more than 255 bytes into several strings."""
     data = text.encode("utf-8", "surrogateescape")
     parts = [data[at : at + TEXT_MAX] for at in range(0, len(data) or 1, TEXT_MAX)]
     return Record(owner, TXT, ttl, b"".join(bytes([len(part)]) + part for part in parts))
@@ -215,7 +230,7 @@ def txt_record(owner: str, ttl: int, text: str) -> Record:
 
 @lru_cache(65_536)
 def name_bytes(name: str) -> bytes:
-    """A name in wire format, without compression. Raises DecodeError if it is not a valid DNS name."""
+    """Encodes a name in wire format, without compression. Raises DecodeError if it is not a valid DNS name."""
     labels = name.encode("utf-8", "surrogateescape").split(b".") if name else []
     if any(not 0 < len(label) <= LABEL_MAX for label in labels):
         raise DecodeError(f"no name for DNS: {name!r}")
@@ -227,7 +242,7 @@ def name_bytes(name: str) -> bytes:
 
 @lru_cache(65_536)
 def _suffixes(name: str) -> tuple[bytes, ...]:
-    """The name in wire format, then without its first label, and so on. Raises DecodeError for an invalid name."""
+    """Returns the name and each of its parent domains in wire format. Raises DecodeError for an invalid name."""
     found = [name_bytes(name)]
     while length := found[-1][0]:
         found.append(found[-1][1 + length :])
@@ -272,14 +287,17 @@ class MessageWriter:
             at = len(written)
             written += _fixed.pack(kind, 1, ttl, len(data)) + data
             if target:
-                self._name(full_target, in_full=kind == SRV)  # RFC 2782
+                self._name(full_target, in_full=kind == SRV)  # RFC 2782 forbids compressing SRV targets.
                 struct.pack_into(">H", written, at + 8, len(written) - at - _fixed.size)
             sizes.append(len(written) - begin)
         self._counts.append(sum(map(bool, sizes)))
         return sizes
 
     def _name(self, suffixes: tuple[bytes, ...], in_full: bool = False) -> None:
-        """Writes a name. ``suffixes``: from ``_suffixes``. Later names may also point to one that is ``in_full``."""
+        """Writes a name, given as the result of ``_suffixes``, with a compression pointer where possible.
+
+        With ``in_full``, the name is written uncompressed, but later names may still point to it.
+        """
         name, written, pointers = suffixes[0], self._data, self._pointers
         begin = len(written)
         if self._compress:
@@ -295,8 +313,9 @@ class MessageWriter:
         written += name
 
     def end(self, flags: int, scope: int = 0) -> bytes:
-        """The whole message. ``flags``: including the RCODE. ``scope``: the scope prefix length of the client
-        subnet.
+        """Writes the header and any OPT record, and returns the finished message.
+
+        ``flags`` includes the RCODE. ``scope`` is the scope prefix length for the EDNS Client Subnet option.
         """
         question = self._question
         answers, authorities, additionals = (*self._counts, 0, 0, 0)[:3]
@@ -319,7 +338,7 @@ def count_answers(message: bytes) -> int:
 
 
 def write_rcode(question: Question, flags: int) -> bytes:
-    """An answer with only an RCODE and flags."""
+    """Encodes a response without answer records. ``flags`` holds the RCODE and the header flags."""
     return MessageWriter(question, True).end(flags)
 
 
@@ -327,18 +346,18 @@ def write_rcode(question: Question, flags: int) -> bytes:
 
 
 def write_question(name: str, kind: int) -> bytes:
-    """A question with the ID 0. Raises DecodeError."""
+    """Encodes a recursive query with the message ID 0. Raises DecodeError if the name is invalid."""
     return _header.pack(0, RECURSION_DESIRED, 1, 0, 0, 0) + name_bytes(name) + struct.pack(">HH", kind, 1)
 
 
 def is_answer(data: bytes, question: bytes) -> bool:
-    """Whether it has the ID and the question section of ``question``."""
+    """Returns whether the message ``data`` has the same ID and question section as the query ``question``."""
     length = _after_name(question, HEADER_BYTES) + 4
     return data[:2] == question[:2] and data[HEADER_BYTES:length].lower() == question[HEADER_BYTES:length].lower()
 
 
 def read_records(data: bytes) -> list[Record]:
-    """The A, AAAA and CNAME records of the answer section. Raises DecodeError."""
+    """Returns the A, AAAA and CNAME records in a response's answer section. Raises DecodeError if it is malformed."""
     try:
         _, _, questions, answers, _, _ = _header.unpack_from(data)
         at = HEADER_BYTES

@@ -31,14 +31,14 @@ ADDRESS_TYPES = frozenset((wire.A, wire.AAAA))
 FAMILIES = {wire.A: [(IPV4,)], wire.AAAA: [(IPV6,)]}
 BOTH_FAMILIES = [(IPV4,), (IPV6,)]
 WANTED_TYPES = {wire.A: (wire.A,), wire.AAAA: (wire.AAAA,), wire.ANY: ADDRESS_TYPES, wire.TXT: ADDRESS_TYPES}
-"""The address records that answer a question, by its type."""
+"""Maps a question's record type to the types of the address records that go into its answer."""
 LOOKED_UP = frozenset((names.NODE, names.SERVICE, names.CONNECT, names.INGRESS, names.QUERY))
 
 
 class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """A record of the answer section, with its additional records: the target's addresses, and the node's TXT records.
 
-    ``outside``: the target, if it is an external name that recursors must resolve.
+    ``outside`` holds the record's target if that is a name outside the zone, which the recursors must resolve.
     """
 
     record: Record
@@ -48,9 +48,12 @@ class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Reply(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """``outside_ttl``: overrides the TTL of records from recursors. ``is_known``: False if recursors are to be tried.
+    """The RCODE and records that answer a DNS question, before they are truncated and encoded.
 
-    ``is_for_client``: the answer depends on the client's address. ``is_of_node``: cacheable until a node changes.
+    - ``outside_ttl`` overrides the TTL of records obtained from recursors.
+    - ``is_known`` is False if the question should be passed on to the recursors.
+    - ``is_for_client`` is True if the answer depends on the client's address.
+    - ``is_of_node`` is True if the answer may be cached until a node changes.
     """
 
     code: int = wire.NOERROR
@@ -67,7 +70,7 @@ EMPTY = Reply()
 
 
 class CatalogView(Protocol):
-    """The part of the catalog that questions for name servers and reverse names need."""
+    """The catalog methods needed to answer SOA, NS and reverse queries."""
 
     def node(self, name: str) -> Node | None: ...
 
@@ -79,10 +82,11 @@ class CatalogView(Protocol):
 
 
 class Zone:
-    """The zone for one question. ``domain``: as the question spells it. ``now``: seconds since 1970. ``find``: looks a
-    name up, and may raise PyconsulError. ``most``: the maximum number of answers needed.
+    """Builds the records of the ``consul`` zone that answer one DNS question.
 
-    ``on_left_out(service, address)`` is called if an SRV answer omits an instance because of its address.
+    ``domain`` is the zone's domain, in the letter case of the question. ``now`` is the Unix time in seconds. ``find``
+    looks up a name, and may raise PyconsulError. ``most`` is the maximum number of answer records needed.
+    ``on_left_out(service, address)`` is called if an SRV answer omits an instance because its address is invalid.
     """
 
     def __init__(
@@ -107,14 +111,19 @@ class Zone:
         self._resolved_targets: set[str] = set()
 
     def answer(self, name: str, kind: int) -> Reply:
-        """``name``: the full name, as the question spells it. Raises PyconsulError."""
+        """Returns the reply to a question for the record type ``kind``.
+
+        ``name`` is the full name, in the letter case of the question. Raises PyconsulError if its lookup fails.
+        """
         if kind == wire.AXFR:
             return Reply(wire.NOTIMP)
         wanted = names.parse_name(name.lower()[: -len(self._domain) - 1], kind == wire.SRV)
         return self._nxdomain() if wanted is None else self._records(wanted, name, kind, 0)
 
     def _records(self, wanted: names.ParsedName, name: str, kind: int, depth: int) -> Reply:
-        """``depth``: the number of CNAME or SRV records that led to the name."""
+        """Returns the records of a parsed name. ``depth`` is the number of CNAME or SRV records that led to the
+        name.
+        """
         if wanted.kind == names.ADDRESS:
             return self._address(name.lower(), wanted.name, kind)
         if wanted.kind not in LOOKED_UP:
@@ -166,7 +175,10 @@ class Zone:
         return f"{node.node}.node.{datacenter}.{self._domain}"
 
     def _has_host_name(self, node: Node, datacenter: str) -> bool:
-        """The characters of the datacenter and the domain do not count: no other name would be without them."""
+        """Returns whether the node's DNS name is a valid host name.
+
+        The characters of the datacenter and the domain are not checked, because any alternative name contains them too.
+        """
         return names.is_host_name(f"{node.node}.node") and len(self._name_of(node, datacenter)) <= names.HOST_NAME_MAX
 
     # Nodes and addresses
@@ -183,13 +195,14 @@ class Zone:
         texts = [wire.txt_record(owner, ttl, text) for text in _metadata(node)]
         if kind in ADDRESS_TYPES:
             more = texts if self._settings.enable_additional_node_meta_txt else []
-            # No local change announces one in a remote datacenter, or at the target of a CNAME.
+            # Replies about remote nodes or with a CNAME are not cached, because they can change while all local nodes
+            # stay the same.
             is_of_node = not wanted.datacenter and all(item.record.type in ADDRESS_TYPES for item in items)
             return Reply(items=items, additional=more, is_of_node=is_of_node)
         return Reply(items=items if depth else items + [Item(text) for text in texts])
 
     def _address(self, name: str, digits: str, kind: int) -> Reply:
-        """An address in hexadecimal digits, which SRV records point to."""
+        """Answers a query for ``<hex digits>.addr``, a name that encodes an IP address for use as an SRV target."""
         if len(digits) // 2 * 2 not in ADDRESS_DIGITS:
             return EMPTY if "." not in digits else self._nxdomain()
         try:
@@ -200,7 +213,7 @@ class Zone:
         return Reply(items=[Item(record)]) if kind in (record.type, wire.ANY) else Reply(additional=[record])
 
     def reverse(self, name: str, catalog: CatalogView) -> Reply:
-        """The PTR record for a name below ``arpa``: the first node, or else service, with that address."""
+        """Answers a reverse query with a PTR record for the first node, or else the first service, at that address."""
         address = names.reversed_address(name.lower())
         for node in _regular_first(catalog.nodes_at(address), lambda node: self._has_host_name(node, self._datacenter)):
             return Reply(items=[Item(Record("", wire.PTR, 0, target=self._name_of(node, self._datacenter)))])
@@ -214,7 +227,7 @@ class Zone:
     # Services
 
     def _instances(self, found: LookupResult, name: str, kind: int, ttl: int, depth: int) -> Reply:
-        """The records of instances, in the given order."""
+        """Returns a reply with SRV or address records for the instances in ``found``, keeping their order."""
         if not found.instances:
             return self._nxdomain()
         if kind == wire.SRV:
@@ -224,6 +237,7 @@ class Zone:
         return Reply(items=items, authority=[] if items else [self._soa()], outside_ttl=ttl)
 
     def _addresses(self, found: LookupResult, name: str, kind: int, ttl: int, depth: int) -> list[Item]:
+        """Returns the instances' address records or, if there are none, a CNAME to one instance's host name."""
         owner, wan = name if depth else "", self._translates(found)
         wanted, families = WANTED_TYPES.get(kind, ()), FAMILIES.get(kind, BOTH_FAMILIES)
         limit = min(self._most, self._settings.a_record_limit or self._most)
@@ -247,7 +261,10 @@ class Zone:
         return list(self._cname(owner, ttl, alias, kind, depth))
 
     def _srv_items(self, found: LookupResult, name: str, ttl: int) -> list[Item]:
-        """Instances whose address is neither an IP address nor a host name count only if there are no others."""
+        """Returns the SRV records of the instances, each with its additional records.
+
+        Instances whose address is neither an IP address nor a host name are included only if there are no others.
+        """
         wan = self._translates(found)
         regular: dict[Record, Item] = {}
         odd: dict[Record, Item] = {}
@@ -282,7 +299,7 @@ class Zone:
         record = wire.srv_record("", ttl, weight, port, target)
         if packed is not None:
             return Item(record, _present(wire.address_record(target, ttl, address)), texts)
-        if target in self._resolved_targets:  # an earlier item has its addresses
+        if target in self._resolved_targets:  # An earlier SRV record already carries this target's addresses.
             return Item(record, texts=texts)
         inside = self._records_in_zone(target, wire.ANY, 1)
         if inside is None:
@@ -291,7 +308,10 @@ class Zone:
         return Item(record, [item.record for item in inside], texts)
 
     def _additional_texts(self, node: Node, owner: str, ttl: int) -> list[Record]:
-        """The node's metadata; none once there is more than a message holds, because then all of it is dropped."""
+        """Returns the node's metadata as TXT records for the additional section.
+
+        Once the reply's TXT records exceed the size of a DNS message, no more are built: truncation will drop them all.
+        """
         if owner not in self._texts and self._text_bytes <= wire.MESSAGE_MAX:
             texts = self._texts[owner] = [wire.txt_record(owner, ttl, text) for text in _metadata(node)]
             self._text_bytes += sum(len(text.data) for text in texts)
@@ -300,14 +320,17 @@ class Zone:
     # CNAMEs
 
     def _cname(self, owner: str, ttl: int, target: str, kind: int, depth: int) -> Iterator[Item]:
-        """A CNAME and, if its target is in the zone, the target's addresses: of the requested family, or of both."""
+        """Yields a CNAME record, followed by the target's addresses if the target is in the zone.
+
+        The addresses are of the requested family if ``kind`` is A or AAAA, and of both families otherwise.
+        """
         record = Record(owner, wire.CNAME, ttl, target=target)
         inside = self._records_in_zone(target, kind if kind in ADDRESS_TYPES else wire.ANY, depth + 1)
         yield Item(record, outside=target if inside is None else "")
         yield from inside or ()
 
     def _records_in_zone(self, name: str, kind: int, depth: int) -> list[Item] | None:
-        """The records of a name in one of the domains; None if it is in neither."""
+        """Returns the records of a CNAME or SRV target, or None if it is outside both ``domain`` and ``alt_domain``."""
         lower = name.lower()
         domain = next((each for each in self._settings.domains if names.in_domain(lower, each)), None)
         if domain is None:
@@ -318,11 +341,14 @@ class Zone:
         try:
             return self._records(wanted, name, kind, depth).items
         except PyconsulError:
-            return []  # the client will ask for the target, and get the error then
+            return []  # The DNS client will query the target itself, and get the error then.
 
 
 def _address(health: Health, name: str, families: tuple[str, ...], wan: bool) -> str:
-    """An instance's address, or else its node's. ``name``: what was asked for, which cannot be its own alias."""
+    """Returns the instance's address, or its node's address if the instance has none.
+
+    An instance address equal to the queried ``name`` is ignored, because a name cannot be a CNAME for itself.
+    """
     node, service, _ = health
     own = choose_address(service.address, service.tagged_addresses, families, wan=wan)
     if own and own.rstrip(".").lower() != name.lower():
@@ -331,7 +357,7 @@ def _address(health: Health, name: str, families: tuple[str, ...], wan: bool) ->
 
 
 def _regular_first(candidates: Iterable[T], is_regular: Callable[[T], bool]) -> Iterator[T]:
-    """Like a stable sort, but lazy."""
+    """Lazily yields the candidates that satisfy ``is_regular``, then the others, each group in its original order."""
     others = []
     for each in candidates:
         if is_regular(each):
@@ -346,7 +372,10 @@ def _present(record: Record | None) -> list[Record]:
 
 
 def _metadata(node: Node) -> Iterator[str]:
-    """``key=value`` for each pair, by RFC 1464; for keys with the prefix ``rfc1035-``, only the value."""
+    """Yields the node's metadata as TXT strings in RFC 1464's ``key=value`` form.
+
+    For keys with the prefix ``rfc1035-``, the string is just the value.
+    """
     for key, value in (node.meta or {}).items():
         yield value if key.lower().startswith(RAW_METADATA) else f"{_escaped(key)}={value.replace('`', '``')}"
 
