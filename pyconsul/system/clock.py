@@ -12,22 +12,22 @@ T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)
 
 GRACE_SECONDS = 3600.0
-"""How long the wall clock may be wrong without consequences that cannot be undone."""
+"""How long irreversible actions that depend on the wall clock are delayed, in case the clock is temporarily wrong."""
 
 
 class Clock(Protocol):
-    """Seconds as floats. ``monotonic`` never jumps; ``wall`` is seconds since 1970 and may."""
+    """A source of time, in seconds. ``monotonic`` never jumps, whereas ``wall``, the Unix time, may."""
 
     def monotonic(self) -> float: ...
 
     def wall(self) -> float: ...
 
     def cpu(self) -> float:
-        """The processor time that this process has used."""
+        """Returns the CPU time that this process has used."""
 
 
 class Random(Protocol):
-    """The subset of ``random.Random`` that the cores need, so that a seeded one can stand in."""
+    """The subset of ``random.Random`` that pyconsul uses. It is injected so that tests can pass a seeded generator."""
 
     def random(self) -> float: ...
 
@@ -49,14 +49,17 @@ class Random(Protocol):
 class SystemClock:
     """The machine's clocks."""
 
-    # No wrappers: these are called for every request.
+    # The functions are bound directly, without wrapper methods, because every request calls them.
     monotonic = staticmethod(_time.monotonic)
     wall = staticmethod(_time.time)
     cpu = staticmethod(_time.process_time)
 
 
 class GracePeriod(Generic[K]):
-    """Delays what the wall clock says is due, until it has said so at every check for a while of monotonic time."""
+    """Delays the expiry of items by the wall clock, in case that clock is temporarily wrong.
+
+    An item counts as overdue only after it has been due at every check for ``seconds`` of monotonic time.
+    """
 
     def __init__(self, clock: Clock, seconds: float = GRACE_SECONDS) -> None:
         self._clock = clock
@@ -64,26 +67,33 @@ class GracePeriod(Generic[K]):
         self._due_since: dict[K, float] = {}
 
     def overdue(self, due: Iterable[K]) -> list[K]:
-        """Takes all that is due now, and returns those whose grace period is over. All others are forgotten."""
+        """Returns the items in ``due`` that have been due for the whole grace period.
+
+        ``due`` must list all items that are currently due. The grace period of an item that is missing from it starts
+        over.
+        """
         now = self._clock.monotonic()
         self._due_since = {key: self._due_since.get(key, now) for key in due}
         return [key for key, since in self._due_since.items() if now - since >= self._seconds]
 
     def reset(self) -> None:
-        """Call it when the checks resume after a pause, in which the wall clock may have been right."""
+        """Restarts the grace period of all items.
+
+        Call it when checks resume after a pause, because the items may not have been due throughout the pause.
+        """
         self._due_since = {}
 
 
 def system_random() -> Random:
-    """A randomly seeded generator. Not for secrets: those come from ``secrets``."""
+    """Returns a randomly seeded generator. It is not suitable for secrets, which need the ``secrets`` module."""
     return _random.Random()
 
 
 def seeded_random(seed: int) -> Random:
-    """A deterministic generator, for tests and simulation."""
+    """Returns a deterministic random generator, for tests and simulation."""
     return _random.Random(seed)
 
 
 def random_uuid() -> str:
-    """A version 4 UUID, 36 lower-case characters (as session, node and event ids are)."""
+    """Returns a version 4 UUID as 36 lower-case characters, the form of session, node and event IDs."""
     return str(uuid.uuid4())

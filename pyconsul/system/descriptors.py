@@ -1,9 +1,9 @@
-"""File descriptors: raises the limit, and sets priorities for when they run short.
+"""Increases the limit of open file descriptors, and reserves the last ones for the most important uses.
 
-The last ones are reserved for files (``from_reserve``), those before them for what the agent itself opens, such as
-connections to servers, and those before them for inbound connections from other agents. Clients get the rest: listeners
-close connections whose descriptor ``is_reserved``. A flood of connections must neither crash a server nor cut it off
-from its peers.
+A flood of connections must neither crash a server nor cut it off from its peers. So the highest descriptors are
+reserved for files (``from_reserve``). Below them is a reserve for what the agent itself opens, such as connections to
+servers, and below that a reserve for inbound connections from other agents. API clients get the rest: listeners close
+any connection whose descriptor ``is_reserved``.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ T = TypeVar("T")
 
 FILE_RESERVE = 32
 RESERVE_MAX = 256
-"""Reserved for the agent itself, and as many again for other agents."""
+"""The maximum number of descriptors reserved for the agent's own use. As many again are reserved for other agents."""
 RESERVE_SHARE = 8
-"""The reserve is the limit divided by this, if that is less."""
+"""Each reserve of descriptors is the open-file limit divided by this number, but at most ``RESERVE_MAX``."""
 OPEN_MAX = 10_240
-"""What macOS grants to any process. It has no hard limit, yet may refuse a higher soft one."""
+"""The open-file limit that macOS grants to any process. macOS reports no hard limit, yet may refuse a higher one."""
 
 _CLOSE_ON_EXEC = 1
 
@@ -39,7 +39,7 @@ _limit_lock = threading.Lock()
 
 
 def raise_limit() -> None:
-    """Raises the soft limit as far as possible, less the reserve for files. Call it once, at startup."""
+    """Increases the soft limit of open files as far as possible, minus ``FILE_RESERVE``. Call it once, at startup."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     highest = max(soft, OPEN_MAX) if hard == resource.RLIM_INFINITY else hard
     if soft != resource.RLIM_INFINITY and highest > 2 * FILE_RESERVE:
@@ -47,17 +47,20 @@ def raise_limit() -> None:
 
 
 def is_reserved(descriptor: int, *, from_agent: bool) -> bool:
-    """Whether so few descriptors are left that a connection from an agent, or from a client, has to be refused. A new
-    descriptor has the lowest free number, so all below it are in use.
+    """Returns whether the connection with this descriptor must be refused because too few descriptors are left.
+
+    Connections from other agents (``from_agent``) may use more than those from clients. The descriptor's number shows
+    how many are in use, because a new descriptor always gets the lowest free number.
     """
     return descriptor >= unreserved(from_agent=from_agent)
 
 
 def unreserved(*, from_agent: bool) -> int:
-    """How many descriptors may be open before connections from agents, or from clients, are refused. Without a limit,
-    it is ``sys.maxsize``.
+    """Returns how many descriptors may be open before connections from agents, or from clients, are refused.
+
+    The result is ``sys.maxsize`` if the process has no limit.
     """
-    if sys.platform == "win32":  # no such limit
+    if sys.platform == "win32":  # Windows has no RLIMIT_NOFILE.
         return sys.maxsize
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit == resource.RLIM_INFINITY:
@@ -67,7 +70,10 @@ def unreserved(*, from_agent: bool) -> int:
 
 
 def from_reserve(open_file: Callable[[], T]) -> T:
-    """Calls ``open_file``, with the reserve for files if all other descriptors are in use. Raises OSError."""
+    """Calls ``open_file`` and, if it runs out of descriptors, retries with the soft limit temporarily raised.
+
+    Raises OSError if the file still cannot be opened.
+    """
     try:
         return open_file()
     except OSError as error:
@@ -86,21 +92,21 @@ def from_reserve(open_file: Callable[[], T]) -> T:
 
 @cache
 def libc() -> ctypes.CDLL:
-    """The C library. It is loaded once, because each instance is a reference cycle."""
+    """Returns the C library. It is loaded only once, because each ``CDLL`` instance forms a reference cycle."""
     import ctypes
 
     return ctypes.CDLL(None, use_errno=True)
 
 
 def memory_file(name: str) -> int:
-    """The descriptor of a new anonymous file in memory. Raises OSError.
+    """Creates an anonymous in-memory file and returns its descriptor. Raises OSError on failure.
 
-    ``os.memfd_create`` is missing where Python was built for old systems, as conda's is.
+    It calls the C library, because ``os.memfd_create`` is missing from Python builds for old systems, such as conda's.
     """
     import ctypes
 
     library = libc()
-    if not hasattr(library, "memfd_create"):  # before glibc 2.27
+    if not hasattr(library, "memfd_create"):  # glibc has this function only since 2.27.
         return _unlinked_temp_file()
     descriptor: int = library.memfd_create(name.encode(), _CLOSE_ON_EXEC)
     if descriptor < 0:

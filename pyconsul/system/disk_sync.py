@@ -1,4 +1,4 @@
-"""Makes what was written durable, on every system."""
+"""A portable ``fsync`` that makes written data durable, even on macOS."""
 
 from __future__ import annotations
 
@@ -13,16 +13,18 @@ _UNSUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 
 
 def sync_to_disk(descriptor: int, *, data_only: bool = False) -> None:
-    """Returns when a file or directory is on disk. ``data_only``: its times need not be. Raises OSError.
+    """Flushes a file or directory to disk, and waits until it is durable. Raises OSError on failure.
 
-    On macOS, ``fsync`` leaves the data in the drive's cache. It is used only where the file system has nothing better.
+    With ``data_only``, timestamps need not be flushed. On macOS, ``fsync`` leaves the data in the drive's cache, so
+    ``F_FULLFSYNC`` is used wherever the file system supports it.
     """
     if sys.platform != "win32" and hasattr(fcntl, "F_FULLFSYNC"):
         try:
             fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
             return
         except OSError as error:
-            if error.errno not in _UNSUPPORTED:  # after a failure, a second sync may succeed without the data
+            # Do not fall back to `fsync` after a real failure: it might succeed although the data is lost.
+            if error.errno not in _UNSUPPORTED:
                 raise
     if data_only and hasattr(os, "fdatasync"):
         os.fdatasync(descriptor)

@@ -14,7 +14,7 @@ Arguments = ParamSpec("Arguments")
 
 UNEXPECTED = "unexpected error, please report it"
 INTERNAL = "internal error"
-"""All that a caller learns of an unexpected exception, whose text may hold secrets."""
+"""The message that clients get for an unexpected exception, because the exception's own text may hold secrets."""
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 FAIL_STOP = 70
@@ -24,17 +24,23 @@ log = logging.getLogger("agent")
 
 
 def report(what: str, error: BaseException | None) -> None:
-    """Logs an unexpected exception with its traceback. ``what``: the work that has failed."""
+    """Logs an unexpected exception with its traceback. ``what`` describes the operation that failed."""
     log.error(UNEXPECTED, extra=pairs(what=what), exc_info=error)
 
 
 def reported_as(what: str) -> Callable[[BaseException], None]:
-    """The ``on_failure`` of ``Tasks`` whose failure concerns nothing but their own work."""
+    """Returns an ``on_failure`` callback for ``Tasks`` that only logs the exception, as a failure of ``what``.
+
+    Use it for tasks whose owner can carry on without them.
+    """
     return lambda error: report(what, error)
 
 
 def error_for_caller(what: str, error: Exception) -> PyconsulError:
-    """The error with which a request fails. An unexpected exception is logged, and becomes an internal error."""
+    """Converts an exception into the error to return for a request.
+
+    An unexpected exception is logged, and replaced by a generic internal error.
+    """
     if isinstance(error, PyconsulError) and not isinstance(error, InvariantError):
         return detached(error)
     report(what, error)
@@ -42,7 +48,7 @@ def error_for_caller(what: str, error: Exception) -> PyconsulError:
 
 
 def internal_text(error: BaseException) -> str:
-    """What a caller is told of an unexpected exception: only the cause that an operator can remove."""
+    """Returns the client's message for an unexpected exception. It names the cause only if the disk is full."""
     is_full = isinstance(error, OSError) and error.errno in NO_SPACE
     return f"{INTERNAL}: the agent has no space left in its data directory or in TMPDIR" if is_full else INTERNAL
 
@@ -50,7 +56,7 @@ def internal_text(error: BaseException) -> str:
 def call_each(
     callbacks: Iterable[Callable[Arguments, object]], *arguments: Arguments.args, **named: Arguments.kwargs
 ) -> None:
-    """Calls all callbacks. An exception of one is logged, and does not keep the others waiting."""
+    """Calls each callback with the arguments. If one raises, the exception is logged and the others still run."""
     for callback in callbacks:
         try:
             callback(*arguments, **named)

@@ -1,6 +1,6 @@
-"""Timers for the time limits of peers. They count neither the time that the event loop was late, nor time in a queue.
+"""Timers for network timeouts that do not count this agent's own delays, such as a late event loop or a long queue.
 
-So a peer is never blamed for bytes that it has sent and that this agent has not read or handled yet.
+A peer is therefore never timed out over bytes that it has sent but that this agent has not read or handled yet.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ TIMEOUT_STEPS = 5
 
 
 class FairTicker:
-    """Waits for ``seconds``, then for its turn in ``time_slices``, then calls ``tick``; and so on until ``cancel``."""
+    """A repeating timer that queues behind pending work, so that it slows down when the agent is overloaded.
+
+    It waits for ``seconds``, then for its turn in ``time_slices``, calls ``tick``, and repeats until cancelled.
+    """
 
     __slots__ = ("_seconds", "_tick", "_time_slices", "_timer")
 
@@ -40,7 +43,11 @@ class FairTicker:
 
 
 def fair_timeout(time_slices: TimeSlices, seconds: float, expired: Callable[[], None]) -> FairTicker:
-    """Calls ``expired`` once, unless it is cancelled. It counts in steps, with the sockets read between them."""
+    """Starts a timeout that calls ``expired`` after ``seconds``, not counting this agent's own delays.
+
+    The time is counted in several steps, between which the event loop reads the sockets. Cancel the returned ticker to
+    stop the timeout.
+    """
     steps = 0
 
     def step() -> None:

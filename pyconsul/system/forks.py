@@ -1,8 +1,8 @@
-"""The rule for forks: what a process has begun belongs to that process alone.
+"""Helpers for fork safety. Background work and its resources belong only to the process that started them.
 
-A forked child inherits objects and sockets, but no threads. It does not clean up, stop or hold what it has inherited,
-and it takes no inherited mutex, which another thread may have held during the fork. Processes are told apart by their
-IDs, because servers that fork in C, such as uWSGI, may run none of Python's hooks.
+A forked child inherits objects and sockets, but no threads. It must not clean up, stop or claim what it has inherited,
+nor acquire an inherited mutex, which another thread may have held during the fork. Forks are detected by comparing
+process IDs, because servers that fork in C, such as uWSGI, may run none of Python's fork hooks.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class Owner:
-    """The process that has made this object, when it began something."""
+    """Remembers which process created a resource, so that a forked child can tell that it has only inherited it."""
 
     def __init__(self) -> None:
         self._process = self._warned_process = os.getpid()
@@ -28,7 +28,9 @@ class Owner:
         return self._process != os.getpid()
 
     def warnings(self, subject: str, effect: str) -> list[str]:
-        """The warning for a child that uses what it has inherited, once. Empty in the owner."""
+        """Returns a warning the first time that a forked child uses the inherited resource, and otherwise an empty
+        list.
+        """
         if self._warned_process == os.getpid():
             return []
         self._warned_process = os.getpid()
@@ -36,7 +38,10 @@ class Owner:
 
 
 class PerProcess(Generic[T]):
-    """A value that each process makes for itself. A child keeps inherited ones, so that no finalizer runs."""
+    """A lazily created value of which each process, including a forked child, gets its own instance.
+
+    A child keeps its references to the parent's instances, so that their finalizers do not run.
+    """
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
@@ -48,7 +53,7 @@ class PerProcess(Generic[T]):
 
 
 class ForkSafeEvent:
-    """A ``threading.Event`` that is set once. A child inherits its state, but not its mutex."""
+    """A ``threading.Event`` that cannot be cleared. A forked child inherits whether it is set, but not its mutex."""
 
     def __init__(self) -> None:
         self._is_set = False

@@ -11,16 +11,20 @@ from time import monotonic, sleep
 
 HOLD_SECONDS = 0.005
 PAUSE_SECONDS = 0.00001
-"""Linux adds about 50 µs, which is enough for a thread to wake up."""
+"""How long the event loop sleeps to hand over the GIL. Linux adds about 50 µs, enough for a thread to wake up."""
 
 _last_step = _next_pause = 0.0
 
 
 def share_gil() -> None:
-    """Call it between two steps. It pauses once in ``HOLD_SECONDS`` while steps follow each other closely."""
+    """Lets other threads take the GIL, by sleeping briefly once per ``HOLD_SECONDS`` of continuous work.
+
+    Call it between the steps of a long computation on the event loop.
+    """
     global _last_step, _next_pause
     now = monotonic()
-    if now - _last_step > HOLD_SECONDS:  # the loop was idle, or the step was so long that Python has switched
+    # After a long gap no pause is needed: the loop was idle, or the step was so long that Python switched threads.
+    if now - _last_step > HOLD_SECONDS:
         _next_pause = now + HOLD_SECONDS
     elif now >= _next_pause:
         sleep(PAUSE_SECONDS)

@@ -6,7 +6,7 @@ from pyconsul.errors import InvariantError
 
 
 def invariant(condition: object, text: str, **values: object) -> None:
-    """Raises InvariantError with the text and the named values unless the condition holds."""
+    """Checks a condition, and raises InvariantError with ``text`` and the named values if it is false."""
     if not condition:
         details = ", ".join(f"{name}={value!r}" for name, value in values.items())
         raise InvariantError(f"{text} ({details})" if details else text)

@@ -8,9 +8,10 @@ if TYPE_CHECKING:
 
 
 def lazy_exports(package: str, *dotted_names: str, **former_names: str) -> Callable[[str], object]:
-    """The ``__getattr__`` of ``package``. It exports each of ``dotted_names`` under its last part.
+    """Returns a module-level ``__getattr__`` for ``package`` that imports exported names on first access.
 
-    ``former_names``: what a release has exported, each with its name today.
+    Each of ``dotted_names`` is exported under its last component. ``former_names`` maps names that earlier releases
+    exported to their current names.
     """
     modules = {name: module for module, _, name in (each.rpartition(".") for each in dotted_names)}
 

@@ -18,7 +18,10 @@ _muted_until: dict[str, float] = {}
 
 
 def limit_reached(name: str, maximum: float, effect: str) -> None:
-    """Logs at most one warning for each limit and interval, with the total so far."""
+    """Warns that the limit ``name`` was reached, with its ``effect`` and the number of times so far.
+
+    Each limit is logged at most once per ``LOG_INTERVAL_SECONDS``.
+    """
     _times[name] += 1
     now = monotonic()
     if now >= _muted_until.get(name, now):

@@ -8,5 +8,5 @@ from __future__ import annotations
 
 
 def pairs(**values: object) -> dict[str, object]:
-    """For the ``extra`` of a logging call. Exceptions are logged as their text."""
+    """Returns the ``extra`` argument that attaches key-value pairs to a log record. Exceptions become their text."""
     return {"pairs": {name: str(value) if isinstance(value, Exception) else value for name, value in values.items()}}

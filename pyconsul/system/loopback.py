@@ -1,4 +1,4 @@
-"""Loopback addresses: Linux has all of 127.0.0.0/8, macOS only 127.0.0.1 and those that were added."""
+"""Detects missing loopback addresses. Linux has all of 127.0.0.0/8, but macOS has only 127.0.0.1 by default."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def is_missing(host: str) -> bool:
 
 
 def missing_advice(hosts: Iterable[str]) -> str:
-    """How to add those of the loopback addresses that are missing; empty if none is."""
+    """Returns instructions for adding the loopback addresses in ``hosts`` that this machine lacks, or "" if none."""
     missing = list(filter(is_missing, hosts))
     if not missing:
         return ""

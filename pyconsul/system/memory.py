@@ -1,4 +1,4 @@
-"""The memory of this process."""
+"""Reads this process's memory usage and memory limit from Linux's ``/proc`` and cgroup files."""
 
 from __future__ import annotations
 
@@ -10,23 +10,32 @@ from pathlib import Path
 
 
 def memory_bytes() -> tuple[int, int]:
-    """The virtual size and the resident set size. Raises OSError if there is no /proc, or no descriptor is left."""
+    """Returns this process's virtual size and resident set size.
+
+    Raises OSError if there is no /proc, or no file descriptor is left.
+    """
     virtual, resident = Path("/proc/self/statm").read_text().split()[:2]
     return int(virtual) * mmap.PAGESIZE, int(resident) * mmap.PAGESIZE
 
 
 def memory_limit(root: Path = Path("/")) -> int:
-    """The smallest limit of this process's cgroups, v1 or v2, or else the host's memory. Raises OSError."""
+    """Returns the bytes that this process may use: the lowest of its cgroup limits (v1 or v2) and the host's memory.
+
+    Raises OSError if the process's cgroups cannot be listed.
+    """
     limits = [os.sysconf("SC_PHYS_PAGES") * mmap.PAGESIZE]
     for file in _limit_files(root):
         with suppress(FileNotFoundError, PermissionError):
-            if (text := file.read_bytes().strip()).isdigit():  # or "max"
+            if (text := file.read_bytes().strip()).isdigit():  # The file holds "max" if there is no limit.
                 limits.append(int(text))
     return min(limits)
 
 
 def _limit_files(root: Path) -> Iterator[Path]:
-    """Of the own cgroup and its ancestors. A container may have its own one at the top, whatever its name."""
+    """Yields the paths of the memory limit files of this process's cgroup and its ancestors.
+
+    The root is included, because a container may have its own cgroup mounted there, whatever that cgroup's name.
+    """
     for line in os.fsdecode((root / "proc/self/cgroup").read_bytes()).split("\n")[:-1]:
         _, controllers, name = line.split(":", 2)
         if not controllers or "memory" in controllers.split(","):

@@ -18,12 +18,15 @@ _WINSOCK_TEXTS: dict[type[OSError], str] = {
     ConnectionResetError: "connection reset by peer",
     ConnectionAbortedError: "connection reset by peer",
 }
-"""Hints and scripts match these texts, and Windows has its own in the user's language."""
+"""The Unix wording of connection errors, for use on Windows.
+
+Windows words them in the user's language, but scripts and pyconsul's troubleshooting hints match on these texts.
+"""
 
 
 def errno_text(error: OSError) -> str:
-    """The reason alone: strerror's text with a lower-case first letter, as in Go."""
-    if getattr(error, "winerror", None):  # strerror does not know the numbers of Windows
+    """Returns an OSError's reason as Go words it: the ``strerror`` text with a lower-case first letter."""
+    if getattr(error, "winerror", None):  # `os.strerror` does not know Windows error numbers.
         text = _WINSOCK_TEXTS.get(type(error)) or str(error.strerror).rstrip(".")
     else:
         text = os.strerror(error.errno) if error.errno else str(error)
@@ -31,7 +34,10 @@ def errno_text(error: OSError) -> str:
 
 
 def exec_error(program: str, error: OSError) -> str:
-    """Why a program cannot be started. For a script that exists, ENOENT refers to the interpreter in its shebang."""
+    """Returns the error message for a program that could not be started.
+
+    If a script exists but fails with ENOENT, the message explains that its shebang line is at fault.
+    """
     text = f"fork/exec {program}: {errno_text(error)}"
     first = _first_line(program) if isinstance(error, FileNotFoundError) else b""
     if not first.startswith(b"#!"):
@@ -66,9 +72,9 @@ def go_error(operation: str, path: str, error: OSError) -> str:
 
 
 def exit_text(code: int, command: str = "") -> str:
-    """``exit status 3``, ``signal: killed``; empty for success. ``code`` is subprocess's return code.
+    """Describes a subprocess's return code as Go does: ``exit status 3``, ``signal: killed``, or "" for success.
 
-    ``command``: the command line, for a hint if its script has Windows line ends.
+    ``command`` is the command line. If its script failed because of Windows line ends, the text includes a hint.
     """
     if code == 0:
         return ""

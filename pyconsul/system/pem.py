@@ -62,7 +62,7 @@ class PemBlock(NamedTuple):
 
 
 def blocks(data: bytes) -> list[PemBlock]:
-    """The blocks of a file, in order and normalized. Text around them is skipped."""
+    """Returns the normalized PEM blocks in a file's bytes, in order. Text around the blocks is skipped."""
     # Descriptions above the blocks may be in any encoding, so they are cut off first.
     begin = data.find(b"-----BEGIN ")
     if begin >= 0:
@@ -74,9 +74,10 @@ def blocks(data: bytes) -> list[PemBlock]:
 
 
 def blocks_in(text: str) -> list[PemBlock]:
-    """The same for text, such as a field of an HTTP request."""
+    """Returns the normalized PEM blocks in a string, such as a field of an HTTP request."""
     text = text.encode("ascii", "ignore").decode("ascii")
-    last_ends = {end[1]: end.start() for end in _END.finditer(text)}  # so that no search for an end is in vain
+    # Note each label's last END line, so that a BEGIN without an END costs no search through the rest of the text.
+    last_ends = {end[1]: end.start() for end in _END.finditer(text)}
     found, done = [], 0
     for begin in _BEGIN.finditer(text):
         label, body_at = begin[1], begin.end(1) + len("-----")
@@ -89,7 +90,10 @@ def blocks_in(text: str) -> list[PemBlock]:
 
 
 def _normalize(label: str, body: str) -> str:
-    """A block with headers, as encrypted keys may have, is left as it is: such a key is unusable anyway."""
+    """Returns a PEM block with its base64 body cleaned of whitespace and escaped newlines, and wrapped at 64 columns.
+
+    A body with headers, as encrypted keys may have, is left unchanged, because such a key is unusable anyway.
+    """
     if ":" not in body:
         letters = "".join(re.sub(r"\\[rn]", "", body).split())
         body = "\n".join(["", *(letters[at : at + _WIDTH] for at in range(0, len(letters), _WIDTH)), ""])
@@ -97,7 +101,7 @@ def _normalize(label: str, body: str) -> str:
 
 
 def read_blocks(path: str) -> list[PemBlock]:
-    """Raises ConfigError, also for a file that cannot be read."""
+    """Reads the PEM blocks of a file. Raises ConfigError if the file cannot be read."""
     try:
         return blocks(read_data(path))
     except OSError as error:
@@ -105,9 +109,9 @@ def read_blocks(path: str) -> list[PemBlock]:
 
 
 def load_ca_file(context: ssl.SSLContext, path: str) -> None:
-    """Adds the CA certificates of a file to the trust store. A damaged one among others is skipped.
+    """Adds the CA certificates in a file to the context's trust store, skipping any that are damaged.
 
-    Raises ConfigError if none can be read, and OSError.
+    Raises ConfigError if the file has no valid certificate, and OSError if it cannot be read.
     """
     found = 0
     for block in blocks(read_data(path)):
@@ -120,17 +124,20 @@ def load_ca_file(context: ssl.SSLContext, path: str) -> None:
 
 
 def load_system_cas(context: ssl.SSLContext) -> None:
-    """Trusts what OpenSSL finds by itself, and what Go finds: the first bundle that exists, and every file in the
-    folders, whatever its name. ``SSL_CERT_FILE`` replaces the bundles, and ``SSL_CERT_DIR`` the folders.
+    """Loads the system's CA certificates, from OpenSSL's default locations and from those that Go searches.
+
+    Go uses the first of ``SYSTEM_CA_BUNDLES`` that exists, and every file in ``SYSTEM_CA_FOLDERS``, whatever its name.
+    The variable ``SSL_CERT_FILE`` overrides the bundles, and ``SSL_CERT_DIR`` the folders.
     """
     context.load_default_certs()
-    bundles, folders = ([], "") if IS_WINDOWS else (SYSTEM_CA_BUNDLES, SYSTEM_CA_FOLDERS)  # any user may make C:\etc
+    # The Unix paths are not trusted on Windows, where any user may create C:\etc.
+    bundles, folders = ([], "") if IS_WINDOWS else (SYSTEM_CA_BUNDLES, SYSTEM_CA_FOLDERS)
     bundles = [os.environ["SSL_CERT_FILE"]] if os.environ.get("SSL_CERT_FILE") else bundles
     paths = [path for path in bundles if os.access(path, os.R_OK)][:1]
     for folder in filter(None, (os.environ.get("SSL_CERT_DIR") or folders).split(os.pathsep)):
         with suppress(OSError), os.scandir(folder) as entries:
             paths += [entry.path for entry in entries]
-    # Most certificates are there three times, and OpenSSL takes a millisecond for each that it parses.
+    # Skip duplicates: most certificates appear three times, and OpenSSL takes a millisecond to parse each.
     seen_files = set()
     seen = set(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True)))
     for path in paths:
@@ -147,15 +154,18 @@ def load_system_cas(context: ssl.SSLContext) -> None:
 
 
 def verifying_context(ca_pem: str = "") -> ssl.SSLContext:
-    """A client context for third-party servers that verifies certificate and host name. Reads files: some milliseconds.
+    """Returns a client TLS context for third-party servers, which verifies the certificate and the host name.
 
-    ``ca_pem``: the CA's certificate; empty: the system's trust store. Raises ConfigError if it is not PEM. It is not
-    Python's default context: from 3.13 on, that rejects certificates without an Authority Key Identifier, which private
-    CAs often issue and all other programs accept.
+    It trusts the CA certificates in ``ca_pem``, and raises ConfigError if that text has none. If ``ca_pem`` is empty,
+    it trusts the system's CAs, which blocks for some milliseconds to read files.
+
+    Python's default context is not used. From 3.13 on, it rejects certificates without an Authority Key Identifier,
+    which private CAs often issue and other programs accept.
     """
     ca_certs = "".join(block.text for block in blocks_in(ca_pem) if block.is_certificate)
     if ca_pem and not ca_certs:
-        raise ConfigError("the certificate of the authority cannot be read")  # the system's CAs would trust too much
+        # Falling back to the system's CAs would trust more servers than the user intended.
+        raise ConfigError("the certificate of the authority cannot be read")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if ca_certs:
         context.load_verify_locations(cadata=ca_certs)
@@ -166,7 +176,10 @@ def verifying_context(ca_pem: str = "") -> ssl.SSLContext:
 
 
 def use_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """New connections present this certificate. Raises ConfigError, with the cause and the remedy."""
+    """Loads a certificate chain and its private key from files into ``context``, for new connections to present.
+
+    Raises ConfigError with a message that gives the cause and the remedy.
+    """
     chain, key = read_blocks(cert_file), read_blocks(key_file)
     certificates = [block.text for block in chain if block.is_certificate]
     keys = [block for block in key if block.is_key]
@@ -178,7 +191,8 @@ def use_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) -> N
         remedy = REMOVE_PASSPHRASE.format(shlex.quote(key_file))
         raise ConfigError(f"tls: failed to parse private key: {key_file} has a passphrase; {remedy}")
     errors = []
-    for at, leaf in enumerate(certificates):  # the leaf should be the first
+    # The leaf certificate should come first, but may not, so try each one until the key matches.
+    for at, leaf in enumerate(certificates):
         try:
             use_pem(context, keys[0].text + leaf + "".join(certificates[:at] + certificates[at + 1 :]))
             return
@@ -190,14 +204,14 @@ def use_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) -> N
 
 
 def _missing_text(what: str, path: str, is_the_other: bool) -> str:
-    """Consul's error message, and what is in the file instead."""
+    """Returns Consul's error message for a file without a certificate or key, plus what the file holds instead."""
     other = "certificate" if what == "key" else "private key"
     found = f"is a {other}: are the two files swapped?" if is_the_other else f"holds no whole {what} in PEM"
     return f"tls: failed to find any PEM data in {what} input: {path} {found}{_binary_hint(what, path)}"
 
 
 def _binary_hint(what: str, path: str) -> str:
-    """The remedy for a file in DER or PKCS #12; empty for others."""
+    """Returns a hint on converting the file to PEM if it is in DER or PKCS #12 format, and "" otherwise."""
     begin = _DER_START.match(read_data(path))
     if begin is None:
         return ""
@@ -213,14 +227,18 @@ def _load_error_text(error: ssl.SSLError, cert_file: str, key_file: str) -> str:
 
 
 def use_pem(context: ssl.SSLContext, pem: str) -> None:
-    """New connections present this certificate; ``pem`` includes its key. Raises ssl.SSLError."""
+    """Loads a certificate chain and its key from one PEM string into ``context``. Raises ssl.SSLError if invalid."""
     with as_file(pem) as path:
-        context.load_cert_chain(path, password=lambda: "")  # otherwise OpenSSL prompts on the terminal
+        # Without a password callback, OpenSSL would prompt on the terminal for an encrypted key's passphrase.
+        context.load_cert_chain(path, password=lambda: "")
 
 
 @contextmanager
 def as_file(text: str) -> Iterator[str]:
-    """A path for a secret that a library reads from files only. On Linux the file stays in memory."""
+    """Yields the path of a temporary file that holds ``text``, for libraries that read secrets only from files.
+
+    On Linux the file exists only in memory.
+    """
     if sys.platform == "linux":
         from pyconsul.system.descriptors import memory_file
 

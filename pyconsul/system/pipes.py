@@ -1,7 +1,8 @@
 """The agent's ends of the pipes to a child process.
 
-The event loop's own will not do. uvloop gives a child sockets, which ``/dev/stdin`` cannot open, and it closes a pipe's
-descriptor twice, by when the number may belong to another thread's file.
+The event loop's own pipe support is unsuitable. uvloop gives the child sockets, which cannot be opened as
+``/dev/stdin``. It also closes a pipe's descriptor twice, and by the second time the number may belong to another
+thread's file.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ READ_BYTES = 65_536
 
 
 class OutputPipe(asyncio.ReadTransport):
-    """Owns the descriptor, and passes what it reads to the protocol."""
+    """A transport that reads a child process's output from a pipe into ``protocol``. It owns the descriptor."""
 
     def __init__(self, descriptor: int, protocol: asyncio.Protocol) -> None:
         super().__init__()
@@ -51,7 +52,7 @@ class OutputPipe(asyncio.ReadTransport):
 
 
 class InputPipe:
-    """Owns the descriptor, and closes it when the data is written. The child need not read it."""
+    """Writes ``data`` to a child process's stdin pipe, then closes the descriptor. The child need not read the data."""
 
     def __init__(self, descriptor: int, data: bytes) -> None:
         self._loop = asyncio.get_running_loop()

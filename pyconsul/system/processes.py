@@ -13,11 +13,14 @@ from pyconsul.system.oserrors import exec_error
 from pyconsul.system.pipes import InputPipe, OutputPipe
 
 REAP_SECONDS = 1.0
-"""How long a killed process is waited for. One that is blocked on a hung mount, or is another user's, does not end."""
+"""How long to wait for a killed process to exit.
+
+A process that is blocked on a hung mount, or belongs to another user, may never exit.
+"""
 
 
 class StartError(Exception):
-    """A program could not be started; the text is Go's."""
+    """A program could not be started. The message is worded as in Go."""
 
     def __init__(self, program: str, error: Exception) -> None:
         super().__init__(exec_error(program, error) if isinstance(error, OSError) else f"fork/exec {program}: {error}")
@@ -27,7 +30,10 @@ class StartError(Exception):
 async def child_process(
     args: Sequence[str], output: asyncio.Protocol, given: bytes = b"", environ: Mapping[str, str] | None = None
 ) -> AsyncIterator[asyncio.subprocess.Process]:
-    """Runs ``start_child``, and closes the pipes after the block. If that raises, the process group is killed."""
+    """Starts a program with ``start_child``, and closes its pipes at the end of the ``async with`` block.
+
+    If the block raises or is cancelled, the program's process group is killed.
+    """
     process, pipes = await start_child(args, output, given, environ)
     with pipes:
         try:
@@ -44,11 +50,13 @@ async def start_child(
     environ: Mapping[str, str] | None = None,
     outlives_caller: bool = False,
 ) -> tuple[asyncio.subprocess.Process, contextlib.ExitStack]:
-    """Starts a program in a process group of its own, with stdout and stderr going to ``output``. Raises StartError.
+    """Starts a program in its own process group, with its stdout and stderr going to the protocol ``output``.
 
-    Also returns our ends of the pipes, for the caller to close: a program in the background may hold its own for ever.
-    ``given``: its stdin. ``environ``: its environment, by default that of this process. ``outlives_caller``: it is not
-    killed if this call is cancelled.
+    ``given`` is written to the program's stdin. ``environ`` defaults to this process's environment. With
+    ``outlives_caller``, the program is not killed if this call is cancelled.
+
+    Returns the process, and an ExitStack with the parent's ends of the pipes. The caller must close that stack, because
+    a background process may keep the other ends open forever. Raises StartError if the program cannot be started.
     """
     with contextlib.ExitStack() as our_ends, contextlib.ExitStack() as its_ends:
         try:
@@ -66,19 +74,20 @@ async def start_child(
 
 
 def kill_group(process: asyncio.subprocess.Process) -> None:
-    """Sends SIGKILL to the process group, unless that has just ended, or is another user's, as under ``sudo``."""
+    """Sends SIGKILL to the process's group. Ignores a group that has exited or is another user's, as under ``sudo``."""
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
 
 
 def living_members(group: int, among: Sequence[int] | None = None) -> list[int]:
-    """The processes of a group that are no zombies; none without Linux's ``/proc``. It blocks for a few milliseconds.
+    """Returns the PIDs in a process group, excluding zombies. Without Linux's ``/proc``, the list is empty.
 
-    ``among``: the IDs to look at, by default all.
+    ``among`` restricts the search to the given PIDs. The call blocks for a few milliseconds.
     """
     found = []
     for pid in [int(path.name) for path in Path("/proc").glob("[0-9]*")] if among is None else among:
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is hidden
+        # The process may have exited, or be hidden from this user.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
             if os.getpgid(pid) == group and b"\nState:\tZ" not in Path(f"/proc/{pid}/status").read_bytes():
                 found.append(pid)
     return found
@@ -94,14 +103,14 @@ async def _start(
     )
     try:
         return await asyncio.shield(starting)
-    except asyncio.CancelledError:  # it may run already, and have children
+    except asyncio.CancelledError:  # The program may already be running, and may have started children.
         with contextlib.suppress(OSError, ValueError):
             process = await starting
             if not outlives_caller:
                 await _end(process)
         raise
     finally:
-        del starting  # its exception refers to this frame
+        del starting  # Break a reference cycle: the traceback of the future's exception refers to this frame.
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:

@@ -10,17 +10,19 @@ if TYPE_CHECKING:
     from pyconsul.system.clock import Random
 
 JITTER_SOURCE = _random.Random()
-"""For callers that have no generator of their own. A simulation seeds it."""
-if hasattr(os, "register_at_fork"):  # the workers of a preforking server would all retry together
+"""The default random generator for retry jitter. Simulations seed it to be deterministic."""
+# Reseed after a fork, or all workers of a preforking server would retry at the same moments.
+if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=JITTER_SOURCE.seed)
 
 _DOUBLINGS_MAX = 64
 
 
 class RetryPolicy(NamedTuple):
-    """The delay begins at ``first_seconds`` and doubles up to ``max_seconds``; without that, it does not grow.
+    """An exponential backoff, whose delay starts at ``first_seconds`` and doubles up to ``max_seconds``.
 
-    ``jitter``: up to this share is taken off at random, so that agents that failed together do not retry together.
+    If ``max_seconds`` is 0, the delay does not grow. Each delay is shortened by a random fraction of up to ``jitter``,
+    so that agents that failed together do not retry together.
     """
 
     first_seconds: float
@@ -28,6 +30,6 @@ class RetryPolicy(NamedTuple):
     jitter: float = 0.2
 
     def delay(self, failures: int = 1, random: Random = JITTER_SOURCE) -> float:
-        """The seconds to wait after so many failures in a row."""
+        """Returns the seconds to wait before the next attempt, after ``failures`` consecutive failures."""
         doubled = self.first_seconds * 2.0 ** min(failures - 1, _DOUBLINGS_MAX)
         return max(self.first_seconds, min(doubled, self.max_seconds)) * random.uniform(1 - self.jitter, 1)

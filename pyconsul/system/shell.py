@@ -1,4 +1,4 @@
-"""The shell that runs the command of a lock, or the handler of a watch."""
+"""Chooses the shell that runs the child command of ``pyconsul lock`` and the handlers of watches."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 NOT_SHELLS = ("false", "nologin", "true")
-"""Programs that ignore their arguments. Service accounts have them as their login shell, and so in ``SHELL``."""
+"""Login shells that run no commands. Service accounts often have one of them in ``SHELL``."""
 
 
 def shell_of(environ: Mapping[str, str]) -> str:
-    """The program that gets a command after ``-c``."""
+    """Returns the shell with which to run commands (``-c``): ``SHELL``, or ``/bin/sh`` by default."""
     return environ.get("SHELL") or "/bin/sh"
 
 
 def shell_warning(environ: Mapping[str, str]) -> str:
-    """A warning with its remedy if ``SHELL`` runs no commands; otherwise empty."""
+    """Returns a warning if ``SHELL`` is a program that runs no commands, such as ``nologin``, and "" otherwise."""
     shell = shell_of(environ)
     if shell.rpartition("/")[2] not in NOT_SHELLS:
         return ""

@@ -14,7 +14,7 @@ from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 NamedWork = tuple[str, Callable[[], Awaitable[None]]]
-"""A name and its work, for ``Tasks.supervise``."""
+"""The name and the async function of a background task, as ``Tasks.supervise`` takes them."""
 
 RESTART = RetryPolicy(1.0, 60.0)
 """The backoff of a supervised task that keeps failing."""
@@ -32,7 +32,7 @@ async def poll_until(condition: Callable[[], bool], seconds_max: float, clock: C
 
 @contextmanager
 def errors_logged(logger: logging.Logger, text: str) -> Iterator[None]:
-    """For one iteration of a loop: an error is logged with ``text``, and the loop goes on."""
+    """Suppresses any exception in the block and logs it with ``text``, so that a loop survives a failed iteration."""
     try:
         yield
     except (PyconsulError, OSError) as error:
@@ -57,10 +57,10 @@ async def _supervised(name: str, work: Callable[[], Awaitable[None]], logger: lo
 
 
 class Tasks:
-    """The background tasks of one owner.
+    """A group of background tasks that one object owns and cancels together.
 
-    ``on_failure`` is called with an exception that ends a task. It stops the owner, or is ``reported_as(…)``
-    (system/failures.py) if the owner works on without the task.
+    ``on_failure`` is called with any exception that ends a task. It should stop the owner or, if the owner can carry on
+    without the task, just log the exception (see ``reported_as`` in system/failures.py).
     """
 
     __slots__ = ("_on_failure", "_running")
@@ -79,9 +79,9 @@ class Tasks:
         return task
 
     def supervise(self, name: str, work: Callable[[], Awaitable[None]], logger: logging.Logger) -> asyncio.Task[None]:
-        """Runs ``work()`` until it returns. After an exception, it is logged and ``work()`` is started again.
+        """Starts a task that runs ``work()``. If that raises, the task logs the exception and retries with backoff.
 
-        An InvariantError ends the task instead, and goes to ``on_failure``.
+        An InvariantError ends the task instead, and is passed to ``on_failure``.
         """
         return self.start(_supervised(name, work, logger))
 

@@ -1,4 +1,4 @@
-"""Reads files that people write. ``codec.text`` decodes them."""
+"""Reads hand-edited text files, such as configuration files, and decodes them with ``codec.text``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def read_data(path: str | PathLike[str], limit: int = -1) -> bytes:
-    """The raw bytes. Raises OSError, and ConfigError for more than ``limit``."""
+    """Returns a file's bytes. Raises OSError if it cannot be read, and ConfigError if it exceeds ``limit``."""
     with open(path, "rb") as file:  # noqa: PTH123 - commands start without pathlib
         data = file.read(limit + 1 if limit >= 0 else -1)
     if 0 <= limit < len(data):
@@ -21,9 +21,10 @@ def read_data(path: str | PathLike[str], limit: int = -1) -> bytes:
 
 
 def read_text(path: str | PathLike[str], limit: int = -1, mend: Callable[[str], str] | None = None) -> str:
-    """The text of a file. Raises OSError, and ConfigError with file, line and column of bytes that are not text.
+    """Reads a file and decodes it with ``decode_text``, to which ``mend`` is passed.
 
-    ``mend``: see ``decode_text``.
+    Raises OSError if the file cannot be read. Raises ConfigError if it exceeds ``limit`` or has bytes that are not
+    text, in which case the message gives their line and column.
     """
     data = read_data(path, limit)
     try:

@@ -3,8 +3,11 @@
 After 5 ms of such work, the rest waits for the next iteration of the loop. In between, the loop handles Raft messages,
 timers, gossip and the disk, so a flood of requests cannot delay heartbeats (docs/decisions/0013-time-slices.md).
 
-Connections share the time by start-time fair queueing. Each has a virtual clock, which advances by the time that its
-work takes. Those that have used no more than their share are served first, in order of arrival.
+Connections share the time by start-time fair queueing. Each has a virtual clock, which advances by the time that is
+charged for its work. Connections that have used no more than their share are served first, in order of arrival.
+
+A "large step" is a part of a long job, such as one chunk of a large response, that takes a whole time slice. A task
+waits for one with ``TimeSlices.next``.
 """
 
 from __future__ import annotations
@@ -23,12 +26,15 @@ from pyconsul.system.gil import next_step, share_gil
 T = TypeVar("T")
 
 SLICE_SECONDS = 0.005
-"""Also the most credit that a connection can save up, and the most that one step is charged. So one step that was slow
-by chance, for example because of a garbage collection, puts nobody in debt."""
+"""The length of a time slice: how long queued work may run in one event loop iteration.
+
+It also caps the unused time that a connection can save up, and the time charged for one step. So a single step that was
+slow by chance, for example because of a garbage collection, does not push a connection over its fair share.
+"""
 FREE_SECONDS = 0.0001
-"""Shorter work need not be charged."""
+"""The duration below which work is not counted against a connection's fair share of the event loop."""
 EARLY_STEPS = 8
-"""A response of up to this many large steps does not wait for longer ones."""
+"""How many of a response's first ``TimeSlices.next`` calls get priority, so that short responses overtake long ones."""
 
 BATCH_ROWS = 256
 """How many records are scanned or serialized in one step."""
@@ -40,7 +46,10 @@ _arrival = count().__next__
 
 
 def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iterator[bytes]:
-    """Calls ``work`` with all rows, in batches. Yields b"" (no output yet) before each batch, if there are several."""
+    """Calls ``work`` on successive batches of the rows.
+
+    If there are several batches, it yields b"" (an empty chunk of output) before each, so that the caller can pause.
+    """
     for begin in range(0, len(rows), BATCH_ROWS):
         if len(rows) > BATCH_ROWS:
             yield b""
@@ -48,7 +57,7 @@ def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iter
 
 
 async def in_steps(rows: Iterable[T]) -> AsyncIterator[T]:
-    """The rows, for long work in a task. Yields to the event loop after a batch, or sooner if a time slice is over."""
+    """Iterates over the rows, and lets the event loop run after every ``BATCH_ROWS`` rows or ``SLICE_SECONDS``."""
     deadline = SystemClock.monotonic() + SLICE_SECONDS
     for number, row in enumerate(rows, 1):
         yield row
@@ -58,12 +67,13 @@ async def in_steps(rows: Iterable[T]) -> AsyncIterator[T]:
 
 
 class TimeSlices:
-    """A queue of time-sliced work. Before starting work, check ``is_over``. If it returns True, pass the work to
-    ``later``.
+    """A work queue that runs for only a limited time in each event loop iteration.
 
-    Without ``parent``, it has one time slice per iteration; there are only a few of those, such as one per port. With
-    ``parent``, as for a connection, it takes turns with the parent's other work, and costs nothing while it waits.
-    ``address``: that connection's peer.
+    Before starting work, call ``is_over``. If it returns True, pass the work to ``later`` instead.
+
+    A root queue, which has no ``parent``, gets one time slice per iteration. There are only a few root queues, such as
+    one per port. A child queue, typically a connection's, takes turns with its parent's other work, and costs nothing
+    while it waits. ``address`` is the address of that connection's peer.
     """
 
     __slots__ = (
@@ -77,27 +87,37 @@ class TimeSlices:
         self._now = clock.monotonic
         self._parent = parent
         self._root: TimeSlices | None = None if parent is None else parent._root or parent
-        """The ancestor whose time slice this is. None, not ``self``: that would be a reference cycle."""
+        """The root queue whose time slice this queue shares. A root has None here, to avoid a reference cycle."""
         self.began_seconds = 0.0
-        """When the current time slice began, or the last one. Only without a parent."""
+        """The start time of the current or most recent time slice. It is set only on a root queue."""
         self._scheduled = False
-        """``_work`` is going to be called: by the parent, or else by the loop, and then a time slice is running."""
+        """Whether a call of ``_work`` is pending, in the parent's queue or on the event loop.
+
+        For a root queue, this also means that a time slice has begun.
+        """
         self._paused = self._working = False
         self._deadline = 0.0
         self.address: str = "" if parent is None else parent.address
         self._waiting: deque[Work] = deque()
         self._expensive: list[tuple[float, int, Work]] = []
-        """A heap by virtual time: the large steps, and the work of children in debt."""
+        """The low-priority work, as a heap ordered by virtual time.
+
+        It holds the tasks waiting in ``next``, and the work of child queues that have exceeded their fair share.
+        """
         self._passed_over = False
-        """``_expensive`` got nothing of the last time slice, so it comes first in the next."""
+        """Whether the work in ``_expensive`` got no turn in the last time slice, and so goes first in the next."""
         self._fair_seconds = 0.0
-        """The virtual time. A child is in debt while its ``_used_seconds`` exceeds it."""
+        """The virtual time of fair queueing. A child queue is over its share while its ``_used_seconds`` exceeds
+        this.
+        """
         self._used_seconds = -SLICE_SECONDS
         self._large_steps, self._step_seconds = 0, 0.0
-        """The number of large steps since it last had none for a round, and the virtual time of the latest."""
+        """How many turns this queue has requested through ``next`` since its last pause, and the latest's virtual
+        time.
+        """
 
     def child(self) -> TimeSlices:
-        """A new queue with this one as its parent."""
+        """Returns a new queue that has this one as its parent."""
         return TimeSlices(self._clock, self)
 
     def is_over(self) -> bool:
@@ -110,12 +130,12 @@ class TimeSlices:
                 return self._now() >= self._deadline
             self._schedule()
             return False
-        if self._working or parent._working:  # it has waited for its turn already
+        if self._working or parent._working:  # The caller already has its turn, so only the deadline matters.
             return self._now() >= (self._root or self)._deadline
         return parent.is_over()
 
     def is_first(self) -> bool:
-        """As ``not is_over()``, but only for the first work of an iteration."""
+        """Returns whether the caller's work would be the first in this loop iteration, and so may run immediately."""
         return not ((self._root or self)._scheduled or self.is_over())
 
     def later(self, work: Work) -> None:
@@ -125,7 +145,10 @@ class TimeSlices:
             self._schedule()
 
     def later_for(self, child: TimeSlices, work: Work) -> None:
-        """Like ``child.later``, but faster: it bypasses the child's queue. ``work`` has to call ``child.charge``."""
+        """Queues a child's work directly in this queue, which is faster than ``child.later``.
+
+        ``work`` must report its own running time to ``child.charge``.
+        """
         if child._used_seconds > self._fair_seconds:
             self._later_at(child._used_seconds, work)
             return
@@ -139,7 +162,7 @@ class TimeSlices:
             self._schedule()
 
     def run(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Calls ``work`` now, and charges its time."""
+        """Calls ``work`` immediately, and counts its running time against this queue's fair share."""
         began = self._now()
         try:
             return work(*arguments)
@@ -148,13 +171,14 @@ class TimeSlices:
                 self.charge(seconds)
 
     def charged(self, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
-        """The coroutine, with each of its steps passed to ``run``."""
+        """Wraps a coroutine so that its running time between awaits counts against this queue's fair share."""
         return _ChargedCoroutine(coroutine, self)
 
     def charge(self, seconds: float) -> None:
-        """Counts time that was spent for this queue. Time that nobody else waited for is free."""
+        """Counts ``seconds`` of work against this queue's fair share, unless no other work was waiting."""
         parent = self._parent
-        if parent is None or self._working:  # its whole turn is charged
+        # A root queue has no share. A queue that is running its queued work is charged once, at the end of its turn.
+        if parent is None or self._working:
             return
         seconds = min(seconds, SLICE_SECONDS)
         fair = parent._fair_seconds
@@ -164,17 +188,20 @@ class TimeSlices:
         parent.charge(seconds)
 
     def _advance(self, seconds: float) -> None:
-        """Advances the virtual time by well below an equal share, so that those who are always busy get into debt."""
+        """Advances the virtual time after a child queue has worked for ``seconds``.
+
+        It advances by much less than an equal share per waiting item, so that constantly busy children lose priority.
+        """
         self._fair_seconds += seconds / (4 * (len(self._waiting) + len(self._expensive)) + 2)
 
     def end(self) -> None:
         """Ends this iteration's time slice early, for work that was just started and continues in the next one."""
         (self._root or self)._deadline = 0.0
-        self.charge(FREE_SECONDS)  # for the further iteration
+        self.charge(FREE_SECONDS)  # Charge for the extra loop iteration that ending early causes.
         share_gil()
 
     def hold(self) -> None:
-        """Backpressure: pauses all work until ``release``."""
+        """Pauses this queue's work until ``release`` is called, to apply backpressure."""
         self._paused = True
 
     def release(self) -> None:
@@ -183,13 +210,15 @@ class TimeSlices:
             self._schedule()
 
     async def next(self) -> None:
-        """Waits for a later iteration and takes its whole time slice, for one large step. Cheap work goes first."""
+        """Waits until the calling task may use a whole time slice, for one step of a long job. Cheap work goes
+        first.
+        """
         granted = asyncio.get_running_loop().create_future()
         self._later_at(self._fair_seconds + FREE_SECONDS, partial(self._grant, granted))
         await granted
 
     def _grant(self, granted: asyncio.Future[None]) -> None:
-        if not granted.done():  # unless the waiter was cancelled
+        if not granted.done():  # The future is already done if the waiting task was cancelled.
             granted.set_result(None)
             self.end()
 
@@ -198,7 +227,7 @@ class TimeSlices:
         self._deadline = self.began_seconds + SLICE_SECONDS
 
     def _schedule(self, begins_slice: bool = True) -> None:
-        self._scheduled = False  # if this raises, the next work tries again
+        self._scheduled = False  # Clear the flag first, so that the next queued work tries again if scheduling raises.
         parent = self._parent
         if parent is None:
             if begins_slice:
@@ -211,15 +240,18 @@ class TimeSlices:
         self._scheduled = True
 
     def _time_of_large_step(self, parent: TimeSlices) -> float:
-        """The first steps after a pause go ahead. Later ones go round-robin, and count as a whole slice.
+        """Returns the virtual time at which the parent should run this queue's next step of a long job.
 
-        Ordered by their exact times, similar requests would fall out of step, and lose a quarter to CPU cache misses.
+        The first ``EARLY_STEPS`` after a pause get priority. Later steps take turns round-robin, and each counts as a
+        whole time slice. Ordering them by their exact running times would let similar requests drift apart, and cost a
+        quarter of their throughput in CPU cache misses.
         """
         fair = parent._fair_seconds
         self._large_steps = 1 if fair - self._step_seconds > SLICE_SECONDS else self._large_steps + 1
         if self._large_steps <= EARLY_STEPS:
             self._step_seconds = fair
-            parent._advance(SLICE_SECONDS)  # or a flood of new connections would starve the later steps
+            # Advance the virtual time, or a flood of new connections with priority would starve the long-running jobs.
+            parent._advance(SLICE_SECONDS)
             return fair - SLICE_SECONDS
         self._step_seconds = self._used_seconds = fair + SLICE_SECONDS
         return self._step_seconds
@@ -231,7 +263,7 @@ class TimeSlices:
             self._begin_slice()
             try:
                 self._work_until_over(self)
-            finally:  # only now, so that the responses of this slice are sent before the next one begins
+            finally:  # Schedule the next time slice last, so that this slice's responses are sent before it begins.
                 self._schedule(begins_slice=False)
         else:
             try:
@@ -247,7 +279,8 @@ class TimeSlices:
         now = self._now
         self._working = True
         try:
-            if waiting and not expensive_first:  # only cheap work, so that its responses do not wait for the rest
+            # Run only cheap work in this time slice, so that its responses are not delayed by expensive work.
+            if waiting and not expensive_first:
                 while True:
                     waiting.popleft()()
                     if not waiting or self._paused or now() >= root._deadline:
@@ -257,7 +290,9 @@ class TimeSlices:
                     waiting.popleft()()
                 elif expensive:
                     virtual_seconds, _, work = heappop(expensive)
-                    if not waiting:  # out of turn, any advance would renew the credit of all who wait
+                    # Advance the virtual time only if no cheap work is waiting. Otherwise this work is running out of
+                    # turn, and the advance would give every waiting connection a fresh share.
+                    if not waiting:
                         self._fair_seconds = max(self._fair_seconds, virtual_seconds)
                     self._passed_over = False
                     work()
@@ -270,9 +305,9 @@ class TimeSlices:
 
 
 class SerialSlices(TimeSlices):
-    """The share of a connection that has one request at a time, and that is never paused with ``hold``.
+    """A cheaper ``TimeSlices`` for a connection that handles one request at a time, and never calls ``hold``.
 
-    Such work needs no queue of its own to take turns with other connections. It waits directly in the parent's.
+    Such a connection needs no queue of its own to take turns with others, so its work waits directly in the parent's.
     """
 
     __slots__ = ()
@@ -294,6 +329,8 @@ class SerialSlices(TimeSlices):
 
 
 class _ChargedCoroutine(Coroutine[Any, Any, T], Generator[Any, Any, T]):
+    """A coroutine wrapper that charges the running time of each step to a ``TimeSlices`` queue."""
+
     __slots__ = ("_coroutine", "_time_slices")
 
     def __init__(self, coroutine: Coroutine[Any, Any, T], time_slices: TimeSlices) -> None:
@@ -307,7 +344,7 @@ class _ChargedCoroutine(Coroutine[Any, Any, T], Generator[Any, Any, T]):
         try:
             return self._coroutine.throw(*error)
         finally:
-            del error  # its traceback refers to this frame
+            del error  # Break a reference cycle: the exception's traceback refers to this frame.
 
     def close(self) -> None:
         self._coroutine.close()
@@ -316,5 +353,5 @@ class _ChargedCoroutine(Coroutine[Any, Any, T], Generator[Any, Any, T]):
         return self
 
     def __getattr__(self, name: str) -> Any:
-        """Its frame and its state, for stack traces."""
+        """Forwards attributes such as ``cr_frame`` to the wrapped coroutine, so that stack traces work."""
         return getattr(self._coroutine, name)

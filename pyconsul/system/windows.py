@@ -14,7 +14,10 @@ CTRL_C_POLL_SECONDS = 0.2
 
 
 def partial_timeouts(timeout_s: float | None) -> Iterator[float | None]:
-    """Divides a wait on Windows, where Ctrl-C does not interrupt one for a socket, a lock or a process."""
+    """Yields the timeouts for one blocking wait: many short ones on Windows, and just ``timeout_s`` elsewhere.
+
+    On Windows, Ctrl-C does not interrupt a wait for a socket, a lock or a process, and is noticed only between waits.
+    """
     if not IS_WINDOWS or (timeout_s is not None and timeout_s <= CTRL_C_POLL_SECONDS):
         yield timeout_s
         return

@@ -1,6 +1,7 @@
 """Threads for work that would block the event loop.
 
-Each kind of work that can pile up has its own, however many servers a process runs, so that it delays no other kind.
+Each kind of work that can pile up has its own threads, so that it delays no other kind. All servers in a process share
+these threads.
 """
 
 from __future__ import annotations
@@ -24,13 +25,16 @@ SHARED_THREADS = 64
 
 
 class ThreadPool(ThreadPoolExecutor):
-    """Logs long waits for a thread: when they end, and when more work arrives while all threads are stuck."""
+    """A thread pool that logs a warning when work waits long for a free thread.
+
+    It warns when such a wait ends, and when new work arrives while all threads have long been busy.
+    """
 
     def __init__(self, name: str, size: int = 1) -> None:
         super().__init__(size, name)
         self._name, self._size = name, size
         self._running: dict[object, float] = {}
-        """Since when."""
+        """The start time of each job that is currently running."""
 
     def submit(
         self, work: Callable[Arguments, T], /, *arguments: Arguments.args, **named: Arguments.kwargs
@@ -56,12 +60,14 @@ class ThreadPool(ThreadPoolExecutor):
 
 
 def use_shared_threads() -> None:
-    """Gives the running event loop its default executor. Python's has only four threads more than there are cores."""
+    """Gives the running loop a larger default executor. Python's own has only four threads more than there are
+    cores.
+    """
     asyncio.get_running_loop().set_default_executor(ThreadPool("shared", SHARED_THREADS))
 
 
 class WorkThread:
-    """The thread for one kind of work, or ``size`` of them. They start on first use, also in a forked process."""
+    """A pool of ``size`` threads dedicated to one kind of work. They start on first use, even in a forked child."""
 
     def __init__(self, name: str, size: int = 1) -> None:
         self._name, self._size = name, size
@@ -70,11 +76,14 @@ class WorkThread:
             os.register_at_fork(after_in_child=self._new_executor)
 
     def _new_executor(self) -> None:
-        """A forked process does not have the threads of its parent, but the executor would wait for them."""
+        """Creates the thread pool, at first and again after a fork.
+
+        A forked child does not have its parent's threads, but the inherited pool would wait for them.
+        """
         self._executor = ThreadPool(self._name, self._size)
 
     def submit(self, work: Callable[[*Values], T], *arguments: *Values) -> Future[T]:
-        """For callers that are in a thread themselves."""
+        """Queues ``work`` and returns a ``concurrent.futures.Future``, for callers outside the event loop."""
         return self._executor.submit(work, *arguments)
 
     async def run(self, work: Callable[[*Values], T], *arguments: *Values) -> T:
