@@ -30,18 +30,21 @@ if sys.platform != "win32":
 
 ROOT = "agent"
 QUEUED_LINES_MAX = 20_000
-"""Lines queued for the writer thread; a line is some 100 bytes."""
+"""The maximum number of lines queued for the writer thread. A typical line has about 100 bytes."""
 ERROR_LINES_MAX = 1_000
-"""Further room for errors, so that the reason for an exit is not dropped."""
+"""Extra queue capacity reserved for error lines, so that the reason for the agent's exit is not dropped."""
 MONITOR_LINES_MAX = 512
-"""Lines queued for one monitor; older ones are dropped."""
+"""The maximum number of lines queued for one reader of ``/v1/agent/monitor``. Older lines are dropped."""
 CLOSE_SECONDS_MAX = 5.0
 RETRY = RetryPolicy(0.1)
 LINES_DROPPED = "Log lines dropped"
 
 
 class Monitor:
-    """A subscriber to the log lines of a level. ``wake`` is called, in any thread, when there are new ones."""
+    """A subscription to the log lines at or above a level, as used by ``/v1/agent/monitor``.
+
+    ``wake`` is called, from any thread, when new lines are available.
+    """
 
     def __init__(self, level: int, as_json: bool, wake: Callable[[], None]) -> None:
         self.level = level
@@ -51,7 +54,7 @@ class Monitor:
         self._lines: deque[str] = deque(maxlen=MONITOR_LINES_MAX)
 
     def take(self) -> list[str]:
-        """The lines since the last call, without line breaks."""
+        """Returns the lines logged since the last call, without trailing line breaks."""
         lines = []
         while self._lines:
             lines.append(self._lines.popleft())
@@ -77,13 +80,17 @@ class AgentLog:
     """Owns the logger ``agent`` with its outputs and monitors. Lines are queued until ``start`` is called."""
 
     def __init__(self, config: LogConfig, output: BinaryIO | None = None, root: str = ROOT) -> None:
-        """Raises ConfigError for an invalid level, a log file that cannot be created, or an unknown syslog facility."""
+        """Opens the log's outputs and attaches a handler to the logger ``root``.
+
+        Raises ConfigError for an invalid level, a log file that cannot be created, or an unknown syslog facility.
+        """
         level = parse_level(config.level)
         if level is None:
             raise ConfigError(f"Invalid log level: {config.level}. Valid log levels are: [{' '.join(LEVELS)}]")
         stream = output or sys.stdout.buffer
         self._to_journal = is_journal(stream, os.environ)
-        # Python's buffer is bypassed: after a failure, it would hide how much was written, and write the rest later.
+        # Write to the raw stream. After a failed write, Python's buffer would hide how much was written, and would
+        # write the rest later.
         self._stdout = LogOutput(
             partial(write_all, getattr(stream, "raw", stream).write),
             lambda count, error: self._for_stdout(logging.WARNING, self._loss_notice(count, error)),
@@ -106,7 +113,7 @@ class AgentLog:
         self._queue: deque[tuple[int, str]] = deque()
         self._dropped = 0
         self._failure: Exception | None = None
-        """Why lines were dropped, if not for a full queue."""
+        """The exception that caused lines to be dropped, or None if the only cause was a full queue."""
         self._condition = threading.Condition()
         self._closing = False
         self._thread: threading.Thread | None = None
@@ -127,7 +134,7 @@ class AgentLog:
         self._thread.start()
 
     def set_level(self, text: str) -> bool:
-        """Returns False and changes nothing if there is no such level."""
+        """Sets the log level by name. Returns False, and changes nothing, if there is no such level."""
         level = parse_level(text)
         if level is None:
             return False
@@ -136,7 +143,7 @@ class AgentLog:
         return True
 
     def watch(self, level: int, wake: Callable[[], None], *, as_json: bool = False) -> Monitor:
-        """Adds a monitor. Its level may be lower than that of the log."""
+        """Subscribes to the log and returns the new monitor. ``level`` may be more verbose than the log's own level."""
         monitor = Monitor(level, as_json, wake)
         self._monitors = [*self._monitors, monitor]
         self._set_logger_level()
@@ -147,7 +154,9 @@ class AgentLog:
         self._set_logger_level()
 
     def stop(self, seconds_max: float = CLOSE_SECONDS_MAX) -> None:
-        """Writes the queued lines, for a limited time, and releases the logger. May be called twice."""
+        """Detaches from the logger and waits up to ``seconds_max`` for queued lines to be written. Safe to call
+        twice.
+        """
         self._logger.removeHandler(self._handler)
         self._logger.propagate = True
         if self._thread is None:
@@ -165,7 +174,10 @@ class AgentLog:
         self._logger.setLevel(min((self._level, *(monitor.level for monitor in self._monitors))))
 
     def _accept(self, record: logging.LogRecord) -> None:
-        """Runs in the thread that logs. Never raises: that would interrupt the work which the line is about."""
+        """Queues a log record, or counts it as dropped if that fails.
+
+        This runs in the thread that logs, and never raises, because an exception would interrupt that thread's work.
+        """
         try:
             self._enqueue(record)
         except Exception as error:
@@ -192,7 +204,9 @@ class AgentLog:
                 monitor.put(record)
 
     def _write_all(self) -> None:
-        """The writer thread. A batch that raises is tried once more, and then counted as dropped."""
+        """Runs the writer thread's loop. If writing a batch of lines raises, the batch is retried once, then
+        dropped.
+        """
         lines: deque[tuple[int, str]] | None = None
         while True:
             is_retry = lines is not None
@@ -212,7 +226,7 @@ class AgentLog:
                 time.sleep(RETRY.delay())
 
     def _next_batch(self) -> deque[tuple[int, str]]:
-        """Waits for lines. There are none when the log is closed."""
+        """Waits for queued lines and returns them all. An empty result means that the log is closing."""
         with self._condition:
             while not (self._queue or self._dropped or self._closing):
                 self._condition.wait()
@@ -229,7 +243,7 @@ class AgentLog:
         if (file := self._file_output) is not None:
             was_failing = file.lost > 0
             file.write([line for _, line in lines])
-            if file.lost and not was_failing:  # the other outputs report it, once
+            if file.lost and not was_failing:  # Report the log file's failure once, on stdout and syslog.
                 lines = [*lines, (logging.WARNING, self._own_line("Log file cannot be written", {"error": file.error}))]
         self._stdout.write([self._for_stdout(level, line) for level, line in lines])
         if self._facility is not None:
@@ -240,7 +254,7 @@ class AgentLog:
         return with_priority(level, line) if self._to_journal else line
 
     def _loss_notice(self, count: int, error: str) -> str:
-        """The line with which an output reports the lines that it could not write."""
+        """Returns the log line that reports that ``count`` lines could not be written."""
         return self._own_line(LINES_DROPPED, {"count": count, "error": error})
 
     def _own_line(self, message: str, pairs: dict[str, object]) -> str:
@@ -251,7 +265,7 @@ class AgentLog:
 
 
 def facility_of(config: LogConfig) -> int | None:
-    """The syslog facility; None if syslog is off. Raises ConfigError."""
+    """Returns the configured syslog facility, or None if syslog is off. Raises ConfigError for an unknown facility."""
     if not config.syslog:
         return None
     facility = getattr(syslog, f"LOG_{config.syslog_facility.upper()}", None)

@@ -15,20 +15,24 @@ from pyconsul.system.oserrors import go_error
 
 DEFAULT_STEM = "consul"
 FUTURE_NS = SECOND
-"""How far a name's timestamp may be in the future: two files of the same moment get different ones."""
+"""How far the timestamp in a log file's name may be ahead of the clock before the file counts as misdated.
+
+Some tolerance is needed because the timestamp is incremented if its name is already taken.
+"""
 NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND
 
 
 class LogFile:
-    """Files named ``STEM-<unix nanoseconds>EXT`` with mode 640. A new one is started at each start, by age and by size.
+    """A rotating log file, stored as files named ``STEM-<unix nanoseconds>EXT`` with mode 640.
 
-    ``max_files``: how many old ones are kept; 0: all, -1: none. Use it from one thread only.
+    A new file is opened at startup, and whenever the current one reaches ``max_seconds`` or ``max_bytes``.
+    ``max_files`` is the number of old files to keep: 0 keeps all, and -1 keeps none. The class is not thread-safe.
     """
 
     def __init__(
         self, path: str, clock: Clock, max_bytes: int = 0, max_seconds: float = 0.0, max_files: int = 0
     ) -> None:
-        """Raises ConfigError if the first file cannot be created."""
+        """Creates the first log file. Raises ConfigError if that fails."""
         folder, _, name = path.rpartition("/")
         stem, dot, extension = (name or f"{DEFAULT_STEM}.log").rpartition(".")
         self._folder = folder or ("/" if path.startswith("/") else "")
@@ -49,11 +53,14 @@ class LogFile:
             raise ConfigError(f"Failed to setup logging: {go_error('open', self.path, error)}") from error
 
     def write(self, data: bytes) -> None:
-        """Writes one or more complete lines. Raises OSError: an IncompleteWriteError if the file was open."""
+        """Writes one or more complete lines, rotating the file first if necessary.
+
+        Raises IncompleteWriteError if the write itself fails, or another OSError if the rotation fails.
+        """
         full = self._bytes and self._bytes + len(data) > self._max_bytes
         if full or self._clock.monotonic() - self._opened_seconds >= self._max_seconds:
             self.close()
-        if self._handle < 0:  # also if the last attempt to begin a file failed
+        if self._handle < 0:  # The file was just closed for rotation, or the last attempt to open one failed.
             self._open_next()
         write_all(self._append, data)
 
@@ -63,7 +70,8 @@ class LogFile:
         return count
 
     def close(self) -> None:
-        handle, self._handle = self._handle, -1  # first: a close that fails has released the descriptor, too
+        # Forget the descriptor before closing it, because even a failed `close` releases it.
+        handle, self._handle = self._handle, -1
         if handle >= 0:
             os.close(handle)
 
@@ -81,7 +89,10 @@ class LogFile:
         self._prune()
 
     def _prune(self) -> None:
-        """Files that are dated in the future stay for a grace period: they are the newest if the clock is behind."""
+        """Deletes the oldest log files beyond ``max_files``.
+
+        Files dated in the future stay for a grace period, because they are the newest ones if the clock is behind.
+        """
         if self._max_files == 0:
             return
         keep = max(self._max_files, 0)
@@ -92,7 +103,7 @@ class LogFile:
             path.unlink(missing_ok=True)
 
     def files(self) -> list[Path]:
-        """All files of this log, oldest first. Timestamps in the future, from a wrong clock, sort first."""
+        """Returns all files of this log, oldest first. Files that a wrong clock dated in the future sort first."""
         future, past = self._future_and_past()
         return future + past
 

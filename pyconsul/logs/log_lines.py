@@ -26,10 +26,13 @@ LEVELS = {
     "ERR": logging.ERROR,
     "ERROR": logging.ERROR,
 }
-"""By name, in the order of Consul's messages."""
+"""The log levels by name, in the order in which Consul's error messages list them."""
 
 TEXT_MAX = 8192
-"""Characters of a message or a value. Redacting takes up to a microsecond for each, on the event loop."""
+"""The length in characters at which a log message or value is truncated.
+
+Redacting secrets takes up to a microsecond per character, and runs on the event loop.
+"""
 
 _CONTINUED = "\n  | "
 _HTML = str.maketrans({"<": "\\u003c", ">": "\\u003e", "&": "\\u0026"})
@@ -37,12 +40,12 @@ _traceback = logging.Formatter().formatException
 
 
 def parse_level(text: str) -> int | None:
-    """The log level with this name, ignoring case; None if there is none."""
+    """Returns the log level with this name, ignoring case, or None if there is none."""
     return LEVELS.get(text.upper())
 
 
 def level_name(level: int) -> str:
-    """TRACE, DEBUG, INFO, WARN or ERROR."""
+    """Returns the name of a numeric log level: TRACE, DEBUG, INFO, WARN or ERROR."""
     if level >= logging.ERROR:
         return "ERROR"
     if level >= logging.WARNING:
@@ -53,7 +56,10 @@ def level_name(level: int) -> str:
 
 
 def text_line(record: logging.LogRecord) -> str:
-    """``2026-11-23T09:27:17.289Z [INFO]  agent: Started DNS server: address=127.0.0.51:8600 network=udp``."""
+    """Formats a log record as text, in Consul's format.
+
+    Example: ``2026-11-23T09:27:17.289Z [INFO]  agent: Started DNS server: address=127.0.0.51:8600 network=udp``.
+    """
     when = datetime.fromtimestamp(record.created).astimezone()
     zone = when.strftime("%z")
     stamp = f"{when:%Y-%m-%dT%H:%M:%S}.{when.microsecond // 1000:03d}{'Z' if zone == '+0000' else zone}"
@@ -66,7 +72,10 @@ def text_line(record: logging.LogRecord) -> str:
 
 
 def json_line(record: logging.LogRecord) -> str:
-    """A JSON object with sorted keys. Pairs are next to ``@level``, ``@message``, ``@module`` and ``@timestamp``."""
+    """Formats a log record as a JSON object with sorted keys.
+
+    The record's key-value pairs become fields beside ``@level``, ``@message``, ``@module`` and ``@timestamp``.
+    """
     when = datetime.fromtimestamp(record.created).astimezone()
     zone = when.strftime("%z")
     zone = "Z" if zone == "+0000" else f"{zone[:3]}:{zone[3:]}"
@@ -90,7 +99,7 @@ def _message(record: logging.LogRecord) -> str:
 
 
 def _pairs(record: logging.LogRecord) -> Mapping[str, object]:
-    """The record's key-value pairs, as JSON values and with secrets redacted."""
+    """Returns the record's key-value pairs, as JSON values and with secrets redacted."""
     pairs = getattr(record, "pairs", None)
     return {name: redact_all(_plain(value)) for name, value in pairs.items()} if isinstance(pairs, Mapping) else {}
 
@@ -100,7 +109,11 @@ def _indented(text: str) -> str:
 
 
 def _pair(name: str, text: str) -> str:
-    """As Consul writes it: several lines below the name; one line in quotes if it has spaces, quotes or escapes."""
+    """Formats one ``name=value`` pair of a log line, as Consul does.
+
+    A multi-line value is indented below the name. A single line is quoted if it has spaces, quotes or unprintable
+    characters.
+    """
     if "\n" in text:
         return f"\n  {name}={_CONTINUED}{_indented(text)}\n  "
     if text.isprintable() and " " not in text and '"' not in text:

@@ -42,11 +42,11 @@ class LogOutput:
         self.lost = 0
         """The number of dropped lines that no notice has reported yet."""
         self.error = ""
-        """Why the last of them was dropped."""
+        """The message of the most recent write error."""
         self._write = write
         self._notice = notice
         self._is_mid_line = False
-        """The output ends in a line that was cut off, so the next write begins with a line break."""
+        """Whether the output ends in a partly written line, so that the next write must begin with a line break."""
 
     def write(self, lines: Sequence[str]) -> None:
         """Writes the lines, which have no line break at their end, or counts them as lost."""

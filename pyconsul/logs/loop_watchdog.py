@@ -1,12 +1,12 @@
 """Detects when the event loop was blocked: for how long, and by which code.
 
-A timer on the loop fires forty times a second. If it is late, nothing else could run meanwhile, neither heartbeats nor
-requests. To find the code responsible, each tick postpones a signal (an alarm). If the loop is blocked, the signal
-interrupts the main thread, and the handler records the call stack. Only processor time of the loop's thread counts, not
-pauses of the process or waiting for a processor. Therefore waiting for a disk or a lock is not detected.
+A timer on the loop ticks forty times a second. If a tick is late, nothing else could run meanwhile, neither heartbeats
+nor requests. To find the code responsible, each tick postpones a SIGALRM. If the loop is blocked, the signal interrupts
+the main thread, and the handler records the call stack. Only CPU time of the loop's thread counts, not pauses of the
+process or waiting for a CPU. Therefore waiting for a disk or a lock is not detected.
 
-While the loop is nearly idle, the timer is suspended. A block uses processor time, so the kernel's profiling timer,
-which counts only that, requests the next tick.
+While the loop is nearly idle, the ticks are suspended. The kernel's profiling timer (SIGPROF), which counts only CPU
+time, requests the next tick as soon as the process does some work.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ from pyconsul.system.log import pairs
 
 TICK_SECONDS = 0.025
 LIMIT_SECONDS = 0.05
-"""No input may block the loop for longer."""
+"""The duration from which a blocked event loop is reported. No input should be able to block the loop this long."""
 IDLE_SHARE = 0.05
-"""The loop is idle if it has used less of a core since the last tick."""
+"""The loop counts as idle if it has used less than this fraction of a core since the last tick."""
 RESUME_CPU_SECONDS = 0.0001
-"""The processor time after which an idle loop ticks. Linux rounds it up to two jiffies, 2 to 20 ms."""
+"""The CPU time after which the suspended watchdog ticks again. Linux rounds it up to two jiffies, 2 to 20 ms."""
 COUNTDOWN_SECONDS = 86400.0
-"""The profiling timer restarts with this value when it fires, and so tells the processor time since then."""
+"""The value with which the profiling timer restarts after firing. What remains of it shows the CPU time used since."""
 REPORT_INTERVAL_SECONDS = 1.0
 MESSAGE = "The event loop was blocked"
 FRAMES_MAX = 8
@@ -44,29 +44,32 @@ class ClockSample(NamedTuple):
 
 
 class Stall(NamedTuple):
-    """A period during which the loop was blocked. ``stack``: the innermost calls, if the signal caught any."""
+    """A period during which the event loop was blocked. ``stack`` names the innermost calls, if any were sampled."""
 
     seconds: float
     stack: str
 
 
 class StallCounter:
-    """Decides which late ticks count as stalls. Has no clock of its own."""
+    """Counts stalls of the event loop, judging by how late the watchdog's timer ticks. The caller supplies the
+    times.
+    """
 
     def __init__(self, start: ClockSample) -> None:
         self.count = 0
         self.longest_seconds = 0.0
         self.is_idle = False
-        """Whether the loop has done little before the last tick, and no stall waits for its report."""
+        """Whether the loop used little CPU time before the last tick, and no stall remains to be reported."""
         self._last = start
         self._unreported: Stall | None = None
         self._unreported_count = 0
         self._reported_seconds = start.now - REPORT_INTERVAL_SECONDS
 
     def tick(self, moment: ClockSample, stack: str, late_seconds_max: float = math.inf) -> None:
-        """Handles a tick. ``stack``: the calls sampled since the last one.
+        """Records a tick of the watchdog's timer, and counts a stall if the tick came too late.
 
-        ``late_seconds_max``: after a suspension, the processor time since the tick was requested.
+        ``stack`` holds the calls sampled since the previous tick. ``late_seconds_max`` caps the stall's duration: after
+        the timer was suspended, it is the CPU time used since the tick was requested.
         """
         last, self._last = self._last, moment
         elapsed, used = moment.now - last.now, moment.cpu_time - last.cpu_time
@@ -81,7 +84,10 @@ class StallCounter:
             self._unreported = Stall(seconds, stack)
 
     def take(self, now: float) -> tuple[Stall, int] | None:
-        """The longest stall since the last report, and the number of stalls; at most once a second."""
+        """Returns the longest stall and the number of stalls since the last report.
+
+        Returns None if there was no stall, or if the last report is less than a second old.
+        """
         block = self._unreported
         if block is None or now - self._reported_seconds < REPORT_INTERVAL_SECONDS:
             return None
@@ -98,7 +104,7 @@ class LoopWatchdog:
         self._loop = asyncio.get_running_loop()
         self._stack = ""
         self._timer: asyncio.Handle | None = None
-        """None while it is suspended."""
+        """The handle of the next tick, or None while the watchdog is suspended because the loop is idle."""
         self.stalls = StallCounter(_measure())
         self.on_tick: Callable[[], None] = lambda: None
 
@@ -124,16 +130,24 @@ class LoopWatchdog:
         signal.setitimer(signal.ITIMER_PROF, RESUME_CPU_SECONDS, COUNTDOWN_SECONDS)
 
     def _resume(self, number: int, frame: FrameType | None) -> None:
-        """Python runs this handler only after a long call of C code has returned, so it samples the stack, too."""
+        """Handles SIGPROF by scheduling a tick of the suspended watchdog.
+
+        It also samples the stack: if a long C call is blocking the loop, Python runs this handler only after that call
+        has returned.
+        """
         if self._timer is None:
             self._timer = self._loop.call_soon_threadsafe(self._tick_after_suspension, time.thread_time())
             self._sample_stack(number, frame)
             signal.setitimer(signal.ITIMER_REAL, LIMIT_SECONDS / 2)
 
     def _tick_after_suspension(self, handled_cpu_time: float) -> None:
-        """The time since the signal was handled is exact. The timer's is only sampled, but includes a call of C."""
+        """Runs the first tick after an idle period, counting only the CPU time since SIGPROF towards a stall.
+
+        It uses the larger of two measurements. The thread's CPU time since the signal handler ran is exact. The
+        profiling timer is only sampled, but includes any C call that delayed the handler.
+        """
         left, _ = signal.setitimer(signal.ITIMER_PROF, 0)
-        has_fired = left > COUNTDOWN_SECONDS / 2  # else the signal came from another process
+        has_fired = left > COUNTDOWN_SECONDS / 2  # If the timer has not fired, another process sent SIGPROF.
         self._tick(max(time.thread_time() - handled_cpu_time, COUNTDOWN_SECONDS - left if has_fired else 0.0))
 
     def _tick(self, late_seconds_max: float = math.inf) -> None:
