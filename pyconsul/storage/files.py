@@ -1,7 +1,7 @@
-"""All file-system calls of the storage layer, and how their errors are handled.
+"""All file-system calls of the storage layer, and the handling of their errors.
 
-``Files`` calls the real file system and raises plain ``OSError``. Tests and the simulator use one in memory instead.
-``Guard`` turns an ``OSError`` into one of our exceptions, and remembers if the disk can no longer be trusted
+``Files`` calls the real file system and raises plain ``OSError``. Tests and the simulator substitute an in-memory
+implementation. ``Guard`` turns an ``OSError`` into a StorageError, and remembers if the disk can no longer be trusted
 (docs/design/storage.md, "Disk errors").
 """
 
@@ -22,16 +22,17 @@ from pyconsul.system.failures import NO_SPACE
 
 FORBIDDEN = (errno.EACCES, errno.EPERM)
 TOO_MANY_OPEN = (errno.EMFILE, errno.ENFILE)
-PID_BYTES = 12  # the pid in the lock file is padded and overwritten in place, so that it rarely needs disk space
+# The width of the PID in the lock file. It is padded and overwritten in place, so it rarely needs new disk space.
+PID_BYTES = 12
 
 DAMAGED = ".damaged"
-"""Ends the name of a file that was moved aside."""
+"""The suffix that ``move_aside`` appends to the name of a corrupt file."""
 
-Progress = Callable[[int, int], None]  # (bytes done, bytes total)
+Progress = Callable[[int, int], None]  # A progress callback, which takes the bytes done and the total bytes.
 
 
 class Space(NamedTuple):
-    """The bytes of a file system. ``free``: those that this process can use."""
+    """The free and total size of a file system, in bytes. ``free`` counts only space that this process may use."""
 
     free: int
     total: int
@@ -49,14 +50,15 @@ class Files:
         self.sync_dir(path.parent)
 
     def names(self, path: Path) -> list[str]:
-        """The names in a directory, sorted."""
+        """Returns the sorted names in a directory."""
         return sorted(from_reserve(lambda: os.listdir(path)))  # noqa: PTH208 (names are wanted, not paths)
 
     def lock(self, path: Path) -> int | None:
-        """Locks the file until the handle is closed, and writes our pid into it. Returns None if another process holds
-        it.
+        """Takes an exclusive lock on a file, and writes this process's PID into it.
+
+        Returns a handle that holds the lock until it is closed, or None if another process has the lock.
         """
-        import fcntl  # not on Windows, where the in-memory server also runs
+        import fcntl  # Windows has no `fcntl`, but imports this module for the in-memory server.
 
         handle = _open(path, os.O_RDWR | os.O_CREAT)
         try:
@@ -77,35 +79,35 @@ class Files:
         return handle
 
     def create(self, path: Path) -> int:
-        """A new file, open for reading and writing. The name must be free."""
+        """Creates a file for reading and writing, and returns its handle. The file must not exist yet."""
         return _open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
 
     def open(self, path: Path) -> int:
-        """An existing file, for reading and writing."""
+        """Opens an existing file for reading and writing, and returns its handle."""
         return _open(path, os.O_RDWR)
 
     def open_read(self, path: Path) -> int:
-        """An existing file, for reading."""
+        """Opens an existing file for reading, and returns its handle."""
         return _open(path, os.O_RDONLY)
 
     def size(self, handle: int) -> int:
         return os.fstat(handle).st_size
 
     def read(self, handle: int, size: int, offset: int) -> bytes:
-        """Reads at most ``size`` bytes; fewer are possible, none means the end."""
+        """Reads up to ``size`` bytes at ``offset``. The result may be shorter, and is empty at the end of the file."""
         return os.pread(handle, size, offset)
 
     def write(self, handle: int, data: bytes | memoryview, offset: int) -> int:
-        """Returns how many bytes were written; fewer than given are possible."""
+        """Writes at ``offset`` and returns the number of bytes written, which may be less than ``len(data)``."""
         return os.pwrite(handle, data, offset)
 
     def truncate(self, handle: int, size: int) -> None:
         os.ftruncate(handle, size)
 
     def reserve(self, handle: int, offset: int, size: int) -> bool:
-        """Extends the file to at least ``offset + size`` bytes with zeros, and reserves disk space for them.
+        """Preallocates disk space, extending the file with zeros to at least ``offset + size`` bytes.
 
-        Returns False if that is refused; the file may be a little longer then. Only a failing disk raises.
+        Returns False if the system refuses, in which case the file may still have grown. Only an IO error (EIO) raises.
         """
         if not hasattr(os, "posix_fallocate"):
             return False
@@ -118,22 +120,23 @@ class Files:
         return True
 
     def sync(self, handle: int) -> None:
-        """Returns when the file's data and size are on disk."""
+        """Flushes the file's data and size to disk, and waits until they are durable."""
         sync_to_disk(handle, data_only=True)
 
     def close(self, handle: int) -> None:
         os.close(handle)
 
     def rename(self, old: Path, new: Path) -> None:
-        """Replaces ``new`` if it exists, atomically."""
+        """Renames a file atomically, replacing ``new`` if it exists."""
         os.replace(old, new)  # noqa: PTH105 (kept in one style with the rest)
 
     def remove(self, path: Path) -> None:
         os.unlink(path)  # noqa: PTH108
 
     def sync_dir(self, path: Path) -> None:
-        """Returns when all creations, renames and removals in the directory are on disk. A file system that cannot sync
-        directories, such as a virtual machine's shared folder, is trusted.
+        """Makes all file creations, renames and removals in a directory durable.
+
+        It is not an error if the file system cannot sync directories, as with a virtual machine's shared folder.
         """
         handle = _open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
@@ -145,7 +148,7 @@ class Files:
             os.close(handle)
 
     def space(self, path: Path) -> Space | None:
-        """None if the file system does not tell."""
+        """Returns the free and total space of the file system at ``path``, or None if it does not report them."""
         try:
             found = os.statvfs(path)
         except OSError as error:
@@ -158,7 +161,7 @@ class Files:
         return Space(free, found.f_blocks * found.f_frsize) if found.f_blocks else None
 
     def unique_id(self) -> bytes:
-        """16 random bytes that identify a file; not guessable, because they also salt checksums."""
+        """Returns 16 random bytes to identify a file. They must be unguessable, because they also salt checksums."""
         return os.urandom(16)
 
 
@@ -176,14 +179,16 @@ class Guard:
         self.failed: str | None = None
 
     def check(self) -> None:
-        """Raises StorageError when an earlier operation failed."""
+        """Checks that writes are still allowed, and raises StorageError if an earlier error was fatal."""
         if self.failed is not None:
             raise StorageError(f"{self.failed}; no further writes until the process is restarted")
 
     @contextmanager
     def change(self, action: str, path: Path) -> Iterator[None]:
-        """For operations that can be undone. A full disk or too many open files raise DiskFullError; other errors are
-        fatal.
+        """Guards a block of file operations that can be undone, converting its ``OSError``.
+
+        A full disk or too many open files raise DiskFullError, and later writes remain allowed. Any other error raises
+        StorageError and is fatal.
         """
         self.check()
         try:
@@ -197,8 +202,9 @@ class Guard:
 
     @contextmanager
     def final(self, action: str, path: Path) -> Iterator[None]:
-        """For operations after whose failure the content of the disk is unknown, such as a sync. All errors are
-        fatal.
+        """Guards a block in which any ``OSError`` is fatal: it raises StorageError, and all later writes are refused.
+
+        Use it for operations such as a sync, whose failure leaves the contents of the disk unknown.
         """
         self.check()
         try:
@@ -208,14 +214,14 @@ class Guard:
 
     @contextmanager
     def reading(self, path: Path) -> Iterator[None]:
-        """For reads. An error raises StorageError and does not prevent later writes."""
+        """Guards a block of reads: an ``OSError`` becomes a StorageError, but does not prevent later writes."""
         try:
             yield
         except OSError as error:
             raise StorageError(f"cannot read {path}: {_reason(error)}: {_advice(error)}") from error
 
     def broken(self, text: str) -> StorageError:
-        """The error to raise if the disk did something unexpected. It is fatal."""
+        """Marks the disk as failed, so that all later writes are refused, and returns the StorageError to raise."""
         self.failed = text
         return StorageError(text)
 
@@ -236,8 +242,8 @@ def _advice(error: OSError) -> str:
 
 
 def _current_user() -> str:
-    """The process's effective user, for messages."""
-    import pwd  # not on Windows, as above
+    """Returns a description of the process's effective user, for error messages."""
+    import pwd  # Windows has no `pwd`, so it cannot be imported at the top.
 
     number = os.geteuid()
     try:
@@ -249,18 +255,20 @@ def _current_user() -> str:
 def replace_file(
     files: Files, guard: Guard, path: Path, data: bytes, sync_dir: bool = True, after: Callable[[], None] | None = None
 ) -> None:
-    """Replaces a file atomically through a temporary one, so that a crash leaves the old or the new content.
+    """Replaces a file atomically through a temporary file, so that a crash leaves either the old or the new content.
 
-    Creates the directory if necessary. Raises StorageError or DiskFullError; the old content is kept then.
-    Without ``sync_dir``, the caller syncs the directory, once for many files. ``after`` waits for what has to be on the
-    disk before the new content takes effect, and may raise StorageError.
+    Creates the directory if necessary. With ``sync_dir=False`` the caller must sync the directory, which it can do once
+    for many files. The callback ``after`` runs just before the rename, to wait for other data that must be durable
+    first. It may raise StorageError.
+
+    Raises StorageError or DiskFullError on failure. A failure before the rename keeps the old content.
     """
     temporary = path.with_name(path.name + ".tmp")
     with guard.change("write", path):
         files.make_dir(path.parent)
         try:
             handle = files.create(temporary)
-        except FileExistsError:  # a crash left it
+        except FileExistsError:  # An earlier crash left the temporary file behind.
             files.remove(temporary)
             handle = files.create(temporary)
         try:
@@ -272,7 +280,7 @@ def replace_file(
             if after is not None:
                 after()
         except (OSError, StorageError):
-            with suppress(OSError):  # the first error is more useful
+            with suppress(OSError):  # A failed cleanup must not hide the original error.
                 files.remove(temporary)
             raise
         files.rename(temporary, path)
@@ -281,10 +289,10 @@ def replace_file(
 
 
 def amend_file(files: Files, guard: Guard, path: Path, data: bytes, same: int) -> bool:
-    """Overwrites a file in place, without a sync, if it has the same length and the ``same`` first bytes as ``data``.
+    """Overwrites a file in place with ``data``, without a sync, if its length and first ``same`` bytes already match.
 
-    After a power loss, each of the other bytes may be the old one. Returns False, and writes nothing, if there is no
-    such file. Raises StorageError or DiskFullError.
+    Returns False, and writes nothing, if the file is missing or does not match. After a power loss, each overwritten
+    byte may have its old or its new value. Raises StorageError or DiskFullError on failure.
     """
     with guard.change("write", path):
         try:
@@ -302,7 +310,10 @@ def amend_file(files: Files, guard: Guard, path: Path, data: bytes, same: int) -
 
 
 def move_aside(files: Files, guard: Guard, path: Path) -> Path:
-    """Renames a file whose content is damaged, which needs no space. Returns its new path. Raises StorageError."""
+    """Renames a corrupt file to ``NAME.damaged``, and returns the new path.
+
+    This needs no free disk space. Raises StorageError on failure.
+    """
     aside = path.with_name(path.name + DAMAGED)
     with guard.change("move aside", path):
         files.rename(path, aside)
@@ -321,7 +332,7 @@ def write_all(files: Files, handle: int, data: bytes, offset: int) -> None:
 
 
 def read_part(files: Files, path: Path, size: int, offset: int = 0) -> bytes:
-    """Opens the file for one ``read_all``. Raises ``OSError``."""
+    """Opens a file, reads up to ``size`` bytes at ``offset``, and closes it. Raises ``OSError`` on failure."""
     handle = files.open_read(path)
     try:
         return read_all(files, handle, size, offset)

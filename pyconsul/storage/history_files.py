@@ -1,7 +1,7 @@
-"""Pages of the key history that were spilled to disk (state/history/pages.py), one file each.
+"""Stores the pages of the KV history that were spilled to disk (state/history/pages.py), one file per page.
 
-Snapshots hold them, too, so nothing is synced, and the directory is emptied at startup. No error here says anything
-about the log, so each operation has a ``Guard`` of its own.
+Snapshots also contain these pages, so the files are never synced and are deleted at startup. Each operation has its own
+``Guard``, because an error here must not stop writes to the Raft log.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from pyconsul.storage.files import Files, Guard, read_part, write_all
 
 
 class HistoryFiles:
-    """May be used by several threads, but only one writes. ``startup_error``: why the directory was not emptied."""
+    """The directory of spilled history pages. Several threads may read, but only one may write.
+
+    The constructor empties the directory. If that fails, the error is stored in ``startup_error``.
+    """
 
     def __init__(self, root: Path, files: Files) -> None:
         self.startup_error: StorageError | None = None
@@ -32,7 +35,7 @@ class HistoryFiles:
             self.startup_error = error
 
     def write(self, data: bytes) -> Path:
-        """Raises StorageError."""
+        """Writes a page to a new file and returns its path. Raises StorageError on failure."""
         self._count += 1
         path = self._root / f"{self._count:08d}.page"
         with Guard().change("write", path):
@@ -48,11 +51,11 @@ class HistoryFiles:
         return path
 
     def read(self, path: Path, size: int) -> bytes:
-        """Raises DiskFullError if too many files are open, otherwise StorageError."""
+        """Reads a page's file. Raises DiskFullError if too many files are open, and StorageError for other failures."""
         with Guard().change("read", path):
             return read_part(self._files, path, size)
 
     def remove(self, path: Path) -> None:
-        """Raises StorageError."""
+        """Deletes a page's file if it exists. Raises StorageError on failure."""
         with Guard().change("remove", path), suppress(FileNotFoundError):
             self._files.remove(path)

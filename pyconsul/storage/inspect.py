@@ -32,7 +32,7 @@ _NAMES = {HARD_STATE: "hard-state", CONTINUE: "continue", RESET: "reset"}
 
 
 class SegmentFound(msgspec.Struct, frozen=True, tag="segment"):
-    """A segment begins. ``bytes`` is the size of its file."""
+    """The item of a log dump that marks the start of a segment. ``bytes`` is the size of the segment's file."""
 
     path: Path
     header: SegmentHeader
@@ -40,12 +40,14 @@ class SegmentFound(msgspec.Struct, frozen=True, tag="segment"):
 
 
 class RecordFound(msgspec.Struct, frozen=True, tag="record"):
-    """One record. ``bytes``: the length of its payload. ``kind`` is one of:
+    """The item of a log dump that describes one record in a segment.
 
-    - hard-state: ``index`` is the commit index; ``note`` the vote and, after a disk loss, ``forgotten``.
-    - continue, reset.
-    - entry: ``note`` is its kind.
-    - commit: ``index`` is the batch's sequence number; ``note`` is "closed" for the last one of a clean shutdown.
+    ``bytes`` is the length of the record's payload. ``kind`` is one of:
+
+    - "hard-state": ``index`` is the commit index. ``note`` is the vote and, after a disk loss, ``HardState.forgotten``.
+    - "continue" or "reset": ``term`` and ``index`` identify the entry after which the log continues.
+    - "entry": ``note`` is the kind of the Raft entry.
+    - "commit": ``index`` is the batch's sequence number. ``note`` is "closed" for the last batch of a clean shutdown.
     """
 
     path: Path
@@ -65,7 +67,11 @@ class SnapshotFound(msgspec.Struct, frozen=True, tag="snapshot"):
 
 
 class ProblemFound(msgspec.Struct, frozen=True, tag="problem"):
-    """``torn``: a torn write, which the next start truncates. Otherwise corruption, which prevents the next start."""
+    """The item of a log dump that reports damage in a file.
+
+    With ``torn``, the damage is a torn write, which the next start truncates. Otherwise it is corruption, which
+    prevents the next start.
+    """
 
     path: Path
     offset: int
@@ -84,7 +90,8 @@ def inspect(path: Path | str, files: Files | None = None) -> Iterator[Found]:
     path = Path(path)
     files = Files() if files is None else files
     guard = Guard()
-    known_end = read_log_end(path, files, guard)  # first: a running agent makes the log longer meanwhile
+    # Read `log-end` before the segments. A running agent may extend the log, which would otherwise look truncated.
+    known_end = read_log_end(path, files, guard)
     with guard.reading(path):
         names = segment_names(files.names(path))
     # The same replay as at startup, so that both agree on what is torn and what is corrupt.
@@ -111,7 +118,7 @@ def inspect(path: Path | str, files: Files | None = None) -> Iterator[Found]:
 def _check_segment(
     replay: Replay, path: Path, data: bytes, is_last: bool, known_end: LogEnd | None
 ) -> ProblemFound | None:
-    """The problem that recovery would find in the segment, if any. Does not keep its entries."""
+    """Replays a segment without keeping its entries, and returns the problem that recovery would find, if any."""
     try:
         replay.read(path, data, is_last, lambda done: None)
         if is_last:

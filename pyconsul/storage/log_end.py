@@ -1,11 +1,11 @@
-"""``raft/log-end``: how far the log reached at least. It tells a log that was truncated from a torn write.
+"""The file ``raft/log-end``, which records a minimum length of the log, to tell lost data from a torn last write.
 
-See docs/design/storage.md, "A truncated log". Versions before 0.4.0 ignore the file. They only make the log longer,
-so what it says stays true.
+See docs/design/storage.md, "A truncated log". Versions before 0.4.0 ignore the file. They only make the log longer, so
+the recorded minimum stays valid.
 
-With the file ``accept-loss``, one start skips the check. It drops a last segment without a complete batch, continues
-after the last batch or the newest snapshot, and deletes that file. This is only safe for a single server: in a cluster,
-others rely on the votes and entries that it forgets.
+If the operator creates the file ``accept-loss``, the next start skips the length check. That start drops a last segment
+without a complete batch, continues after the last batch or the newest snapshot, and deletes ``accept-loss``. This is
+safe only for a single server: in a cluster, the other servers rely on the votes and entries that are lost.
 """
 
 from __future__ import annotations
@@ -26,20 +26,26 @@ BYTES_MAX = 1 << 20
 
 
 class LogEnd(msgspec.Struct, frozen=True):
-    """All batches before number ``batches`` were on disk. ``segments``: the names of the log's files then."""
+    """The contents of the file ``log-end``: a point that the write-ahead log is known to have reached.
+
+    All batches numbered below ``batches`` were durable. ``segments`` lists the log's file names at that time.
+    """
 
     batches: int
     segments: tuple[str, ...]
     format: int = FORMAT_5
 
     def write(self, root: Path, files: Files, guard: Guard) -> None:
-        """Raises DiskFullError (the old file is kept), StorageError."""
+        """Replaces ``log-end`` atomically. Raises DiskFullError, which keeps the old file, or another StorageError."""
         text = msgspec.json.encode(self)
         replace_file(files, guard, root / NAME, b"%b\n%08x\n" % (text, crc32(text)))
 
 
 def read_log_end(root: Path, files: Files, guard: Guard) -> LogEnd | None:
-    """None if the file is missing or damaged: the log is complete without it. Raises StorageError."""
+    """Reads the file ``log-end``, or returns None if it is missing or corrupt, since the log is usable without it.
+
+    Raises StorageError if the file cannot be read.
+    """
     with guard.reading(root / NAME):
         try:
             data = read_part(files, root / NAME, BYTES_MAX)

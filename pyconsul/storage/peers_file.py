@@ -46,7 +46,9 @@ class _Peer(msgspec.Struct):
 
 
 def _peer(item: object) -> _Peer:
-    """Field names are case-insensitive, and unknown fields are ignored, as in Consul.
+    """Parses one server entry of ``peers.json``.
+
+    Field names are case-insensitive, and unknown fields are ignored, as in Consul.
 
     Raises msgspec.ValidationError, also for a field ``voter``, which would be mistaken for ``non_voter``.
     """
@@ -66,14 +68,17 @@ class PeersFile:
         self._guard = Guard()
 
     def explain(self) -> None:
-        """Writes ``peers.info``, unless it exists. Raises StorageError."""
+        """Writes recovery instructions to ``peers.info``, unless that file exists. Raises StorageError on failure."""
         with self._guard.reading(self.path.parent):
             names = self._files.names(self.path.parent)
         if INFO_NAME not in names:
             self._info.write(INFO)
 
     def read(self) -> Configuration | None:
-        """The servers that it names; None when there is no such file. Raises ConfigError, StorageError."""
+        """Returns the Raft configuration in ``peers.json``, or None if there is no such file.
+
+        Raises ConfigError if the file is invalid, and StorageError if it cannot be read.
+        """
         with self._guard.reading(self.path):
             try:
                 data = read_part(self._files, self.path, BYTES_MAX)
@@ -92,7 +97,7 @@ class PeersFile:
             ) from error
 
     def remove(self) -> None:
-        """Raises StorageError."""
+        """Deletes ``peers.json`` durably. Raises StorageError on failure."""
         with self._guard.final("remove", self.path):
             self._files.remove(self.path)
             self._files.sync_dir(self.path.parent)

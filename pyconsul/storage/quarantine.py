@@ -1,6 +1,7 @@
-"""The files of a server whose state differs from others: the marker of a quarantine, a dispute, copies of the state.
+"""The files that a server keeps when its replicated state has diverged from that of other servers.
 
-No error of these files stops the server. All methods block, and raise StorageError.
+They are a marker that the server is quarantined, the record of a dispute (a divergence without a majority), and copies
+of the diverged state. All methods block and may raise StorageError, but such an error never stops the server.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ COPIES_MAX = 3
 
 
 class QuarantineFiles:
-    """``directory``: that of the log. Whoever moves the log away to start afresh removes the marker with it."""
+    """Reads and writes the quarantine marker, the dispute record and the copies of a server's diverged state.
+
+    ``directory`` is the Raft log's directory, so moving the log away for a fresh start also removes the marker.
+    """
 
     def __init__(self, directory: Path, files: Files) -> None:
         self._directory = directory
@@ -55,7 +59,7 @@ class QuarantineFiles:
                 self._files.sync_dir(self._directory)
 
     def copies(self) -> list[Path]:
-        """The oldest first."""
+        """Returns the paths of the saved copies of the state, oldest first."""
         names = self._names(self._copies) if COPIES in self._names(self._directory) else []
         found = sorted((int(match[1]), name) for name in names if (match := COPY.fullmatch(name)))
         return [self._copies / name for _, name in found]
@@ -67,12 +71,15 @@ class QuarantineFiles:
         path = self._copies / PARTIAL
         with Guard().change("create", path):
             self._files.make_dir(self._copies)
-            if PARTIAL in self._files.names(self._copies):  # a crash has left it
+            if PARTIAL in self._files.names(self._copies):  # An earlier crash left a partial copy behind.
                 self._files.remove(path)
             return CopyWriter(self._files, path)
 
     def keep_copy(self, writer: CopyWriter, path: Path) -> None:
-        """Completes a copy at a ``copy_path``. Of the earlier ones, the first and the newest stay."""
+        """Commits a copy of the state to ``path``, which comes from ``copy_path``.
+
+        Of the earlier copies, all but the oldest and the newest are deleted.
+        """
         writer.commit(path)
         for old in self.copies()[1 : 1 - COPIES_MAX]:
             with Guard().change("remove", old):
@@ -97,7 +104,8 @@ class CopyWriter:
         with Guard().change("write to", self._path):
             write_all(self._files, self._handle, data, self._size)
             self._size += len(data)
-            if self._size - self._synced >= SYNC_BYTES:  # one large sync would delay those of the log
+            # Sync in small steps, because one large sync would delay the Raft log's syncs.
+            if self._size - self._synced >= SYNC_BYTES:
                 self._files.sync(self._handle)
                 self._synced = self._size
 

@@ -35,12 +35,14 @@ MAX_SAVE_BYTES = 64 << 20
 
 
 class Recovered(msgspec.Struct):
-    """What was on disk when the storage was opened.
+    """The Raft state that was read from disk when the storage was opened.
 
-    ``entries`` follow the snapshot (or begin at index 1). ``trailing`` are the entries before them that are still
-    stored, the last of them at the snapshot's index; they help slow followers and are empty otherwise. ``torn_bytes``:
-    length of a torn write that was truncated. ``damaged``: a corrupt snapshot file that was skipped.
-    ``accepted_loss``: the operator has allowed this start with a truncated log. ``space``: that of the disk.
+    - ``entries``: the log entries after the snapshot, or from index 1 if there is no snapshot.
+    - ``trailing``: entries up to the snapshot's index that are still stored, if any. They help slow followers catch up.
+    - ``torn_bytes``: the length of a torn write that was truncated.
+    - ``damaged``: the path of a corrupt snapshot that was skipped.
+    - ``accepted_loss``: whether the operator has allowed this start with a truncated log.
+    - ``space``: the disk's free and total space, as ``RaftStorage.space`` returns it.
     """
 
     hard_state: HardState
@@ -54,7 +56,10 @@ class Recovered(msgspec.Struct):
 
 
 class RaftStorage:
-    """Made by ``open``. After a StorageError from a write all further writes are refused with StorageError."""
+    """A server's durable Raft state: the log, the hard state and the snapshots. Create it with ``open``.
+
+    After a write has failed with a StorageError other than DiskFullError, all further writes raise StorageError.
+    """
 
     def __init__(self, path: Path, files: Files, lock: int, guard: Guard) -> None:
         self.path = path
@@ -75,11 +80,10 @@ class RaftStorage:
         progress: Progress | None = None,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> RaftStorage:
-        """Takes the lock, replays the log, truncates a torn tail. ``progress(done, total)`` counts bytes.
+        """Opens a Raft directory: takes its lock, replays the log, and truncates a torn last write.
 
-        Raises LockedError, CorruptionError, DiskFullError, StorageError.
-
-        Each segment is in memory as a whole while it is read. The entries in ``recovered`` stay in memory.
+        ``progress(done, total)`` is called with byte counts. Each segment is read into memory whole, and the entries in
+        ``recovered`` stay in memory. Raises LockedError, CorruptionError, DiskFullError or StorageError.
         """
         path = Path(path)
         files = Files() if files is None else files
@@ -96,11 +100,14 @@ class RaftStorage:
         return storage
 
     def save(self, hard_state: HardState | None, entries: Sequence[Entry]) -> list[Entry]:
-        """Makes both durable in one write and one sync; entries overwrite a stored suffix.
+        """Makes the hard state and the entries durable, with one write and one sync.
 
-        Returns the large entries with ``StoredData``, which reads their bytes from disk on demand. More than 64 MiB of
-        entries take several writes (the commit index comes with the last of them). Raises DiskFullError (nothing has
-        changed), StorageError (from then on always).
+        The entries replace any stored entries from their first index on. More than 64 MiB of entries take several
+        writes, the last of which carries the commit index.
+
+        Returns copies of the large entries whose data is a ``StoredData``, which reads the bytes from disk on demand.
+        Raises DiskFullError if a write found no space and was rolled back. After any other StorageError, all later
+        calls fail too.
         """
         if not entries and (hard_state is None or hard_state == self._wal.hard_state):
             self._guard.check()
@@ -125,7 +132,7 @@ class RaftStorage:
             pass
 
     def compact_in_steps(self, index: int) -> Iterator[int]:
-        """``compact``, a segment at a time; the log may be written in between."""
+        """Compacts the log like ``compact``, but yields after each segment. The log may be written between steps."""
         newest = self.snapshots.newest()
         covered = 0 if newest is None else newest[0].index
         invariant(index <= covered, "what is deleted is in a snapshot", index=index, snapshot=covered)
@@ -134,20 +141,27 @@ class RaftStorage:
         yield from self._wal.compact_in_steps(index)
 
     def space(self) -> Space | StorageError | None:
-        """The space of the disk; None if the file system does not tell. An error is returned: it harms no data."""
+        """Returns the disk's free and total space, or None if the file system does not report them.
+
+        An error is returned rather than raised, because it endangers no data.
+        """
         try:
             return self._files.space(self.path)
         except OSError as error:
             return StorageError(f"{self.path}: {error.strerror or error}")
 
     def use_small_segments(self, small: bool) -> None:
-        """For a disk that is short of space: compaction cannot delete the segment in use."""
+        """Switches between small and normal log segments.
+
+        Small segments help when disk space is short, because compaction cannot delete the segment being written.
+        """
         self._wal.rotation_bytes = SMALL_SEGMENT_BYTES if small else MAX_SEGMENT_BYTES
 
     def discard_log(self, term: int = 0) -> None:
         """Discards the whole log in favour of the newest snapshot, so that no old entry is replicated any more.
 
-        Also clears ``HardState.forgotten``, and enters ``term`` if that is a later one. Raises StorageError.
+        Also clears ``HardState.forgotten``, and raises the stored term to ``term`` if that is higher. Raises
+        StorageError on failure.
         """
         newest = self.snapshots.newest()
         assert newest is not None
@@ -156,7 +170,7 @@ class RaftStorage:
         self._wal.append(HardState(max(term, state.term), state.vote if term <= state.term else "", state.commit), ())
 
     def close(self) -> None:
-        """Releases the lock. Idempotent. Raises StorageError."""
+        """Closes the log and releases the directory's lock. Safe to call twice. Raises StorageError on failure."""
         if self._closed:
             return
         self._closed = True
@@ -168,7 +182,7 @@ class RaftStorage:
 
     @property
     def files(self) -> Files:
-        """The file system, for other files in the directory."""
+        """The file system that this storage uses, for code that keeps other files in the Raft directory."""
         return self._files
 
     @property
@@ -178,12 +192,12 @@ class RaftStorage:
 
     @property
     def written_bytes(self) -> int:
-        """How much was appended to the log since it was opened. Any thread may read it."""
+        """The number of bytes appended to the log since it was opened. Any thread may read this property."""
         return self._wal.written_bytes
 
     @property
     def first_index(self) -> int:
-        """Index of the first entry that is stored (or would be)."""
+        """The index of the first stored entry or, if the log is empty, of the next entry."""
         return self._wal.terms.base_index + 1
 
     @property
@@ -192,7 +206,7 @@ class RaftStorage:
         return self._wal.terms.last_index
 
     def _recover(self, progress: Progress | None, segment_bytes: int) -> None:
-        new_hash()  # fails now, not at the first snapshot
+        new_hash()  # If BLAKE2b is unavailable, fail at startup rather than at the first snapshot.
         snapshots_path = self.path / SNAPSHOTS
         self._remove_temporaries(self.path)
         self._remove_temporaries(snapshots_path)
@@ -218,7 +232,8 @@ class RaftStorage:
             self._remove(log_end.NAME, *([found.stump.name] if found.stump else []))
         self._wal = Wal(self.path, self._files, self._guard, found, segment_bytes)
         if found.accepts_loss:
-            self._remove(log_end.ACCEPT_LOSS)  # only now: until here, a crash leads to the same start again
+            # Remove the marker last, so that a start after a crash up to this point accepts the loss again.
+            self._remove(log_end.ACCEPT_LOSS)
         self.snapshots = SnapshotStore(snapshots_path, self._files, self._guard, valid, self._snapshot_installed)
         if meta is not None:
             self._snapshot_installed(meta)
@@ -238,10 +253,11 @@ class RaftStorage:
     def _verified(
         self, found: Replay, root: Path, names: list[str], progress: Callable[[int], None]
     ) -> tuple[list[tuple[Path, SnapshotInfo]], Path | None]:
-        """The newest valid snapshot, and the path of a newer, corrupt one that was skipped.
+        """Verifies the newest snapshot, and falls back to the previous one if it is corrupt.
 
-        Skipping is allowed only if the log holds everything up to the corrupt one and reaches back to the older one, so
-        that nothing this server ever acknowledged is missing. Raises CorruptionError, StorageError.
+        Returns a list with the valid snapshot, if any, and the path of the corrupt one that was skipped, if any.
+        Skipping is allowed only if the log has all entries between the two, so that nothing this server ever
+        acknowledged is missing. Otherwise it raises CorruptionError. Other failures raise StorageError.
         """
         if not names:
             return [], None
@@ -272,7 +288,7 @@ class RaftStorage:
         return [(older, info)], path
 
     def _remove(self, *names: str) -> None:
-        """Removes those of these files that exist, for good."""
+        """Durably deletes the named files from the Raft directory, ignoring those that do not exist."""
         with self._guard.final("remove files from", self.path):
             for name in self._files.names(self.path):
                 if name in names:
@@ -317,7 +333,7 @@ def _matches_snapshot(log: _Log, meta: SnapshotMeta) -> bool:
 
 
 def _join(found: Replay, meta: SnapshotMeta | None) -> Recovered:
-    """Log and snapshot as one state. Raises CorruptionError if part of it is missing."""
+    """Combines the replayed log with the newest snapshot. Raises CorruptionError if entries are missing."""
     covered = 0 if meta is None else meta.index
     if found.base_index > covered:
         reason = f"the log begins after entry {found.base_index}, but the newest snapshot ends at entry {covered}"
@@ -344,14 +360,14 @@ def _index_and_term(name: str) -> tuple[int, int]:
 
 
 def _snapshot_names(files: Files, guard: Guard, path: Path) -> list[str]:
-    """Names of finished snapshots, the newest last."""
+    """Returns the file names of the complete snapshots, oldest first."""
     with guard.reading(path):
         names = files.names(path)
     return sorted((name for name in names if NAME.fullmatch(name)), key=_index_and_term)
 
 
 def _entries_per_write(entries: Sequence[Entry]) -> int:
-    """How many entries go into one write: at least one, and no more than MAX_SAVE_BYTES after it."""
+    """Returns how many of the leading entries fit into one write of ``MAX_SAVE_BYTES``, but at least one."""
     size = 0
     for count, entry in enumerate(entries):
         size += FRAME_BYTES + len(entry.data)
@@ -361,7 +377,10 @@ def _entries_per_write(entries: Sequence[Entry]) -> int:
 
 
 def _take_lock(path: Path, files: Files, guard: Guard) -> int:
-    """Raises LockedError, StorageError, DiskFullError."""
+    """Locks the Raft directory against other processes, and returns the lock file's handle.
+
+    Raises LockedError if another process holds the lock, and StorageError or DiskFullError if the file cannot be used.
+    """
     lock_path = path / LOCK
     with guard.change("lock", lock_path):
         handle = files.lock(lock_path)

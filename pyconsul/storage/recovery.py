@@ -1,16 +1,18 @@
-"""Replays the log at startup. Which corruption is repaired and which is fatal: docs/design/storage.md, "After a
-crash".
+"""Replays the write-ahead log at startup, and tells the traces of a crash apart from corruption.
 
-What a crash leaves at each point, and what the next start makes of it:
+See "After a crash" in docs/design/storage.md. What a crash leaves behind depends on what the server was doing:
 
-- Creating a segment: a temporary file, which is removed, or a segment without entries. The state is the old one.
-- Writing a batch, or truncating a failed one: any subset of its sectors. A complete batch counts, and any other is
-  truncated. If only the process died, the batch may be in the page cache alone, so ``Wal`` syncs it before use.
-- Deleting segments: some of the oldest are gone, and a snapshot covers them.
-- Writing or receiving a snapshot: a temporary file, which is removed, or the new snapshot. The log still has all its
-  entries, and an interrupted transfer starts again.
-- Before the RESET frame: a snapshot that the log does not lead to. The log is discarded, and continues after it.
-- Removing older snapshots: a third one, or a damaged older one. The newest counts, and the next one removes the rest.
+- Creating a segment leaves a temporary file, which is removed, or a segment without entries. The state is unchanged.
+- Writing a batch, or truncating a failed one, leaves any subset of its sectors. A complete batch is kept, and an
+  incomplete one is truncated. If only the process died, the batch may exist only in the page cache, so ``Wal`` syncs it
+  before use.
+- Deleting segments leaves the log without some of its oldest segments, which a snapshot covers.
+- Writing or receiving a snapshot leaves a temporary file, which is removed, or the new snapshot. The log still has all
+  its entries, and an interrupted transfer starts again.
+- Installing a snapshot, before the RESET frame is written, leaves a log that lacks the snapshot's last entry. The log
+  is discarded, and continues after the snapshot.
+- Removing older snapshots leaves a third snapshot, or a damaged older one. The newest is used, and the leftovers are
+  removed when the next snapshot is stored.
 
 Before anything but temporary files is changed, this module and raft_storage.py raise CorruptionError unless:
 
@@ -62,7 +64,10 @@ PROGRESS_EVERY_BYTES = 1 << 20
 
 
 def remedy(root: Path, truncated: bool = False) -> str:
-    """The operator's instructions for a corrupt data directory. ``truncated``: only the end of the log is lost."""
+    """Returns the operator's instructions for a corrupt data directory.
+
+    Pass ``truncated`` if only the end of the log is lost. The text then also offers starting with ``accept-loss``.
+    """
     text = (
         f"restore this server: stop it, move the directory {root} away and start it again: "
         "it gets its data from the leader (a server that is alone needs a backup"
@@ -75,18 +80,20 @@ def remedy(root: Path, truncated: bool = False) -> str:
 
 
 def segment_names(names: list[str]) -> list[str]:
-    """The segments among a directory's names, in order of creation."""
+    """Returns the names of the log segments in a directory listing, in order of creation."""
     return sorted(name for name in names if name.endswith(SUFFIX))
 
 
 class Replay:
-    """The log as far as it was replayed.
+    """The state of the write-ahead log, built up by replaying its segments in order.
 
-    ``entries`` are those after ``base_index``, whose term is ``base_term`` (possibly UNKNOWN). ``sequence`` is the
-    number of the next batch and ``end`` its offset in the last segment. ``torn_bytes`` were found after ``end``.
-    ``has_base``: a CONTINUE or RESET frame was seen, so ``base_index`` is valid. ``filled``: the number after the last
-    batch that is not empty. ``known_end``: what ``log-end`` says. ``stump``: a last segment without a usable
-    batch, which is left out with ``accepts_loss``.
+    - ``entries``: the entries after ``base_index``. The term at that index is ``base_term``, which may be UNKNOWN.
+    - ``has_base``: whether a CONTINUE or RESET frame has been read, which makes ``base_index`` valid.
+    - ``sequence``, ``end``: the number of the next batch, and its offset in the last segment.
+    - ``torn_bytes``: the length of a torn write found after ``end``.
+    - ``filled``: one more than the number of the last non-empty batch.
+    - ``known_end``: the contents of the file ``log-end``.
+    - ``stump``: the path of the last segment if it has no usable batch. With ``accepts_loss``, that segment is ignored.
     """
 
     def __init__(self, root: Path, files: Files, accepts_loss: bool = False) -> None:
@@ -111,17 +118,19 @@ class Replay:
         return CorruptionError(f"{path} is damaged at byte {offset}: {reason}; {advice}")
 
     def check_end(self, known: LogEnd | None) -> None:
-        """Raises CorruptionError if the log, replayed to its end, lacks batches that were on disk.
+        """Checks that the fully replayed log is as long as the file ``log-end`` says, and raises CorruptionError if
+        not.
 
-        It passes if ``log-end`` is missing or damaged (``Wal`` writes it again), or does not name the last segment:
-        then a version before 0.4.0 has rotated the log, or begun another one.
+        The check passes if ``log-end`` is missing or damaged, and ``Wal`` then rewrites the file. It also passes if the
+        file does not list the last segment, which means that a version before 0.4.0 has rotated the log or started a
+        new one.
         """
         self.known_end = known
         last = self.segments[-1].path if self.segments else None
         if known is None or self.sequence >= known.batches:
             return
         if last is not None and last.name not in known.segments:
-            return  # another log, which an older version has begun in this directory
+            return  # `log-end` is outdated: an older pyconsul, which ignores that file, has created this segment.
         if last is not None and last.name == known.segments[-1]:
             problem = f"{last} is damaged at byte {self.end}: the log is truncated"
         else:
@@ -134,7 +143,7 @@ class Replay:
         return self.base_index + len(self.entries)
 
     def term_at(self, index: int) -> int | None:
-        """None: no such entry is stored (or the base's term is not known)."""
+        """Returns the term of the entry at ``index``, or None if the replayed log does not record it."""
         if index == self.base_index and self.base_term != UNKNOWN:
             return self.base_term
         if not self.base_index < index <= self.last_index:
@@ -142,7 +151,7 @@ class Replay:
         return self.entries[index - self.base_index - 1].term
 
     def forget_entries(self) -> None:
-        """Keeps only what is needed to validate the segments that follow."""
+        """Frees the replayed entries, keeping only the last index and term for validating the next segments."""
         if self.entries:
             self.base_index, self.base_term = self.last_index, self.entries[-1].term
             self.entries.clear()
@@ -189,7 +198,10 @@ class Replay:
     def _classify_damage(
         self, path: Path, data: bytes, header: SegmentHeader, is_last: bool, damage: SegmentDamage
     ) -> None:
-        """A torn tail is remembered in ``torn_bytes``; everything else raises CorruptionError."""
+        """Decides whether damage in a segment is a torn last write or corruption.
+
+        A torn write is recorded in ``torn_bytes``. Corruption raises CorruptionError.
+        """
         if not is_last:
             why = "a later segment exists, so this was on disk"
         elif damage.start == HEADER_BYTES:
@@ -241,7 +253,7 @@ class Replay:
             raise self.corruption(segment.path, batch.start, "the segment does not say what it continues")
 
     def _truncate(self, segment: Segment, index: int) -> None:
-        """An entry at ``index`` supersedes what is stored there and after it."""
+        """Drops the replayed entries from ``index`` on, because a later record overwrites them."""
         if index > self.base_index:
             del self.entries[index - self.base_index - 1 :]
         else:
@@ -259,8 +271,9 @@ class Replay:
 
     def _hard_state(self, segment: Segment, hard_state: HardState, offset: int) -> None:
         if hard_state.term > NUMBER_MAX:
-            # A forged term: earlier versions adopted any term, and no election can follow the largest storable one. No
-            # leader was elected in it, or it would have entries; so only the previous vote is binding.
+            # This term must come from a forged message, as older versions adopted any term. It is ignored, because no
+            # election could follow the largest storable term. No leader was elected in it, or the log would have
+            # entries of that term, so only the previous vote is binding.
             hard_state = structs.replace(self.hard_state, commit=hard_state.commit)
         if hard_state.term < self.hard_state.term:
             reason = f"term {hard_state.term} stands after term {self.hard_state.term}"
@@ -305,7 +318,7 @@ def _report(progress: Callable[[int], None], before: int, part: int) -> None:
 
 
 def read_file(files: Files, path: Path) -> bytes | None:
-    """The whole segment; None when it is larger than a segment can be. Raises ``OSError``."""
+    """Reads a whole segment file, or returns None if it is too large to be a segment. Raises ``OSError`` on failure."""
     handle = files.open_read(path)
     try:
         size = files.size(handle)

@@ -1,6 +1,7 @@
-"""Finds out whether this process may use the blocks that ext4 reserves for root.
+"""Finds out whether this process may use the blocks that ext4 reserves for root, so that they count as free space.
 
-XFS and tmpfs reserve none. On btrfs, what ``f_bfree`` has more than ``f_bavail`` takes nobody's data.
+XFS and tmpfs reserve no blocks. On btrfs, ``f_bfree`` may exceed ``f_bavail``, but no user can store data in the
+difference.
 """
 
 from __future__ import annotations
@@ -12,14 +13,19 @@ from pathlib import Path
 
 CAP_SYS_RESOURCE = 1 << 24
 ALL_USERS = ["0", "0", "4294967295"]
-"""The ``uid_map`` outside of user namespaces. Inside, IDs and capabilities are not those that ext4 checks."""
+"""The contents of ``/proc/self/uid_map`` for a process outside any user namespace.
+
+Inside a namespace, the IDs and capabilities that the process sees are not the ones that ext4 checks.
+"""
 
 
 @lru_cache(maxsize=16)
 def withheld_bytes(folder: Path, root: Path = Path("/")) -> int | None:
-    """The part of ``f_bfree`` that ext4 keeps for its metadata. None unless this process may use all the rest.
+    """Returns how many of the free bytes (``f_bfree``) ext4 keeps for its metadata, even from root.
 
-    ``folder``: one with few entries. ``root``: where ``proc`` and ``sys`` are mounted.
+    Returns None unless the file system is ext4 and this process may use root's reserved blocks. ``folder`` must be a
+    directory with few entries, because its size is taken as the cluster size. ``root`` is the directory in which
+    ``proc`` and ``sys`` are mounted.
     """
     if sys.platform != "linux":
         return None
@@ -31,10 +37,11 @@ def withheld_bytes(folder: Path, root: Path = Path("/")) -> int | None:
         users = (root / "proc/self/uid_map").read_text().split()
         status = (root / "proc/self/status").read_bytes().split()
         capabilities = int(status[status.index(b"CapEff:") + 1], 16)
-    except (OSError, ValueError):  # another file system, or a sandbox that hides these files
+    except (OSError, ValueError):  # The file system is not ext4, or a sandbox hides these files.
         return None
     groups = {os.getegid(), *os.getgroups()} - {0}
     is_named = f"resuid={os.geteuid()}" in options or any(f"resgid={group}" in options for group in groups)
     if users != ALL_USERS or not (is_named or capabilities & CAP_SYS_RESOURCE):
         return None
-    return clusters * max(found.st_blksize, found.st_blocks * 512)  # a small folder takes one cluster
+    # A small directory occupies exactly one ext4 cluster, so its size on disk gives the cluster size.
+    return clusters * max(found.st_blksize, found.st_blocks * 512)

@@ -34,17 +34,18 @@ COMMIT_FRAME_BYTES = FRAME_BYTES + COMMIT_BYTES
 MAX_PAYLOAD_BYTES = 64 << 20
 MAX_BATCH_BYTES = 256 << 20
 MAX_SEGMENT_BYTES = 512 << 20  # the largest size at which a segment may still take one more batch
-RESERVED_BYTES = 1 << 20  # preallocated at once, ahead of the writes
+RESERVED_BYTES = 1 << 20  # How much of a segment file is preallocated at a time, ahead of the writes.
 MAX_FILE_BYTES = MAX_SEGMENT_BYTES + MAX_BATCH_BYTES + RESERVED_BYTES
 
-# Kinds of frames. 0 is none, so that zeros are never a frame.
-HARD_STATE = 1  # term: term; index: commit index; payload: the vote and ``HardState.forgotten``
-COMMIT = 2  # term: number of the batch; index: file offset of its first frame
-CONTINUE = 3  # term, index: of the last entry before this segment
-RESET = 4  # term, index: the log continues after this entry, which a snapshot covers; all stored entries are dropped
-ENTRY = 16  # 16 + kind of the entry; payload: data
+# The kinds of frames, and what each stores in a frame's `term`, `index` and payload. No kind is 0, so that zeroed space
+# is never read as a frame.
+HARD_STATE = 1  # Holds Raft's term and commit index. The payload is the vote and ``HardState.forgotten``.
+COMMIT = 2  # Ends a batch. `term` is the batch's number, and `index` the file offset of its first frame.
+CONTINUE = 3  # Starts a segment. `term` and `index` identify the last entry before the segment.
+RESET = 4  # Drops all stored entries. The log continues after `term` and `index`, which a snapshot covers.
+ENTRY = 16  # A Raft entry's frame has the kind ENTRY + `entry.kind`, and the entry's data as its payload.
 
-FLAG_CLOSED = 1  # the log was closed cleanly
+FLAG_CLOSED = 1  # A commit frame's flag that marks a clean shutdown.
 
 FrameTuple = tuple[int, int, int, bytes, int]  # kind, term, index, payload, offset in the file
 
@@ -58,9 +59,9 @@ class Segment(msgspec.Struct):
 
 
 class SegmentDamage(Exception):
-    """The bytes at ``offset`` are not what was written there. ``start``: where their batch begins.
+    """A log segment has invalid bytes at ``offset``, in the batch that begins at ``start``.
 
-    Whether that is a torn tail or corruption is for the caller to decide.
+    The caller decides whether the damage is a torn last write or corruption.
     """
 
     def __init__(self, start: int, offset: int, reason: str, sequence: int) -> None:
@@ -72,11 +73,15 @@ class SegmentDamage(Exception):
 
 
 class UnknownVersion(SegmentDamage):
-    """Not corruption: a newer version of pyconsul wrote the file."""
+    """The segment is not corrupt, but was written by a newer pyconsul in a format that this version cannot read."""
 
 
 class SegmentHeader(msgspec.Struct, frozen=True):
-    """``serial`` orders segments; ``sequence`` numbers the first batch; ``first_index``: the next index at creation."""
+    """The header at the start of a log segment's file.
+
+    ``serial`` numbers the segments in order of creation. ``first_index`` is the log's next index when the segment was
+    created. ``sequence`` is the number of the segment's first batch.
+    """
 
     serial: int
     first_index: int
@@ -98,7 +103,10 @@ class SegmentHeader(msgspec.Struct, frozen=True):
 
 
 class Batch(msgspec.Struct, gc=False):
-    """Bytes ``start`` to ``end`` of the file, and the frames in them without the commit frame."""
+    """The frames of one synced write to the log, which occupy the bytes from ``start`` to ``end`` of a segment.
+
+    ``frames`` omits the commit frame that ends the batch.
+    """
 
     start: int
     end: int
@@ -108,7 +116,10 @@ class Batch(msgspec.Struct, gc=False):
 
 
 def decode_header(data: bytes) -> SegmentHeader:
-    """Raises SegmentDamage, UnknownVersion. Later versions must keep magic, version and the final checksum."""
+    """Parses a segment's header. Raises SegmentDamage if it is corrupt, or UnknownVersion for a newer format.
+
+    To keep these two cases apart, later formats must leave the magic, the version and the final checksum in place.
+    """
     if len(data) < HEADER_BYTES:
         raise SegmentDamage(0, len(data), "the file ends within its header", 0)
     magic, version, serial, first_index, sequence, ident, crc = HEADER.unpack_from(data)
@@ -131,7 +142,10 @@ def encode_batch(
     entries: Sequence[Entry] = (),
     flags: int = 0,
 ) -> bytes:
-    """One batch, to be written at ``offset``. ``position``: (CONTINUE or RESET, term, index)."""
+    """Serializes a batch, including its commit frame, for writing at ``offset`` of the segment.
+
+    ``position``, if given, is the (kind, term, index) of a CONTINUE or RESET frame that starts the batch.
+    """
     salt = header.salt
     head_of, crc_of, crc = _HEAD.pack, _CRC.pack, crc32
     parts: list[bytes] = []
@@ -161,8 +175,10 @@ def encode_batch(
 
 
 def encode_vote(hard_state: HardState) -> bytes:
-    """The payload of a hard state. Versions without ``forgotten`` read it as part of the vote. That is harmless: they
-    grant no other vote in this term, and write the next hard state without it.
+    """Serializes the vote and ``HardState.forgotten`` as the payload of a HARD_STATE frame.
+
+    Older versions, which do not know ``forgotten``, read it as part of the vote. That is harmless: they grant no other
+    vote in this term, and write the next hard state without it.
     """
     vote = hard_state.vote.encode(errors="surrogateescape")
     if hard_state.forgotten == NOTHING and b"\0" not in vote:
@@ -171,7 +187,7 @@ def encode_vote(hard_state: HardState) -> bytes:
 
 
 def decode_vote(payload: bytes) -> tuple[str, Position]:
-    """Returns the vote and ``HardState.forgotten``."""
+    """Parses the payload of a HARD_STATE frame into the vote and ``HardState.forgotten``."""
     vote, *forgotten = payload.rsplit(b"\0", 2)
     if len(forgotten) == 2 and forgotten[0].isdigit() and forgotten[1].isdigit():
         return vote.decode(errors="surrogateescape"), (int(forgotten[0]), int(forgotten[1]))
@@ -179,12 +195,15 @@ def decode_vote(payload: bytes) -> tuple[str, Position]:
 
 
 def written_bytes(data: bytes) -> int:
-    """Where the preallocated zeros begin. (A written batch may end in a few zeros, but never consists of them.)"""
+    """Returns the length of a segment's data without the preallocated zeros at its end.
+
+    The result may fall a few bytes short, because a batch may end in zeros. No batch consists only of zeros.
+    """
     return len(data.rstrip(b"\0"))
 
 
 def read_batches(data: bytes, header: SegmentHeader) -> Iterator[Batch]:
-    """All batches of a segment file. Raises SegmentDamage at the first corrupt byte.
+    """Parses and yields the batches of a segment file. Raises SegmentDamage at the first corrupt record.
 
     Lengths are checked against the file's size before anything is copied.
     """
@@ -237,10 +256,10 @@ def ends_before_first_commit(data: bytes) -> bool:
 
 
 def was_followed(data: bytes, header: SegmentHeader, damage: SegmentDamage) -> bool:
-    """Whether the batch that ``damage`` lies in was followed by another one, and had thus been synced.
+    """Returns whether another batch was written after the damaged one, which proves that the damaged one was synced.
 
-    A commit record holds the segment's id, which occurs nowhere else after the header; so each candidate is found by
-    a search for it, and then checked in full.
+    It finds commit frames by searching for the segment's ID, which occurs nowhere else after the header, and then
+    validates each match.
     """
     written = written_bytes(data)
     at = data.find(header.id, damage.start)

@@ -1,6 +1,7 @@
-"""The file that remembers which log entries the operator has set to be skipped, so that the setting can be removed.
+"""The file that lists the Raft log entries that the operator has configured the server to skip instead of applying.
 
-A server that skips an entry takes a snapshot and drops its log up to there, so that later servers get the snapshot.
+Because the list is stored, the operator can remove the setting again. A server that skips an entry also takes a
+snapshot and drops its log up to there, so that servers that join later get the snapshot rather than the entry.
 """
 
 from __future__ import annotations
@@ -18,7 +19,9 @@ BYTES_MAX = 1 << 20
 
 
 def remember_skipped(directory: Path, files: Files, configured: Collection[str]) -> frozenset[str]:
-    """Adds the ``configured`` entries to the file, and returns all that it has. Raises StorageError."""
+    """Adds the ``configured`` entry IDs to the file, and returns all IDs in the file. Raises StorageError on
+    failure.
+    """
     path, guard = directory / NAME, Guard()
     with guard.reading(path):
         data = read_part(files, path, BYTES_MAX) if NAME in files.names(directory) else b""

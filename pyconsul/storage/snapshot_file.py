@@ -36,7 +36,7 @@ _decode_meta = msgspec.msgpack.Decoder(SnapshotMeta).decode
 
 
 class SnapshotDamage(Exception):
-    """A snapshot file is corrupt. ``offset``: where, as far as that is known."""
+    """A snapshot file is corrupt. ``offset`` is the position of the damage, as far as it is known."""
 
     def __init__(self, offset: int, reason: str) -> None:
         super().__init__(reason)
@@ -45,11 +45,14 @@ class SnapshotDamage(Exception):
 
 
 class UnknownSnapshotVersion(SnapshotDamage):
-    """Not corruption: a newer version of pyconsul wrote the file."""
+    """The snapshot is not corrupt, but was written by a newer pyconsul in a format that this version cannot read."""
 
 
 class SnapshotInfo(msgspec.Struct, frozen=True):
-    """A verified snapshot file. The state is ``data_bytes`` bytes at ``data_offset`` of the ``size`` bytes."""
+    """The metadata and layout of a verified snapshot file.
+
+    ``size`` is the file's size. The serialized state begins at ``data_offset`` and is ``data_bytes`` long.
+    """
 
     meta: SnapshotMeta
     id: bytes
@@ -63,7 +66,7 @@ def file_name(meta: SnapshotMeta, ident: bytes) -> str:
 
 
 def new_hash() -> hashlib.blake2b:
-    """Raises StorageError if this Python forbids the hash."""
+    """Returns a BLAKE2b hash for a snapshot's checksum. Raises StorageError if Python forbids it, as in FIPS mode."""
     try:
         return blake2b(digest_size=DIGEST_BYTES)
     except (TypeError, ValueError) as error:
@@ -80,7 +83,10 @@ def encode_header(meta: SnapshotMeta, ident: bytes) -> bytes:
 
 
 def decode_header(read: Callable[[int, int], bytes], size: int) -> tuple[SnapshotMeta, bytes, int]:
-    """Meta, id and offset of the state, from the first bytes of a file of ``size`` bytes. Raises SnapshotDamage."""
+    """Parses a snapshot's header, and returns the metadata, the file's ID and the offset of the state.
+
+    ``read(length, offset)`` reads from the file, which has ``size`` bytes. Raises SnapshotDamage for an invalid header.
+    """
     head = read(HEADER_BYTES, 0)
     if len(head) < HEADER_BYTES:
         raise SnapshotDamage(len(head), "the file ends within its header")
@@ -102,7 +108,10 @@ def decode_header(read: Callable[[int, int], bytes], size: int) -> tuple[Snapsho
 
 
 def verify(files: Files, path: Path, progress: Callable[[int], None] | None = None) -> SnapshotInfo:
-    """Reads the whole file. Raises SnapshotDamage, ``OSError``. ``progress`` gets the number of bytes done."""
+    """Reads a whole snapshot file to verify its checksums, and returns its metadata and layout.
+
+    ``progress`` is called with the number of bytes done. Raises SnapshotDamage if the file is corrupt, or ``OSError``.
+    """
     steps = verify_in_steps(files, path)
     while True:
         try:
@@ -115,7 +124,7 @@ def verify(files: Files, path: Path, progress: Callable[[int], None] | None = No
 
 
 def verify_in_steps(files: Files, path: Path) -> Generator[int, None, SnapshotInfo]:
-    """The same, a MiB at a time; yields how many bytes are done."""
+    """Verifies a snapshot file like ``verify``, but yields the number of bytes done after each MiB."""
     handle = files.open_read(path)
     try:
         size = files.size(handle)
@@ -141,7 +150,9 @@ def verify_in_steps(files: Files, path: Path) -> Generator[int, None, SnapshotIn
 
 
 def read_state(files: Files, path: Path, info: SnapshotInfo) -> Iterator[bytes]:
-    """The state in chunks of at most 1 MiB, split at arbitrary offsets. Raises ``OSError``."""
+    """Yields a snapshot's serialized state in chunks of up to 1 MiB, split at arbitrary offsets. May raise
+    ``OSError``.
+    """
     handle = files.open_read(path)
     try:
         end = info.data_offset + info.data_bytes

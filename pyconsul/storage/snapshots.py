@@ -1,7 +1,8 @@
-"""The snapshots of a server: written locally or received in chunks, and verified before they replace an older one.
+"""Stores a server's snapshots, written locally or received in chunks, and verifies each before it replaces an older
+one.
 
-The newest two are retained, and those pinned by ``hold``, until ``drop_older``. A writer may run in another thread than
-the log: it uses only its own file, and a lock protects the list of snapshots.
+The newest two snapshots and any pinned by ``hold`` are retained, unless ``drop_older`` removes them. A snapshot writer
+may run in a different thread from the log: it uses only its own file, and a lock protects the list of snapshots.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class SnapshotWriter:
     """Writes a snapshot under a temporary name. Call ``commit`` or ``abort``; a failed write aborts it."""
 
     def __init__(self, store: SnapshotStore, files: Files, guard: Guard, root: Path, meta: SnapshotMeta) -> None:
-        """Raises DiskFullError, StorageError."""
+        """Creates the temporary file and writes the header. Raises DiskFullError or StorageError on failure."""
         self.meta = meta
         self._store = store
         self._files = files
@@ -55,7 +56,7 @@ class SnapshotWriter:
         self._append(encode_header(meta, self._id))
 
     def write(self, data: bytes) -> None:
-        """Appends to the state. Raises DiskFullError (and aborts this snapshot), StorageError."""
+        """Appends a chunk of serialized state. Raises DiskFullError, which aborts the snapshot, or StorageError."""
         invariant(self._open, "the snapshot is still being written")
         self._append(data)
         self._data_bytes += len(data)
@@ -71,7 +72,7 @@ class SnapshotWriter:
             pass
 
     def commit_in_steps(self) -> Iterator[int]:
-        """``commit``, a MiB at a time; it is done when the iterator ends."""
+        """Commits the snapshot like ``commit``, yielding after each verified MiB. Exhaust the iterator to finish."""
         invariant(self._open, "the snapshot is still being written")
         length = LENGTH.pack(self._data_bytes)
         self._hash.update(length)
@@ -123,9 +124,10 @@ class _Incoming:
 
 
 class SnapshotStore:
-    """The directory of snapshots. All of ``found`` (newest last) are verified.
+    """The directory of a server's snapshots.
 
-    ``installed(meta)`` is called when a received snapshot has become the newest one.
+    ``found`` lists the existing snapshots, already verified, oldest first. ``installed(meta)`` is called when a
+    snapshot received from another server has become the newest one.
     """
 
     def __init__(
@@ -147,7 +149,7 @@ class SnapshotStore:
         self._incoming: _Incoming | None = None
 
     def hold(self, indexes: Collection[int]) -> None:
-        """Pins the snapshots at these indexes, besides the newest two, until the next call."""
+        """Protects the snapshots at these indexes from pruning, in addition to the newest two, until the next call."""
         with self._lock:
             self._pinned = frozenset(indexes)
 
@@ -156,7 +158,10 @@ class SnapshotStore:
         return SnapshotWriter(self, self._files, self._guard, self.root, meta)
 
     def newest(self) -> tuple[SnapshotMeta, int, Path] | None:
-        """The newest snapshot's meta, file size in bytes (as it is sent) and path; None if there is none."""
+        """Returns the newest snapshot's metadata, file size and path, or None if there is no snapshot.
+
+        The file size is also the number of bytes to transfer to another server.
+        """
         with self._lock:
             if not self._retained:
                 return None
@@ -164,7 +169,7 @@ class SnapshotStore:
         return info.meta, info.size, path
 
     def info(self, index: int) -> tuple[SnapshotMeta, int, Path] | None:
-        """Like ``newest``, for the snapshot at this index; None if it is not retained."""
+        """Returns the metadata, file size and path of the snapshot at ``index``, or None if it is not retained."""
         with self._lock:
             for path, info in self._retained:
                 if info.meta.index == index:
@@ -172,9 +177,10 @@ class SnapshotStore:
         return None
 
     def read(self, index: int, offset: int, size: int) -> bytes:
-        """A chunk of the file of the snapshot at ``index``, for ``receive``; b"" at its end.
+        """Reads a chunk of the snapshot file at ``index``, for sending to another server. Returns b"" at the end.
 
-        Raises RetryError if that snapshot is no longer retained (start again with ``newest()``), StorageError.
+        Raises RetryError if that snapshot is no longer retained, and the caller should start again with ``newest()``.
+        Other failures raise StorageError.
         """
         path, _ = self._find(index)
         with self._guard.reading(path):
@@ -198,7 +204,10 @@ class SnapshotStore:
             raise CorruptionError(f"{path} is damaged at byte {damage.offset}: {damage.reason}") from damage
 
     def drop_older(self, index: int) -> None:
-        """Removes all snapshots before this one, pinned or not. Call ``verify`` first. Raises StorageError."""
+        """Deletes all snapshots older than ``index``, even pinned ones.
+
+        Call ``verify(index)`` first. Raises StorageError on failure.
+        """
         with self._directory_lock:
             with self._lock:
                 self._retained = [one for one in self._retained if one[1].meta.index >= index]
@@ -207,9 +216,9 @@ class SnapshotStore:
             self._prune(names)
 
     def state(self, index: int) -> Iterator[bytes]:
-        """The state in the snapshot at ``index``, in chunks that are split at arbitrary offsets.
+        """Yields the serialized state of the snapshot at ``index``, in chunks that are split at arbitrary offsets.
 
-        Raises RetryError if that snapshot is no longer retained, StorageError.
+        Raises RetryError if that snapshot is no longer retained, or StorageError if it cannot be read.
         """
         path, info = self._find(index)
         with self._guard.reading(path):
@@ -240,10 +249,10 @@ class SnapshotStore:
         return incoming.size
 
     def finish(self, meta: SnapshotMeta) -> None:
-        """After the last chunk: syncs, verifies, and installs it as the newest snapshot.
+        """Syncs and verifies a fully received snapshot, and installs it as the newest one.
 
-        Raises DecodeError if the bytes are not a snapshot with this ``meta`` (they are discarded: the transfer starts
-        again at offset 0; older snapshots are untouched), DiskFullError, StorageError.
+        Raises DecodeError if the bytes are not a snapshot with this ``meta``. They are then discarded, the transfer
+        starts again at offset 0, and older snapshots are untouched. Disk failures raise DiskFullError or StorageError.
         """
         incoming = self._incoming
         if incoming is None or incoming.meta != meta:
@@ -279,12 +288,12 @@ class SnapshotStore:
             pass
 
     def retain_in_steps(self, temporary: Path, meta: SnapshotMeta) -> Iterator[int]:
-        """``retain``, a MiB at a time."""
+        """Verifies a synced file and adds it to the snapshots, like ``retain``, but yields after each MiB."""
         with self._guard.reading(temporary):
             info = yield from verify_in_steps(self._files, temporary)
         if info.meta != meta:
             raise SnapshotDamage(0, f"it says that it is of index {info.meta.index} and term {info.meta.term}")
-        # Two of these at once (one written here, one received) must not remove each other's file.
+        # A local snapshot and a received one may be added at the same time, and must not prune each other's file.
         with self._directory_lock:
             self._add_verified(temporary, info)
 
@@ -299,7 +308,7 @@ class SnapshotStore:
         with self._guard.final("sync", self.root):
             self._files.sync_dir(self.root)
         with self._lock:
-            # One of the same index may hold the state that a repair replaces.
+            # Replace any snapshot with the same index, because it may hold a diverged state that is being repaired.
             retained = [*(one for one in self._retained if one[1].meta.index != info.meta.index), (path, info)]
             retained.sort(key=lambda one: (one[1].meta.index, one[1].meta.term))
             self._retained = [

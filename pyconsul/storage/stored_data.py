@@ -1,4 +1,4 @@
-"""The data of large log entries stays on disk; the log in memory holds only its location. It is rarely read again."""
+"""Saves memory by keeping only the disk location of large log entries, whose data is rarely read again."""
 
 from __future__ import annotations
 
@@ -9,11 +9,17 @@ from pyconsul.storage.files import Files, Guard, read_part
 from pyconsul.storage.segment import FRAME_BYTES, Segment
 
 LARGE_BYTES = 4096
-"""From this size on it pays: the reference takes a few hundred bytes of memory, and a read takes 0.1 ms."""
+"""The size from which an entry's data is left on disk instead of kept in memory.
+
+Smaller entries are not worth it: the reference takes a few hundred bytes of memory, and a read takes 0.1 ms.
+"""
 
 
 class StoredData:
-    """The ``size`` bytes of data in the frame at ``offset``, as long as the segment is not deleted."""
+    """A reference to a log entry's data on disk: the ``size`` payload bytes of the frame at ``offset`` in a segment.
+
+    ``bytes()`` reads the data, which works until the segment is deleted.
+    """
 
     __slots__ = ("_files", "_offset", "_segment", "_size")
 
@@ -27,7 +33,7 @@ class StoredData:
         return self._size
 
     def __bytes__(self) -> bytes:
-        """Raises StorageError, CorruptionError."""
+        """Reads the entry's data from disk. Raises CorruptionError for a wrong checksum, or StorageError."""
         path = self._segment.path
         with Guard().reading(path):
             frame = read_part(self._files, path, FRAME_BYTES + self._size, self._offset)

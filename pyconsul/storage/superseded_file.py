@@ -1,4 +1,7 @@
-"""``raft/superseded``: keeps a server stopped after it has given way to a recovery (docs/design/server-life.md)."""
+"""The file ``raft/superseded``, which keeps a server stopped after the cluster was recovered without it.
+
+This prevents a second cluster after a recovery with ``peers.json``. See docs/design/server-life.md.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,11 @@ NAME = "superseded"
 
 
 class SupersededFile:
-    """The file holds the address of the recovered leader. It lies beside the log, and so is moved away with it."""
+    """The marker file that keeps a server from starting after it was left out of a ``peers.json`` recovery.
+
+    It holds the address of the recovered cluster's leader. It lies beside the log, so moving the log away removes it
+    too.
+    """
 
     def __init__(self, folder: Path, files: Files) -> None:
         self._path = folder / NAME
@@ -23,12 +30,15 @@ class SupersededFile:
         self._file.write(f"{address}\n")
 
     def check(self) -> None:
-        """Raises SupersededError if the file exists. Blocks, and raises StorageError if it cannot be read."""
+        """Refuses the server's start, by raising SupersededError, if the marker file exists.
+
+        Blocks, and raises StorageError if the file cannot be read.
+        """
         if (address := self._file.read()) is not None:
             raise self.error(address)
 
     def error(self, address: str) -> SupersededError:
-        """The error that tells the operator why this server stays stopped, and how to go on."""
+        """Returns the error that tells the operator why this server stays stopped, and what to do next."""
         return SupersededError(
             f"this server was left out when the server at {address} was recovered with peers.json. It stays stopped so "
             "that there are not two clusters. Its data is intact, and may have writes that the recovered cluster "

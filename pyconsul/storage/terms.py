@@ -1,4 +1,7 @@
-"""The terms of all stored entries, without the entries: terms never decrease, so the start of each term is enough."""
+"""Tracks the Raft term of every stored log entry, without keeping the entries in memory.
+
+Terms never decrease, so it is enough to record the index at which each term starts.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from collections.abc import Sequence
 from pyconsul.raft.messages import Entry
 from pyconsul.system.invariant import invariant
 
-UNKNOWN = -1  # the term of a base that is no longer stored
+UNKNOWN = -1  # Stands for the term of the entry just before the stored log, if that term is no longer on disk.
 
 
 class Terms:
@@ -34,7 +37,7 @@ class Terms:
         return self._terms[-1] if self._terms else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """None: no such entry is stored (or the base's term is not known)."""
+        """Returns the term of the entry at ``index``, or None if the stored log does not record it."""
         if index == self.base_index and self.base_term != UNKNOWN:
             return self.base_term
         if not self.base_index < index <= self.last_index:
@@ -42,7 +45,7 @@ class Terms:
         return self._terms[bisect_right(self._starts, index) - 1]
 
     def check(self, entries: Sequence[Entry]) -> None:
-        """Raises InvariantError unless the entries may follow, or overwrite the end of, what is stored."""
+        """Checks that the entries can be appended to the log or overwrite its end, and raises InvariantError if not."""
         first = entries[0].index
         invariant(
             self.base_index < first <= self.last_index + 1,
@@ -56,7 +59,7 @@ class Terms:
         invariant(before is None or before <= entries[0].term, "terms do not go back", index=first, before=before)
 
     def place(self, entries: Sequence[Entry]) -> None:
-        """Records stored entries. They replace everything from their first index on."""
+        """Records the terms of newly stored entries, which replace all entries from their first index on."""
         first = entries[0].index
         while self._starts and self._starts[-1] >= first:
             self._starts.pop()
@@ -73,7 +76,7 @@ class Terms:
         self.last_index = entries[-1].index
 
     def drop_to(self, index: int) -> None:
-        """Entries up to ``index`` are no longer stored."""
+        """Forgets the entries up to and including ``index``, after compaction has deleted them."""
         if index <= self.base_index:
             return
         invariant(index <= self.last_index, "only stored entries are dropped", index=index, last=self.last_index)

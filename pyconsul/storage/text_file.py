@@ -15,15 +15,19 @@ TEXT_BYTES_MAX = 4096
 
 
 class TextFile:
-    """A crash leaves the old or the new text. The directory is created if necessary. No error is final."""
+    """A small text file that is replaced atomically, so that a crash leaves either the old or the new text.
+
+    Its directory is created if necessary. Unlike with the Raft log, an IO error does not block later writes.
+    """
 
     def __init__(self, path: Path, files: Files | None = None) -> None:
         self._path = path
         self._files = files or Files()
 
     def read(self) -> str | None:
-        """The text, stripped of whitespace; None if there is no file. Raises StorageError; CorruptionError if it is no
-        short text.
+        """Returns the file's text without surrounding whitespace, or None if the file does not exist.
+
+        Raises CorruptionError if the content is too long or is not text, and StorageError if it cannot be read.
         """
         with Guard().reading(self._path):
             try:
@@ -40,15 +44,15 @@ class TextFile:
             raise CorruptionError(f"cannot read {self._path}: {error}") from error
 
     def write(self, text: str) -> None:
-        """Durable when it returns. Raises StorageError or DiskFullError; the old text is kept then."""
+        """Replaces the text atomically and durably. Raises StorageError or DiskFullError, which keep the old text."""
         replace_file(self._files, Guard(), self._path, text.encode())
 
     def move_aside(self) -> Path:
-        """For damaged content. Returns the new path. Raises StorageError."""
+        """Renames a corrupt file to ``NAME.damaged``, and returns the new path. Raises StorageError on failure."""
         return move_aside(self._files, Guard(), self._path)
 
     def moved_aside(self) -> Path | None:
-        """Where an earlier, damaged file is; None if there is none. Raises StorageError."""
+        """Returns the path of the corrupt file that an earlier ``move_aside`` left, or None. May raise StorageError."""
         aside = self._path.with_name(self._path.name + DAMAGED)
         with Guard().reading(aside):
             try:
@@ -57,7 +61,7 @@ class TextFile:
                 return None
 
     def remove(self) -> None:
-        """Does nothing if there is no file. Raises StorageError."""
+        """Deletes the file durably, if it exists. Raises StorageError on failure."""
         with Guard().change("remove", self._path):
             if self._path.name in self._files.names(self._path.parent):
                 self._files.remove(self._path)

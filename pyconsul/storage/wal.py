@@ -36,23 +36,27 @@ CLOSED = -1
 
 
 class Wal:
-    """The open log. Invariants:
+    """The write-ahead log, open for appending.
 
-    - the last of ``segments`` is the one written to; every byte of it before ``_end`` is synced, what follows are zeros
-      (or nothing); no room is asked for before ``_end`` passes ``_reserved``;
-    - ``terms`` and ``hard_state`` describe what is on disk, except for ``_reset``: the log goes on after a snapshot
-      that is on disk already, and the next batch will say so.
+    Invariants:
+
+    - Writes go to the last of ``segments``. Every byte of it before ``_end`` is synced, and only zeros, if anything,
+      follow. No more space is preallocated until a write would pass ``_reserved``.
+    - ``terms`` and ``hard_state`` describe what is on disk, except while ``_reset`` is set. The log then continues
+      after a snapshot that is already on disk, and the next batch will record that in a RESET frame.
     """
 
     def __init__(self, root: Path, files: Files, guard: Guard, found: Replay, segment_bytes: int) -> None:
-        """Resumes where ``found`` ends: truncates the torn tail and syncs, or creates the first segment.
+        """Opens the replayed log ``found`` for appending: truncates a torn write and syncs, or creates the first
+        segment.
 
-        Raises StorageError, DiskFullError.
+        Raises StorageError or DiskFullError on failure.
         """
         invariant(HEADER_BYTES < segment_bytes <= MAX_SEGMENT_BYTES, "segments are at most 512 MiB", size=segment_bytes)
         self.root = root
         self.segment_bytes = segment_bytes
-        self.rotation_bytes = MAX_SEGMENT_BYTES  # lower to rotate before ``segment_bytes``
+        # A second limit on the segment size, which is lowered below `segment_bytes` when disk space is short.
+        self.rotation_bytes = MAX_SEGMENT_BYTES
         self.written_bytes = 0
         self.hard_state = found.hard_state
         self.segments = found.segments
@@ -62,12 +66,12 @@ class Wal:
         self._files = files
         self._guard = guard
         self._sequence = found.sequence
-        self._filled = found.filled  # the number after the last batch that is not empty
+        self._filled = found.filled  # One more than the sequence number of the last non-empty batch.
         self._known_end = found.known_end
         self._end = found.end
         self._reserved = found.end
-        self._reset: tuple[int, int] | None = None  # (index, term)
-        self._reset_index = 0  # index of the last reset
+        self._reset: tuple[int, int] | None = None  # The index and term of a RESET frame that is not yet written.
+        self._reset_index = 0  # The index of the snapshot to which the log was last reset.
         self._handle = CLOSED
         if self.segments:
             self._continue_last(found.torn_bytes)
@@ -91,7 +95,10 @@ class Wal:
         self._record_end()
 
     def _record_end(self) -> None:
-        """Writes ``log-end``. On a full disk the older one stays, which is still true. Raises StorageError."""
+        """Records the log's current length in the file ``log-end``.
+
+        On a full disk the old file stays, and is still a valid lower bound. Other failures raise StorageError.
+        """
         end = LogEnd(self._filled, tuple(segment.path.name for segment in self.segments))
         if end != self._known_end:
             with contextlib.suppress(DiskFullError):
@@ -107,11 +114,13 @@ class Wal:
             self._write(None, (), flags)
 
     def append(self, hard_state: HardState | None, entries: Sequence[Entry]) -> list[Entry]:
-        """One batch, one sync. Entries overwrite what is stored at their first index and after it.
+        """Writes the hard state and the entries as one batch, and syncs it.
 
-        Returns the large ones, with StoredData.
+        The entries replace any stored entries from their first index on. Returns copies of the large entries whose data
+        is a ``StoredData``, a reference to the disk.
 
-        Raises DiskFullError (nothing has changed), StorageError (nothing can be written any more), InvariantError.
+        Raises DiskFullError if there is no space, in which case nothing has changed. After any other StorageError,
+        nothing more can be written. Raises InvariantError if the arguments contradict the stored log.
         """
         self._guard.check()
         if entries and entries[0].index <= self._reset_index:
@@ -137,7 +146,10 @@ class Wal:
         return self._large(entries)
 
     def _large(self, entries: Sequence[Entry]) -> list[Entry]:
-        """The large entries of the last batch, with StoredData. Entries come last in it, before the commit frame."""
+        """Returns copies of the large entries just written, with their data replaced by ``StoredData`` references.
+
+        The offsets are computed backwards, because the entries come last in a batch, just before its commit frame.
+        """
         found: list[Entry] = []
         at = self._end - COMMIT_FRAME_BYTES
         for entry in reversed(entries):
@@ -149,20 +161,21 @@ class Wal:
         return found
 
     def reset(self, index: int, term: int) -> None:
-        """A snapshot on disk covers the entry ``index`` of ``term``, and the stored log does not contain that entry.
+        """Discards the stored entries, so that the log continues after a snapshot that ends at ``index`` and ``term``.
 
-        Nothing is written yet: until the next batch, recovery comes to the same conclusion from the snapshot.
+        The snapshot must already be on disk. The reset is only written with the next batch. If the server crashes
+        before that, recovery also discards a log that lacks the snapshot's last entry.
         """
         self._reset = (index, term)
         self._reset_index = index
         self.terms.reset(index, term)
 
     def _beyond_reset(self, entries: Sequence[Entry]) -> Sequence[Entry]:
-        """The entries after the last reset.
+        """Returns the entries that come after the snapshot to which the log was last reset.
 
-        The core learns of an installed snapshot later than the log does, and may meanwhile add entries to what it
-        believes to be the log. The snapshot covers those up to its index; they come from the leader that has them
-        committed, so the last one they have in common must be the same.
+        The Raft core learns of an installed snapshot later than the log does, and may meanwhile append entries that the
+        snapshot covers. They come from the leader that has committed them, so an entry at the snapshot's index must
+        have the snapshot's term.
         """
         common = self._reset_index - entries[0].index
         if common < len(entries):
@@ -180,7 +193,8 @@ class Wal:
             segment = self.segments[0]
             with self._guard.final("remove", segment.path):
                 self._files.remove(segment.path)
-                # One at a time: whatever order the file system prefers, no gap can appear between segments.
+                # Sync after each removal. The file system may reorder removals, so a crash could otherwise leave a gap
+                # between segments.
                 self._files.sync_dir(self.root)
             del self.segments[0]
             self.terms.drop_to(min(segment.last, self.terms.last_index))
@@ -235,7 +249,8 @@ class Wal:
         If that fails (the disk is nearly full), batches are simply appended to this segment.
         """
         size = batch_bytes + min(RESERVED_BYTES, self.segment_bytes)
-        if self.rotation_bytes < self.segment_bytes:  # what lies beyond the rotation would stay unused
+        # Space preallocated beyond the size at which the segment is rotated would stay unused.
+        if self.rotation_bytes < self.segment_bytes:
             size = max(batch_bytes, min(size, self.rotation_bytes - self._end))
         given = self._files.reserve(self._handle, self._end, size)
         self._reserved = self._end + size if given else MAX_FILE_BYTES
@@ -279,9 +294,9 @@ class Wal:
 
 
 def create_file(files: Files, guard: Guard, path: Path, data: bytes) -> int:
-    """A new file with the data, synced before it gets its name; returns the open handle.
+    """Writes and syncs a temporary file, renames it to ``path``, and returns its open handle.
 
-    Raises DiskFullError (then nothing remains), StorageError.
+    Raises DiskFullError, which leaves no file behind, or another StorageError.
     """
     temporary = path.with_name(path.name + TEMPORARY)
     with guard.change("create", temporary):
