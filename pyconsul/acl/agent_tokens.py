@@ -1,4 +1,4 @@
-"""The tokens that an agent uses itself."""
+"""The ACL tokens that an agent is configured with, and the permissions of its recovery token."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from pyconsul.model.acl import Rule
 
 
 class AgentTokens(msgspec.Struct, frozen=True):
-    """Secret IDs; empty where none is set.
+    """The secret IDs of an agent's ACL tokens. A token that is not set is an empty string.
 
     - ``default`` is used for requests that carry no token.
-    - ``agent``: for the agent's internal operations, such as registering its node.
+    - ``agent`` is used for the agent's internal operations, such as registering its node.
     - ``agent_recovery`` is known to this agent only, and works when no server is reachable.
-    - ``config_file_service_registration``: for services and checks of configuration files.
+    - ``config_file_service_registration`` registers the services and checks that configuration files define.
     """
 
     default: str = ""
@@ -28,7 +28,7 @@ class AgentTokens(msgspec.Struct, frozen=True):
     config_file_service_registration: str = ""
 
     def __repr__(self) -> str:
-        """Hides the secrets, because tracebacks and logs may print it."""
+        """Hides the secrets, because tracebacks and logs may print this object."""
         return "AgentTokens(…)"
 
     @property
@@ -37,13 +37,13 @@ class AgentTokens(msgspec.Struct, frozen=True):
         return self.agent or self.default
 
     def is_recovery_token(self, secret: str) -> bool:
-        """Whether it is the recovery token, which no server knows."""
+        """Returns whether the secret is this agent's recovery token, which no server knows."""
         own = self.agent_recovery
         return own != "" and hmac.compare_digest(own.encode(), secret.encode("utf-8", "replace"))
 
 
 @cache
 def recovery_access(node: str) -> ResolvedToken:
-    """The permissions of the recovery token of the agent on this node."""
+    """Returns the permissions of an agent's recovery token: ``agent:write`` on its node, ``node:read`` on all."""
     rules = [Rule("agent", node, False, "write"), Rule("node", "", True, "read")]
     return ResolvedToken(f"agent-recovery:{node}", Authorizer(rules, default=False))

@@ -1,4 +1,4 @@
-"""Authorizes a token's requests, by all rules of its policies, roles and identities.
+"""Decides what an ACL token may do, from the combined rules of its policies, roles and identities.
 
 An exact-match rule wins, otherwise the rule with the longest prefix. Without a rule, the default policy applies. A
 decision costs a few lookups, however many rules there are.
@@ -22,19 +22,21 @@ _DENY, _READ, _LIST, _WRITE = range(4)
 _LEVELS = {"deny": _DENY, "read": _READ, "list": _LIST, "write": _WRITE}
 
 Range = tuple[bytes, bytes | None]
-"""A half-open range of names. None: unbounded."""
+"""A half-open range of names, as (start, end). An end of None means that there is no upper bound."""
 
 CACHED_DECISIONS_MAX = 256
 """The size of each authorizer's decision cache. Small, because servers cache thousands of authorizers."""
 CACHED_NAME_MAX = 512
-"""Decisions on longer names are not cached: clients choose the length."""
+"""The length of the longest resource name whose decision is cached. Clients can send very long names."""
 
 _FALLBACK = {"mesh": "operator", "peering": "operator"}
-"""Resources that fall back to another's rule if they have none."""
+"""Maps a resource to the resource whose rule applies if the former has no rule of its own."""
 
 _CASE_INSENSITIVE = frozenset(("intention", "node", "query", "service", "session"))
-"""Resources whose names are case-insensitive in the state store. A token that may not write ``web`` could otherwise
-write ``Web``, so a restriction applies to every spelling.
+"""Resources whose names are case-insensitive in the state store.
+
+A restriction on such a name applies to every spelling. Otherwise, a token that may not write ``web`` could write
+``Web``.
 """
 
 _NEVER_BY_DEFAULT = "acl"
@@ -62,7 +64,7 @@ class _Rules:
         return self.prefix_level(name) if level is None else level
 
     def boundaries(self, prefix: bytes) -> list[bytes]:
-        """The sorted names, from the prefix on, at which the access level may change."""
+        """Returns the sorted names at which the access level may change, starting with the prefix itself."""
         exact = (boundary for name in self._exact if name.startswith(prefix) for boundary in (name, name + b"\0"))
         prefixes = (
             boundary for name in self._prefixes if name.startswith(prefix) for boundary in (name, _prefix_end(name))
@@ -81,7 +83,7 @@ class _Rules:
         return max(*self._exact.values(), *self._prefixes.values(), _DENY)
 
     def has_weaker_rule(self, prefix: bytes, least: int) -> bool:
-        """Whether any rule under the prefix grants less than the level."""
+        """Returns whether any rule for a name under the prefix grants a level lower than ``least``."""
         names = self._weaker[least]
         at = bisect_left(names, prefix)
         return at < len(names) and names[at].startswith(prefix)
@@ -92,12 +94,11 @@ def _bytes(name: str | bytes) -> bytes:
 
 
 def _lower(name: str | bytes) -> str:
-    """The name in lower case."""
     return (to_text(name) if isinstance(name, bytes) else name).lower()
 
 
 def _prefix_end(prefix: bytes) -> bytes:
-    """The least name that is greater than all that begin with the prefix."""
+    """Returns the smallest name that sorts after every name with this prefix."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else b"\xff" * 1024
 
@@ -110,7 +111,10 @@ def _by_kind(rules: Iterable[Rule]) -> dict[str, _Rules]:
 
 
 def _without_weak_levels(rules: list[Rule], default: bool) -> list[Rule]:
-    """For resources without names, ``operator = "Read"`` grants nothing, but restricts as ``"read"`` would."""
+    """Replaces capitalized levels on unnamed resources with ordinary rules, or drops them if they restrict nothing.
+
+    For example, ``operator = "Read"`` grants nothing, but restricts access as ``"read"`` would.
+    """
     weak = [rule for rule in rules if rule.claim == WEAK and rule.kind in UNNAMED]
     if not weak:
         return rules
@@ -122,7 +126,7 @@ def _without_weak_levels(rules: list[Rule], default: bool) -> list[Rule]:
 
 
 def _unnamed_levels(rules: Iterable[Rule], default: bool) -> dict[str, str]:
-    """The effective level of each resource without names, by rule or by default."""
+    """Returns the access level of each unnamed resource, such as ``operator``, from its rule or the default policy."""
     ruled = {rule.kind: rule.level for rule in merged(rule for rule in rules if rule.kind in UNNAMED)}
     return {
         kind: ruled.get(kind)
@@ -133,18 +137,21 @@ def _unnamed_levels(rules: Iterable[Rule], default: bool) -> dict[str, str]:
 
 
 class Authorizer:
-    """``default``: the default policy; True allows what no rule covers."""
+    """The permissions that a set of ACL rules grants.
+
+    ``default`` is the default policy: True allows what no rule covers, except ACL operations.
+    """
 
     __slots__ = ("_catalog_scope", "_decisions", "_default", "_kinds", "_lowercase_kinds", "reads_catalog", "rules")
 
     def __init__(self, rules: Iterable[Rule], *, default: bool) -> None:
         self.rules = merged(_without_weak_levels(list(rules), default))
         self._decisions: dict[tuple[str, str | bytes], bool] = {}
-        """The decision cache: clients repeat the same requests."""
+        """Cached results of ``allows``, by permission and name, since clients repeat the same requests."""
         self._default = default
         self._kinds = _by_kind(self.rules)
         self._lowercase_kinds = self._kinds
-        """The same rules with names in lower case."""
+        """The rules of ``_kinds`` with their names in lower case, for case-insensitive resources."""
         if any(rule.kind in _CASE_INSENSITIVE and rule.name != _lower(rule.name) for rule in self.rules):
             lowered = (replace(rule, name=_lower(rule.name)) for rule in self.rules if rule.kind in _CASE_INSENSITIVE)
             self._lowercase_kinds = _by_kind(merged(lowered))
@@ -153,11 +160,15 @@ class Authorizer:
         self._catalog_scope: Hashable = self.reads_catalog
 
     def allows(self, right: str, name: str | bytes = "") -> bool:
-        """``right``: a permission, as a resource with ``read``, ``list`` or ``write``, for example ``key:read``.
+        """Returns whether the rules grant a permission on the resource with this name.
 
-        ``key_prefix:write``: all keys that begin with ``name``, whether they exist or not. Intentions for ``*`` concern
-        all services: writing them needs the permission on every service, reading them on any. ``any_intention:write``:
-        the intentions of at least one service.
+        ``right`` is the permission: a resource with ``read``, ``list`` or ``write``, for example ``key:read``. There
+        are three special cases:
+
+        - ``key_prefix:write`` covers all keys that begin with ``name``, whether they exist or not.
+        - Intentions for ``*`` concern all services. Writing them needs the permission on every service, and reading
+          them needs it on any one.
+        - ``any_intention:write`` is granted if the intentions of at least one service may be written.
         """
         decided = self._decisions.get((right, name))
         if decided is None:
@@ -174,7 +185,10 @@ class Authorizer:
         return self._default
 
     def catalog_scope(self) -> Hashable:
-        """Equal only for authorizers that may read the same nodes and services. True: all of them."""
+        """Returns a cache key that two authorizers share only if they may read the same nodes and services.
+
+        The key is True for an authorizer that may read all nodes and services.
+        """
         if not self._catalog_scope:
             limited = [kind for kind in ("node", "service") if not self._allows_all(kind, b"", _READ)]
             rules = frozenset(rule for rule in self.rules if rule.kind in limited)
@@ -182,7 +196,10 @@ class Authorizer:
         return self._catalog_scope
 
     def readable(self, prefix: bytes, right: str = "key:read") -> list[Range]:
-        """The ranges of keys under the prefix that may be read, if that needs ``right``. Takes a few steps per rule."""
+        """Returns the ranges of KV keys under the prefix on which the permission ``right`` is granted.
+
+        The cost is a few steps per rule.
+        """
         rules = self._kinds.get("key")
         boundaries = [prefix] if rules is None else rules.boundaries(prefix)
         found: list[Range] = []
@@ -195,7 +212,7 @@ class Authorizer:
         return found
 
     def as_written(self, right: str, name: str | bytes = "") -> bool:
-        """Like ``allows``, but matches the name case-sensitively, as Consul does."""
+        """Checks a permission like ``allows``, but matches the name case-sensitively, as Consul does."""
         kind, _, access = right.partition(":")
         name = b"" if kind in UNNAMED else _bytes(name)
         least = _LEVELS[access]
@@ -217,13 +234,13 @@ class Authorizer:
         return allowed
 
     def _grants(self, kinds: dict[str, _Rules], kind: str, name: bytes, least: int) -> bool:
-        """Whether the name's rule grants the level; without a rule, the default policy decides."""
+        """Returns whether the rule for ``name``, or else the default policy, grants the level ``least`` or higher."""
         rules = kinds.get(kind)
         level = None if rules is None else rules.level(name)
         return self._default and kind != _NEVER_BY_DEFAULT if level is None else level >= least
 
     def _allows_all(self, kind: str, prefix: bytes, least: int) -> bool:
-        """Whether all names that begin with the prefix have this level."""
+        """Returns whether the level ``least`` or higher is granted on every name that begins with the prefix."""
         rules = self._kinds.get(kind)
         if rules is None:
             return self._default
@@ -231,7 +248,7 @@ class Authorizer:
         return (self._default if level is None else level >= least) and not rules.has_weaker_rule(prefix, least)
 
     def _allows_any(self, kind: str, least: int) -> bool:
-        """Whether some name has this level."""
+        """Returns whether the level ``least`` or higher is granted on at least one resource of this kind."""
         rules = self._kinds.get(kind)
         if rules is None:
             return self._default

@@ -1,8 +1,8 @@
-"""Evaluates binding rules at login. Their selectors and bind names refer to the identity attributes from an auth
-method.
+"""Evaluates binding rules, which decide the roles and identities that a token gets at login.
 
-Attributes are strings and lists of strings by dotted path, such as ``value.team`` and ``list.groups``. A missing
-attribute is None, and nothing is granted because of that, unless a selector asks whether it is there.
+Selectors and bind names refer to the identity attributes that the auth method provides. Attributes are strings and
+lists of strings with dotted paths, such as ``value.team`` and ``list.groups``. A missing attribute is None. Its absence
+never grants anything, unless a selector explicitly tests for its presence.
 """
 
 from __future__ import annotations
@@ -22,10 +22,15 @@ if TYPE_CHECKING:
     from pyconsul.codec.expression import Expression
 
 IdentityAttributes = Mapping[str, Mapping[str, Any]]
-"""By the two parts of their paths: ``{"value": {"team": "a"}, "list": {"groups": ["b"]}}``."""
+"""The attributes of a login, nested by the parts of their paths:
+``{"value": {"team": "a"}, "list": {"groups": ["b"]}}``.
+"""
 
 _MAPS = {"value": TEXT_MAP, "list": LISTS}
-"""Claim mappings: ``"team" in value`` tests whether one is present. Other attributes have a fixed set of names."""
+"""The attribute groups that hold mapped claims, with their field types.
+
+These groups are maps, so ``"team" in value`` tests whether a claim is present. Other groups have a fixed set of names.
+"""
 
 SERVICE, ROLE, NODE = "service", "role", "node"
 BIND_TYPES = (SERVICE, ROLE, NODE)
@@ -38,13 +43,13 @@ MISSING_CLAIM = (
 log = logging.getLogger("agent.acl")
 
 _placeholder = re.compile(r"\$\{([^}]*)(\}?)")
-"""Also matches without the closing brace, which would otherwise be searched again from each later ``${``."""
+"""Matches a ``${variable}``. The closing brace is optional, to avoid a new search for it from each later ``${``."""
 _service_name = re.compile(r"[a-z0-9]([a-z0-9_-]{0,254}[a-z0-9])?")
 _role_name = re.compile(r"[A-Za-z0-9_-]{1,256}")
 
 
 class Bindings:
-    """The identities and roles of all matching rules. ``roles``: names."""
+    """The service identities, node identities and role names that the matching binding rules grant."""
 
     def __init__(self) -> None:
         self.services: list[ServiceIdentity] = []
@@ -53,7 +58,10 @@ class Bindings:
 
 
 def evaluate_bindings(rules: Iterable[BindingRule], attributes: IdentityAttributes, datacenter: str) -> Bindings:
-    """Evaluates the rules. Raises CallerError (500) for an invalid bind name."""
+    """Returns the identities and roles that the binding rules grant to a login with these attributes.
+
+    Raises CallerError (500) for an invalid bind name.
+    """
     found = Bindings()
     for rule in rules:
         what = f"binding rule {rule.id} of the auth method {rule.auth_method}"
@@ -78,9 +86,10 @@ def evaluate_bindings(rules: Iterable[BindingRule], attributes: IdentityAttribut
 
 
 def selects(selector: str, attributes: IdentityAttributes, what: str = "") -> bool:
-    """Whether the selector holds, however its comparisons with missing claims would turn out. Raises DecodeError.
+    """Returns whether the selector matches the attributes, no matter how comparisons with missing claims turn out.
 
-    ``what``: the selector's owner. If given, a warning is logged where Consul would select the identity.
+    ``what`` describes the rule or assertion that the selector belongs to. If it is given, a warning is logged when only
+    a missing claim prevents a match that Consul would accept. Raises DecodeError for an invalid selector.
     """
     from pyconsul.codec.expression import parse
     from pyconsul.codec.filter_compiler import compile_expression
@@ -105,8 +114,10 @@ def selects(selector: str, attributes: IdentityAttributes, what: str = "") -> bo
 def _worst_case(
     expression: Expression, attributes: IdentityAttributes, missing: list[tuple[str, ...]], *, negated: bool = False
 ) -> Expression:
-    """Replaces each comparison with a missing claim by the constant that counts against the whole selector, and adds
-    its path to ``missing``. An empty conjunction is true, and an empty disjunction is false.
+    """Rewrites a selector so that comparisons with missing claims cannot help it to match.
+
+    Each such comparison becomes false, or true if it is negated, and the claim's path is appended to ``missing``. True
+    is represented by an empty conjunction, and false by an empty disjunction.
     """
     from pyconsul.codec.expression import Group, Not
 
@@ -134,7 +145,10 @@ def _variables(template: str) -> list[tuple[str, str]]:
 
 
 def bound_name(template: str, attributes: IdentityAttributes) -> str:
-    """Interpolates ``${value.team}``, in lower case. Raises DecodeError for an unknown variable."""
+    """Replaces variables such as ``${value.team}`` in a bind name with the attributes' values in lower case.
+
+    Raises DecodeError for an unknown variable.
+    """
 
     def value(match: re.Match[str]) -> str:
         if not match[2]:

@@ -7,7 +7,7 @@ from pyconsul.model.acl import Policy
 
 MANAGEMENT_ID = "00000000-0000-0000-0000-000000000001"
 RESERVED_PREFIX = "00000000-0000-0000-0000-0000000000"
-"""The IDs of built-in records begin with this."""
+"""The common prefix of the IDs of built-in ACL records."""
 
 _ALL = """
 acl = "{0}"

@@ -1,4 +1,4 @@
-"""The permissions that config entries need, by kind."""
+"""The ACL permissions that are needed to read and write each kind of config entry."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ _PUBLIC_KINDS = ("mesh", "proxy-defaults", "sameness-group")
 
 
 def read_permission(kind: str) -> str:
-    """The permission on the entry's name that reading it needs; empty if none is needed."""
+    """Returns the permission needed to read a config entry of this kind, or an empty string if none is needed.
+
+    The permission applies to the entry's name.
+    """
     if kind == INTENTIONS:
         return "intention:read"
     if kind in _PUBLIC_KINDS:
@@ -19,7 +22,7 @@ def read_permission(kind: str) -> str:
 
 
 def write_permission(kind: str) -> str:
-    """The permission on the entry's name that writing it needs."""
+    """Returns the permission needed to write a config entry of this kind. It applies to the entry's name."""
     if kind == INTENTIONS:
         return "intention:write"
     return "service:write" if kind in _SERVICE_KINDS else "mesh:write"

@@ -33,9 +33,10 @@ _FIELDS = Reader(
 
 
 class JwtConfig(msgspec.Struct, frozen=True):
-    """One of ``keys`` (PEM), ``jwks_url`` and ``discovery_url`` provides the signing keys.
+    """The configuration of a JWT auth method.
 
-    A leeway of 0 means the default; a negative one disables it.
+    One of ``keys`` (PEM), ``jwks_url`` and ``discovery_url`` provides the signing keys. A leeway of 0 selects the
+    default, and a negative value means no leeway.
     """
 
     keys: list[str] = []
@@ -53,8 +54,9 @@ class JwtConfig(msgspec.Struct, frozen=True):
     lists: dict[str, str] = {}
 
     def attributes(self, claims: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-        """Maps claims to identity attributes; None for a missing claim. Raises CallerError for one of the wrong
-        type.
+        """Maps a JWT's claims to identity attributes. The attribute of a missing claim is None.
+
+        Raises CallerError if a claim has the wrong type.
         """
         return {
             "value": {name: _text(path, _claim(claims, path)) for path, name in self.claims.items()},
@@ -62,7 +64,7 @@ class JwtConfig(msgspec.Struct, frozen=True):
         }
 
     def check_claims(self, claims: Mapping[str, Any], now: float) -> None:
-        """Validates issuer, audience and times. Raises CallerError (403)."""
+        """Validates a JWT's issuer, audience and validity period. Raises CallerError (403) if one is wrong."""
         issuer = self.discovery_url or self.issuer
         if issuer and claims.get("iss") != issuer:
             raise _denied("invalid issuer (iss) claim")
@@ -85,7 +87,7 @@ class JwtConfig(msgspec.Struct, frozen=True):
 
 
 def read_jwt_config(config: Mapping[str, Any]) -> JwtConfig:
-    """Raises CallerError (500)."""
+    """Parses the ``Config`` of a JWT auth method. Raises CallerError (500) if it is invalid."""
     try:
         found = JwtConfig(**_FIELDS(config))
     except DecodeError as error:
@@ -117,7 +119,7 @@ def _seconds(claims: Mapping[str, Any], name: str) -> float:
 
 
 def _claim(claims: Any, path: str) -> Any:
-    """A claim by name, or by a JSON pointer such as ``/user/name`` or ``/groups/0``."""
+    """Looks up a claim by name, or by a JSON pointer such as ``/user/name`` or ``/groups/0``."""
     if not path.startswith("/"):
         return claims.get(path)
     for part in path[1:].split("/"):

@@ -1,4 +1,4 @@
-"""Auth methods of type ``kubernetes``: the bearer token is that of a pod's service account."""
+"""Auth methods of type ``kubernetes``, with which a pod logs in by presenting its service account token."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ _USER = "system:serviceaccount:"
 
 
 class KubernetesConfig(msgspec.Struct, frozen=True):
-    """``service_account_jwt``: pyconsul's own credential for the Kubernetes API."""
+    """The configuration of a Kubernetes auth method.
+
+    ``service_account_jwt`` is pyconsul's own credential for the Kubernetes API.
+    """
 
     host: str = ""
     ca: str = ""
@@ -34,7 +37,7 @@ class KubernetesConfig(msgspec.Struct, frozen=True):
 
 
 def read_kubernetes_config(config: Mapping[str, Any]) -> KubernetesConfig:
-    """Raises CallerError (500)."""
+    """Parses the ``Config`` of a Kubernetes auth method. Raises CallerError (500) if it is invalid."""
     try:
         found = KubernetesConfig(**_FIELDS(config))
     except DecodeError as error:
@@ -46,7 +49,10 @@ def read_kubernetes_config(config: Mapping[str, Any]) -> KubernetesConfig:
 
 
 def service_account(review: Mapping[str, Any]) -> IdentityAttributes:
-    """The identity attributes in a TokenReview. Raises CallerError (403) if the token is not authenticated."""
+    """Extracts the service account's identity attributes from a TokenReview response.
+
+    Raises CallerError (403) if the token is not authenticated.
+    """
     status = review.get("status") or {}
     user = status.get("user") or {}
     name = str(user.get("username", ""))
@@ -58,7 +64,7 @@ def service_account(review: Mapping[str, Any]) -> IdentityAttributes:
 
 
 def account_path(attributes: IdentityAttributes) -> str:
-    """The service account's path in the Kubernetes API."""
+    """Returns the service account's URL path in the Kubernetes API."""
     account = attributes["serviceaccount"]
     return f"/api/v1/namespaces/{quote(account['namespace'])}/serviceaccounts/{quote(account['name'])}"
 

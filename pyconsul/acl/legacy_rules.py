@@ -6,7 +6,10 @@ from pyconsul.acl.rules import NAMED, UNNAMED, blocks_in, levels_in, parse_docum
 from pyconsul.codec.quote import quote
 
 LEGACY_UNNAMED = ("keyring", "operator")
-"""The syntax has only these and ``NAMED``. Consul ignores anything else in it, also ``acl`` and ``key_prefix``."""
+"""The unnamed resources of the legacy syntax.
+
+Consul ignores any legacy rule for a resource that is neither here nor in ``NAMED``, even ``acl`` and ``key_prefix``.
+"""
 
 DENY_ALL = "".join(
     [*(f'{kind} = "deny"\n' for kind in UNNAMED), *(f'{kind}_prefix "" {{\n  policy = "deny"\n}}\n' for kind in NAMED)]
@@ -14,10 +17,10 @@ DENY_ALL = "".join(
 
 
 def translate_rules(text: str) -> str:
-    """The same rules in the syntax of policies. Raises RulesError."""
+    """Translates legacy rules to the current policy syntax. Raises RulesError if they are invalid."""
     known = (*NAMED, *LEGACY_UNNAMED)
     document = {word: value for word, value in parse_document(text)[0].items() if word.lower() in known}
-    rules_in(document)  # validates the levels
+    rules_in(document)  # This call only validates the access levels.
     lines = [f"{resource} = {quote(level)}" for resource, level in levels_in(document).items()]
     for resource, name, body, _ in blocks_in(document):
         keys = ("policy", "intentions") if resource == "service" else ("policy",)
@@ -27,5 +30,5 @@ def translate_rules(text: str) -> str:
 
 
 def _string(name: str) -> str:
-    """In HCL, where ``${`` would begin an interpolation."""
+    """Quotes a name as an HCL string, and escapes ``${``, which would begin an interpolation."""
     return quote(name).replace("${", "\\u0024{")

@@ -19,7 +19,7 @@ _PRECEDENCE = {"read": 1, "list": 2, "write": 3, "deny": 4}
 
 
 def merged(rules: Iterable[Rule]) -> list[Rule]:
-    """At most one rule for each kind, name and use as a prefix."""
+    """Merges rules by precedence, leaving at most one exact rule and one prefix rule per resource kind and name."""
     given = list(rules)
     found: dict[tuple[str, str, bool], Rule] = {}
     for rule in [rule for rule in given if rule.claim == UNREADABLE] or given:
@@ -34,7 +34,7 @@ def merged(rules: Iterable[Rule]) -> list[Rule]:
 
 
 def implied_intention_rule(service: Rule) -> Rule:
-    """The intention rule that a service rule implies, unless an explicit one exists."""
+    """Returns the intention rule that a service rule implies when it does not set ``intentions``."""
     level = "read" if not service.claim and service.level in ("read", "write") else "deny"
     return Rule("intention", service.name, service.prefix, level, FOLLOWS)
 

@@ -23,7 +23,10 @@ _SERVICE_RULE_KEYS = ("policy", "intentions")
 
 
 def lint_policy(document: Document, syntax_error: str) -> list[str]:
-    """Returns the first warnings, for a result of ``parse_document`` that ``rules_in`` accepts."""
+    """Returns up to ``WARNINGS_MAX`` warnings about a policy, followed by a note if there are more.
+
+    The arguments are the results of ``parse_document``. The document must have passed validation by ``rules_in``.
+    """
     found = list(islice(_warnings(document, syntax_error), WARNINGS_MAX + 1))
     return [*found[:WARNINGS_MAX], "And so on"] if len(found) > WARNINGS_MAX else found
 

@@ -1,4 +1,4 @@
-"""Token resolution: from the secret ID of a request to its authorizer."""
+"""The interface for resolving a request's ACL token to its permissions, with the result and error types."""
 
 from __future__ import annotations
 
@@ -15,15 +15,20 @@ ANONYMOUS_ID = "00000000-0000-0000-0000-000000000002"
 ANONYMOUS_SECRET = "anonymous"
 
 Prefetch = Callable[[str], Callable[[Callable[[Any], None]], None] | None]
-"""Prefetches the token for a secret. Returns None if it can be resolved at once. Otherwise it returns a function that
-takes a callback, and calls that when the token is available, or with an error if it never will be.
+"""A function that prefetches the ACL token for a secret.
+
+It returns None if the token can be resolved at once. Otherwise, it returns a function that takes a callback. The
+callback is called when the token is available, or with an error if the token cannot be fetched.
 """
 
 NOT_BOOTSTRAPPED = "ACL system must be bootstrapped before making any requests that require authorization"
 
 
 class UnknownTokenError(AclNotFoundError):
-    """No token has this secret, or it has expired. ``bootstrapped``: whether ACLs were ever bootstrapped."""
+    """The error for a secret whose ACL token does not exist or has expired.
+
+    If ``bootstrapped`` is False, the message adds that the ACL system must be bootstrapped first.
+    """
 
     def __init__(self, bootstrapped: bool = True) -> None:
         before = "" if bootstrapped else f"{NOT_BOOTSTRAPPED}: "
@@ -38,10 +43,13 @@ class LocalTokenError(CallerError):
 
 
 class ResolvedToken:
-    """A resolved token. ``accessor_id`` identifies it without revealing its secret; ``name`` is its description.
+    """An ACL token together with the authorizer that enforces its permissions.
 
-    ``expires``: in seconds since 1970; 0: never. ``local``: valid in this datacenter only; set on servers only.
-    ``index``: the state index since which its permissions are unchanged; None if it is not from this agent's state.
+    - ``accessor_id`` identifies the token without revealing its secret, and ``name`` is its description.
+    - ``expires`` is a Unix time in seconds, or 0 if the token never expires.
+    - ``local`` says that the token is valid in this datacenter only. Only servers set it.
+    - ``index`` is the state index since which the permissions are unchanged. It is None if the token did not come from
+      this agent's state store.
     """
 
     __slots__ = ("accessor_id", "allows", "authorizer", "expires", "index", "local", "name")
@@ -59,12 +67,12 @@ class ResolvedToken:
         self.allows = authorizer.allows
 
     def require(self, right: str, name: str | bytes = "") -> None:
-        """Raises CallerError (403) if the token lacks the permission."""
+        """Checks that the token has a permission, and raises CallerError (403) if it does not."""
         if not self.allows(right, name):
             raise CallerError(self.refusal(right, name), 403)
 
     def refusal(self, right: str, name: str | bytes = "") -> str:
-        """Consul's "Permission denied" message for this permission."""
+        """Returns Consul's "Permission denied" message, saying that the token lacks this permission."""
         kind, _, access = right.partition(":")
         lacks = f"lacks permission '{kind.removesuffix('_prefix')}:{access}'"
         if kind not in UNNAMED:
@@ -80,12 +88,14 @@ class ResolvedToken:
 class Resolver(Protocol):
     @property
     def prefetch(self) -> Prefetch | None:
-        """None if every secret can be resolved at once."""
+        """The function that fetches a token ahead of ``resolve``, or None if every secret can be resolved at once."""
 
     def resolve(self, secret: str) -> ResolvedToken:
-        """Resolves a secret; an empty one to the anonymous token.
+        """Returns the token that has this secret, or the anonymous token if the secret is empty.
 
-        Raises UnknownTokenError, or CallerError for a local token of another datacenter and for the secrets that Consul
-        reserves. Call it after ``prefetch`` for every request, also on a cache hit, and again when a blocking query
-        wakes. Changed permissions yield a new ``authorizer``: caches are keyed by it.
+        Call this method after ``prefetch`` for every request, even on a cache hit, and again when a blocking query
+        wakes. When a token's permissions change, the result has a new ``authorizer`` object, which caches use as a key.
+
+        Raises UnknownTokenError if there is no such token. Raises CallerError for a local token of another datacenter
+        and for the secrets that Consul reserves.
         """

@@ -1,12 +1,13 @@
-"""Parses the rules of a policy, in HCL or JSON: ``key_prefix "app/" { policy = "write" }``.
+"""Parses the rules of an ACL policy, in HCL or JSON: ``key_prefix "app/" { policy = "write" }``.
 
-They mean what they mean in Consul, also where that is odd:
+Rules have the same meaning as in Consul, including these quirks:
 
 - Unknown resources are accepted and ignored.
-- ``acl = "Write"`` grants nothing: for resources without names, levels with capital letters grant no permissions.
+- ``acl = "Write"`` grants nothing: on unnamed resources, access levels with capital letters grant no permissions.
 - ``node { policy = "read" }`` is a rule for the node that is called ``policy``.
 
-But a level with capital letters still restricts (``rules_of``). ``policy_lint`` warns the author of such a policy.
+Unlike in Consul, a level with capital letters still restricts access (see ``rules_of``). ``policy_lint`` warns the
+author of a policy about these quirks.
 """
 
 from __future__ import annotations
@@ -33,13 +34,14 @@ LEVELS = ("deny", "read", "write")
 KEY_LEVELS = (*LEVELS, "list")
 
 Document = Mapping[str, Any]
-"""The parsed text."""
+"""A policy's HCL or JSON, parsed but not yet interpreted as rules."""
 
 
 class RuleBlock(NamedTuple):
-    """A rule as it is written: ``resource "name" { … }``. ``body``: the items in the braces, with keys in lower case.
+    """A rule as it is written in a policy: ``resource "name" { … }``.
 
-    ``named`` False: the name was missing, so a key of the body was taken for it.
+    ``body`` holds the items in the braces, with keys in lower case. ``named`` is False if the rule lacked a name, so
+    that a key of its body was taken as the name.
     """
 
     resource: str
@@ -55,7 +57,7 @@ DENY_ALL_RULES = [
 """The deny-all rules that replace a policy that cannot be parsed."""
 
 _DENY_ALL_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in DENY_ALL_RULES]
-"""The same as older servers store it (``DISPENSABLE`` in state/fsm/since.py)."""
+"""The deny-all rules as older servers store them, without ``claim`` (see ``DISPENSABLE`` in state/fsm/since.py)."""
 
 _CAPITALS = re.compile(
     r"""\\ | "(?!deny"|read"|list"|write") (?i:deny|read|list|write)"
@@ -72,16 +74,19 @@ class RulesError(CallerError):
 
 
 def parse_rules(text: str) -> list[Rule]:
-    """The rules of a policy. Raises RulesError."""
+    """Parses a policy's text into rules. Raises RulesError if it is invalid."""
     document, _ = parse_document(text)
     return rules_in(document)
 
 
 def rules_of(policy: Policy) -> list[Rule]:
-    """The effective rules of a stored policy: normally those that were parsed when it was written.
+    """Returns the rules to enforce for a stored policy, normally the ones that were parsed when it was written.
 
-    But an earlier version granted everything for ``acl = "Write"``, and this version may parse what another could not.
-    Such policies are parsed again. What they denied stays denied.
+    Two kinds of policies are parsed again:
+
+    - A policy with capitalized levels, because an earlier version granted everything for ``acl = "Write"``. Its stored
+      deny rules stay in force.
+    - A policy that was stored as unparsable, because this version may be able to parse it.
     """
     unread = policy.rules in (DENY_ALL_RULES, _DENY_ALL_WITHOUT_CLAIMS)
     if not _has_capitals(policy.text):
@@ -91,13 +96,16 @@ def rules_of(policy: Policy) -> list[Rule]:
 
 
 def has_capital_levels(policy: Policy) -> bool:
-    """Whether a level is written like ``"Deny"``, so that it may mean something else than in Consul."""
+    """Returns whether the policy has a capitalized level such as ``"Deny"``, which Consul may enforce differently."""
     return _has_capitals(policy.text) and any(rule.claim == WEAK for rule in rules_of(policy))
 
 
 @lru_cache(256)
 def _restrictions(text: str) -> list[Rule]:
-    """The extra rules that make levels with capital letters restrict. Consul does not have them."""
+    """Returns extra rules that make a policy's capitalized levels, such as ``"Deny"``, restrict access.
+
+    Consul adds no such rules.
+    """
     rules = readable_rules(text)
     if rules is DENY_ALL_RULES:
         return []
@@ -112,7 +120,7 @@ def _restrictions(text: str) -> list[Rule]:
 
 
 def why_unreadable(policy: Policy) -> str:
-    """The warning for a stored policy that cannot be parsed; empty if it can."""
+    """Returns a warning if a stored policy cannot be parsed, and otherwise an empty string."""
     if policy.rules != DENY_ALL_RULES:
         return ""
     try:
@@ -123,13 +131,16 @@ def why_unreadable(policy: Policy) -> str:
 
 
 def _has_capitals(text: str) -> bool:
-    """Whether a level, or a resource without names, may be written with capital letters."""
+    """Returns whether a policy's text might spell an access level or an unnamed resource with capital letters."""
     return (text != text.lower() or "\\" in text) and _CAPITALS.search(text) is not None
 
 
 @lru_cache(256)
 def readable_rules(text: str) -> list[Rule]:
-    """Returns ``DENY_ALL_RULES`` if the text cannot be parsed. The result is cached: do not modify it."""
+    """Parses a policy's text, falling back to ``DENY_ALL_RULES`` if it is invalid.
+
+    The result is cached, so callers must not modify it.
+    """
     try:
         return parse_rules(text)
     except RulesError:
@@ -137,13 +148,17 @@ def readable_rules(text: str) -> list[Rule]:
 
 
 def policy_from_msgpack(value: Any) -> Policy:
-    """A policy from an archive or from another datacenter, with its rules parsed. Raises DecodeError."""
+    """Decodes a policy from a snapshot archive or another datacenter, and parses its rules. Raises DecodeError."""
     policy = POLICY.from_msgpack(value)
     return msgspec.structs.replace(policy, rules=readable_rules(policy.text))
 
 
 def parse_document(text: str) -> tuple[Document, str]:
-    """Also returns the JSON syntax error at which Consul stops reading; empty if there is none. Raises RulesError."""
+    """Parses a policy's HCL or JSON, and returns the document and a tolerated syntax error.
+
+    At some JSON syntax errors, Consul just stops reading. The second result is the message of such an error, or an
+    empty string. Raises RulesError for any other syntax error.
+    """
     try:
         return parse_hcl(text), ""
     except ConfigError as error:
@@ -154,7 +169,7 @@ def parse_document(text: str) -> tuple[Document, str]:
 
 
 def rules_in(document: Document) -> list[Rule]:
-    """Raises RulesError."""
+    """Converts a parsed policy document to rules. Raises RulesError if a rule is invalid."""
     rules: list[Rule] = []
     for resource, level in levels_in(document).items():
         if _level(resource, level, LEVELS, level) == level:
@@ -165,13 +180,16 @@ def rules_in(document: Document) -> list[Rule]:
 
 
 def levels_in(document: Document) -> dict[str, Any]:
-    """The levels of resources without names, as written. The last one wins; an empty one is ignored."""
+    """Returns the access levels that a policy gives to unnamed resources, such as ``operator``, as they are spelled.
+
+    If a resource appears several times, its last level wins. An empty level is ignored.
+    """
     levels = {word.lower(): value for word, value in document.items() if word.lower() in UNNAMED}
     return {resource: value for resource, value in levels.items() if value not in ("", None)}
 
 
 def blocks_in(document: Document) -> Iterator[RuleBlock]:
-    """The rules of resources with names. Raises RulesError."""
+    """Yields a policy's blocks for named resources, such as ``key``. Raises RulesError for a malformed block."""
     for word, value in document.items():
         resource = word.lower()
         if resource.removesuffix("_prefix") not in NAMED:
@@ -186,7 +204,7 @@ def blocks_in(document: Document) -> Iterator[RuleBlock]:
 
 
 def _rules(block: RuleBlock) -> Iterator[Rule]:
-    """A rule and, for services, the one for their intentions."""
+    """Yields the rule that a block defines. A service block also yields a rule for the service's intentions."""
     resource, name, body, _ = block
     kind = resource.removesuffix("_prefix")
     prefix = resource != kind
@@ -215,7 +233,7 @@ def _level(resource: str, value: object, levels: tuple[str, ...], shown: object)
 
 
 def _objects(resource: str, value: object) -> list[Mapping[str, Any]]:
-    """An object, or a list of them."""
+    """Normalizes an object or a list of objects to a list. Raises RulesError for any other value."""
     objects: list[Any] = value if isinstance(value, list) else [value]
     if not all(isinstance(item, Mapping) for item in objects):
         raise RulesError(f"Failed to parse ACL rules: {resource} needs a name and a block with its policy")

@@ -1,6 +1,7 @@
-"""Kinds of fields for the ``Config`` of auth methods, which Consul decodes weakly.
+"""Field types that coerce their values, for the ``Config`` of auth methods, which Consul decodes with weak typing.
 
-Terraform, Helm and converters from HCL write one item for a list, numbers for texts, and lists of objects for maps.
+Terraform, Helm and converters from HCL send a single item in place of a list, numbers in place of strings, and lists of
+objects in place of maps.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from pyconsul.codec.go_numbers import parse_int_literal
 
 
 def _text(value: Any) -> Any:
-    """A number or a boolean as a text. Anything else is left to the strict reader."""
+    """Converts a number or a boolean to a string. Returns other values unchanged, for the strict decoder to check."""
     if isinstance(value, int):
         return str(int(value))
     return f"{Decimal(repr(value)).normalize():f}" if isinstance(value, float) else value
@@ -34,7 +35,7 @@ def _text_map(value: Any) -> Any:
 
 def _nanoseconds(value: Any) -> Any:
     if isinstance(value, str):
-        with suppress(ValueError):  # it may have a unit
+        with suppress(ValueError):  # A duration with a unit, such as "5s", is parsed below.
             return parse_int_literal(value or "0", signed=True)
     return NANOSECONDS.read(int(value) if isinstance(value, bool) else value)
 
