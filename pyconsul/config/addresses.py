@@ -1,4 +1,7 @@
-"""Addresses in the configuration: IP addresses and Unix sockets. ``templates`` has ``{{ GetPrivateIP }}`` and so on."""
+"""Types and parsers for the addresses in the configuration: IP addresses and Unix sockets.
+
+Address templates such as ``{{ GetPrivateIP }}`` are expanded by the ``templates`` package.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ class ListenAddress(msgspec.Struct, frozen=True):
 
 
 class HostNetwork(msgspec.Struct, frozen=True):
-    """The host's network, as templates see it. Tests replace it."""
+    """The functions with which address templates inspect the host's network. Tests substitute their own."""
 
     interfaces: Callable[[], Sequence[InterfaceAddress]] = host_interfaces
     default_routes: Callable[[], Sequence[DefaultRoute]] = default_routes
@@ -52,6 +55,6 @@ def parse_ip(text: str) -> str | None:
 
 
 def is_any(text: str) -> bool:
-    """Whether this is a wildcard address (0.0.0.0, :: or [::]), which other hosts cannot dial."""
+    """Returns whether the text is a wildcard address (0.0.0.0, :: or [::]), which other hosts cannot dial."""
     ip = parse_ip(text)
     return ip is not None and ipaddress.ip_address(ip).is_unspecified

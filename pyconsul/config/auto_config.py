@@ -18,7 +18,7 @@ _placeholder = re.compile(r"\$\{\s*(node|segment|partition)\s*\}")
 
 
 def method_config(settings: AutoConfigAuthorization) -> dict[str, Any]:
-    """The settings as the configuration of a JWT auth method; None for unset lists and maps."""
+    """Converts the settings to the ``Config`` of a JWT auth method. Empty lists and maps become None."""
     return {
         "JWTValidationPubKeys": list(settings.jwt_validation_pub_keys) or None,
         "JWKSURL": settings.jwks_url,
@@ -37,12 +37,15 @@ def method_config(settings: AutoConfigAuthorization) -> dict[str, Any]:
 
 
 def method_of(settings: AutoConfigAuthorization) -> AuthMethod:
-    """The auth method that validates intro tokens, as for a login."""
+    """Builds a JWT auth method from the settings, so that intro tokens are validated in the same way as logins."""
     return AuthMethod("auto-config", "jwt", config=method_config(settings))
 
 
 def failed_assertion(settings: AutoConfigAuthorization, attributes: IdentityAttributes, node: str) -> str:
-    """The first claim assertion that fails for this node; empty if none. Raises DecodeError for an invalid one."""
+    """Returns the first claim assertion that fails for this node, or an empty string if all hold.
+
+    Raises DecodeError for an invalid assertion.
+    """
     for assertion in settings.claim_assertions:
         if not selects(_with_names(assertion, node), attributes, f"{_SECTION} claim assertion {assertion}"):
             return assertion

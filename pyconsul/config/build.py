@@ -1,7 +1,7 @@
 """Builds the agent's configuration from the command line and the configuration files.
 
-``load`` reads, merges and checks everything. ``values`` fills the fields that stand for one key; this module computes
-those that depend on several keys or on the host.
+``load`` reads, merges and validates all sources. The ``values`` module fills the fields that correspond to a single
+key. This module computes the fields that depend on several keys or on the host.
 """
 
 from __future__ import annotations
@@ -72,10 +72,10 @@ _CHECK_DURATIONS = ("interval", "timeout", "ttl", "deregister_critical_service_a
 def load(
     argv: Sequence[str], *, network: HostNetwork | None = None, hostname: Callable[[], str] = socket.gethostname
 ) -> RuntimeConfig:
-    """The configuration of ``pyconsul agent ARGV``, checked as far as possible before the banner is printed.
+    """Loads the configuration for ``pyconsul agent ARGV``, with all validation that precedes the startup banner.
 
-    Environment variables have no effect. Raises FlagError for an invalid command line and ConfigError for anything
-    else. The message is what follows ``==> ``.
+    Environment variables have no effect. Raises FlagError for an invalid command line and ConfigError for any other
+    problem. The error's message is meant to be printed after the prefix ``==> ``.
     """
     config = read(argv, network=network, hostname=hostname)
     checks.check_setup(config)
@@ -85,9 +85,10 @@ def load(
 def read(
     argv: Sequence[str], *, network: HostNetwork | None = None, hostname: Callable[[], str] = socket.gethostname
 ) -> RuntimeConfig:
-    """Reads the configuration without checking log level and TLS.
+    """Reads the configuration like ``load``, but does not validate the log level and the TLS settings.
 
-    A reload, which applies only some settings, begins with this."""
+    A reload, which applies only some settings, starts with this function.
+    """
     return _Builder(from_command_line(argv), network or HostNetwork(), hostname).build()
 
 
@@ -98,11 +99,13 @@ def validate_files(
     network: HostNetwork | None = None,
     hostname: Callable[[], str] = socket.gethostname,
 ) -> RuntimeConfig:
-    """The configuration of these files and directories alone. Raises ConfigError."""
+    """Builds a configuration from these files and directories alone. Raises ConfigError if it is invalid."""
     return _Builder(from_files(paths, config_format), network or HostNetwork(), hostname).build()
 
 
 class _Builder:
+    """A builder that turns the merged sources into a validated ``RuntimeConfig``, and collects warnings."""
+
     def __init__(self, sources: Sources, network: HostNetwork, hostname: Callable[[], str]) -> None:
         self._sources = sources
         self._hostname = hostname
@@ -192,7 +195,8 @@ class _Builder:
         self._warnings += checks.check_bootstrap(config)
         for at, entry in enumerate(config.config_entries):
             self._warnings += (f"config_entries.bootstrap[{at}]: {each}" for each in without_unit(dict(entry)))
-        if config.introductions.enabled and not config.server:  # Consul refuses it, but pyconsul 0.1.0 ran with it
+        # Consul rejects this setting on a client agent. Here it is only a warning, because pyconsul 0.1.0 accepted it.
+        if config.introductions.enabled and not config.server:
             self._warnings.append("auto_config.authorization.enabled has no effect on a client agent")
             off = msgspec.structs.replace(config.introductions, enabled=False)
             config = msgspec.structs.replace(config, introductions=off)
@@ -244,7 +248,8 @@ class _Builder:
         port = self._values.port
         ports = Ports(**{name: port(name) for name in Ports.__struct_fields__})
         checks.check_ports(ports)
-        if ports.sidecar_max_port < ports.sidecar_min_port:  # Consul refuses it, but earlier versions ran with it
+        # Consul rejects an inverted range. Here it is only a warning, because earlier versions accepted it.
+        if ports.sidecar_max_port < ports.sidecar_min_port:
             self._warnings.append(
                 "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. The defaults apply."
             )
@@ -292,10 +297,10 @@ class _Builder:
         )
 
     def _http_max_conns_per_client(self) -> int:
-        """The value that is set, or else the default as far as the file descriptors allow.
+        """Returns the limit on HTTP connections per client address, as configured or derived from the descriptor limit.
 
-        An address may have this many connections, and as many again in their TLS handshake. So a third of the clients'
-        descriptors as the limit leaves another third for all other addresses.
+        The default is lowered to a third of the file descriptors that are available to clients. One address may have
+        this many connections, and as many again in their TLS handshake, which leaves a third for all other addresses.
         """
         key = "limits.http_max_conns_per_client"
         if self._values.is_set(key):
@@ -329,7 +334,7 @@ class _Builder:
                     f'{name}: {quote(prefix)} must be the plain beginning of keys, such as "secret/": without '
                     "wildcards, and without blanks around it"
                 )
-        # Commands leave out a leading slash, and transactions do not.
+        # CLI commands strip a key's leading slash, but transactions keep it, so both forms of a prefix are excluded.
         both = (form for prefix in prefixes for form in (prefix, prefix.lstrip("/")))
         return self._values.build(KeyHistory, exclude_prefixes=tuple(dict.fromkeys(both)))
 
@@ -340,7 +345,8 @@ class _Builder:
         if bad := values.cidrs("allow_write_http_from", allowed):
             values.errors.extend(bad)
             return http
-        # Clients of "localhost" prefer ::1 where it is served, and must not lose their permission by that.
+        # Clients of "localhost" prefer ::1 if the agent listens there, so allowing writes from 127.0.0.1 allows ::1
+        # too.
         has_loopback = addresses.ipv6_loopback(addresses.http) or addresses.ipv6_loopback(addresses.https)
         if has_loopback and _contains(allowed, "127.0.0.1") and not _contains(allowed, "::1"):
             return msgspec.structs.replace(http, allow_write_http_from=(*allowed, "::1/128"))
@@ -406,7 +412,7 @@ class _Builder:
         )
 
     def _dual_stack(self, bind: str, *advertised: str) -> str:
-        """The address to bind. A wildcard becomes the dual-stack "::" if an IPv6 address is advertised."""
+        """Returns the address to bind. A wildcard becomes the dual-stack "::" if an IPv6 address is advertised."""
         by_ipv6 = is_any(bind) and any(":" in address for address in advertised)
         return "::" if by_ipv6 and self._network.has_ipv6() else bind
 
@@ -447,13 +453,13 @@ class _Builder:
 
     def _ui(self) -> UiConfig:
         values = self._values
-        # "ui" and "/ui/" are the same.
+        # Normalize the slashes, so that "ui" and "/ui/" give the same path.
         content_path = f"/{(values.text('ui_config.content_path') or 'ui').strip('/')}/".replace("//", "/")
         dashboards = {}
         for name, url in values.mapping("ui_config.dashboard_url_templates").items():
             if url.lower().startswith(("http://", "https://")):
                 dashboards[name] = url
-            else:  # Consul refuses it, but earlier versions ran with it
+            else:  # Consul rejects such a URL. Here it is only a warning, because earlier versions accepted it.
                 self._warnings.append(
                     f"ui_config.dashboard_url_templates.{name} is ignored: it is no http or https URL"
                 )
@@ -468,7 +474,7 @@ class _Builder:
         return found
 
     def _check_others(self) -> None:
-        """Consul's errors and warnings for recursors, request limits and metric filters."""
+        """Validates DNS recursors, request limits and metric filters, with Consul's errors and warnings."""
         values = self._values
         if any(is_any(recursor) for recursor in values.hosts("recursors", split=True)):
             raise ConfigError(f"DNS recursor address cannot be {checks.ANY_ADDRESS}")
@@ -486,7 +492,7 @@ class _Builder:
     def _check_definitions(
         self, services: Sequence[dict[str, object]], own_checks: Sequence[dict[str, object]]
     ) -> None:
-        """Checks durations and statuses in definitions. The rest is checked when they are registered."""
+        """Validates the durations and statuses of configured health checks. Registration validates the other fields."""
         definitions = list(own_checks)
         for service in services:
             one, several = service.get("check"), service.get("checks")
@@ -516,7 +522,7 @@ def _contains(networks: Sequence[str], ip: str) -> bool:
 
 
 def _gossip(values: Values, pool: str, base: Timings) -> Timings:
-    """The timings of a pool. Those that have no key stay as in ``base``."""
+    """Reads the timings of the LAN or WAN gossip pool. Timings without a configuration key come from ``base``."""
     return msgspec.structs.replace(
         base,
         gossip_interval=values.seconds(f"{pool}.gossip_interval"),
@@ -529,14 +535,15 @@ def _gossip(values: Values, pool: str, base: Timings) -> Timings:
 
 
 def _unserved(tree: Tree, dev: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The keys that are set and have no effect, and those with which the agent refuses to start.
+    """Returns the unsupported keys that are set: first the ignored ones, then those that prevent a start.
 
-    A value that asks for what pyconsul does anyway, or that only ``-dev`` sets, is not reported.
+    A key is not reported if its value asks for what pyconsul does anyway, or if only ``-dev`` sets it.
     """
     found: dict[str, list[str]] = {IGNORED: [], REFUSED: []}
     for path, key in sorted(leaves(CONFIG.keys)):
         value = look_up(tree, path)
-        if path in ("acl.policy_ttl", "acl.role_ttl"):  # they are only sent to Consul's agents, by auto-config
+        # pyconsul does not use these TTLs itself. It only passes them to Consul's agents in auto-config responses.
+        if path in ("acl.policy_ttl", "acl.role_ttl"):
             is_used = look_up(tree, "auto_config.authorization.enabled") or value in (None, key.default)
             found[IGNORED] += () if is_used else (path,)
         elif key.effect != SERVED and key.asks_for_more(value) and not (dev and look_up(DEV, path) == value):

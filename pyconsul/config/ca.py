@@ -1,4 +1,4 @@
-"""The configuration of the built-in Connect CA: ``connect.ca_config``, and the same over HTTP."""
+"""Parses and validates the configuration of the built-in Connect CA, from ``connect.ca_config`` or the HTTP API."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ LEAF_SECONDS_MIN, LEAF_SECONDS_MAX = 3600, 365 * 24 * 3600
 
 
 class CASettings(msgspec.Struct, frozen=True):
-    """The settings for signing. The root is rotated when a field of ``identity`` changes."""
+    """The Connect CA's certificate lifetimes and signing key.
+
+    The root certificate is rotated when one of the fields in ``identity`` changes.
+    """
 
     leaf_seconds: float
     intermediate_seconds: float
@@ -40,19 +43,20 @@ class CASettings(msgspec.Struct, frozen=True):
 
 
 def normalize_names(config: Mapping[str, Any]) -> dict[str, Any]:
-    """Normalizes the key names: files write ``leaf_cert_ttl``, the API ``LeafCertTTL``."""
+    """Converts keys from their spelling in files (``leaf_cert_ttl``) to that of the API (``LeafCertTTL``)."""
     return {_BY_SPELLING.get(name.replace("_", "").lower(), name): value for name, value in config.items()}
 
 
 def with_defaults(config: Mapping[str, Any]) -> dict[str, Any]:
-    """The configuration with its defaults, as it is stored and returned by the API."""
+    """Returns the CA configuration as it is stored and shown by the API: with default TTLs, without ``ClusterID``."""
     return {name: value for name, value in {**DEFAULTS, **config}.items() if name != "ClusterID"}
 
 
 def read_settings(config: Mapping[str, Any]) -> CASettings:
-    """Accepts values in all types that Consul accepts. Raises CallerError (500) for others.
+    """Parses a CA configuration into typed settings.
 
-    Limits are not checked: a stored configuration has to work, whichever version of Consul or pyconsul accepted it.
+    Values may have any type that Consul accepts; other types raise CallerError (500). Ranges are not checked, because a
+    stored configuration has to work, whichever version of Consul or pyconsul accepted it.
     """
     config = {**DEFAULTS, **{name: value for name, value in normalize_names(config).items() if value is not None}}
     leaf, intermediate, root = (_duration(config, name) / SECOND for name in DEFAULTS)
@@ -95,7 +99,7 @@ def check_config(provider: str, config: Mapping[str, Any]) -> None:
 
 
 def _duration(config: Mapping[str, Any], name: str) -> int:
-    """Nanoseconds, from a duration string or a number."""
+    """Reads the setting ``name``, a duration string or a number, as nanoseconds."""
     value = config[name]
     if not isinstance(value, str):
         return _number(value, f"{name} must be a duration, such as 72h")
@@ -106,7 +110,10 @@ def _duration(config: Mapping[str, Any], name: str) -> int:
 
 
 def _number(value: Any, message: str) -> int:
-    """In Consul's RPCs and snapshots, a number that came from JSON is a float."""
+    """Converts a value to an integer, or raises CallerError (500) with ``message``.
+
+    Floats are accepted, because a number that came from JSON is a float in Consul's RPCs and snapshots.
+    """
     with suppress(TypeError, ValueError, OverflowError):
         if not isinstance(value, bool):
             return int(value)

@@ -1,7 +1,7 @@
-"""Finds the extensions of certificates that Go accepts and OpenSSL refuses.
+"""Warns about TLS certificates whose extensions Go, and thus Consul, accepts but OpenSSL rejects.
 
-OpenSSL checks the purpose of each certificate in a chain, and Python has no setting for that. Go ignores the key usage
-of a leaf and ``nsCertType``, and takes ``anyExtendedKeyUsage`` for every purpose.
+OpenSSL checks the purpose of each certificate in a chain, and Python cannot turn that check off. Go ignores
+``nsCertType`` and the key usage of a leaf, and treats ``anyExtendedKeyUsage`` as valid for every purpose.
 """
 
 from __future__ import annotations
@@ -25,13 +25,14 @@ _NS_BITS = {CLIENT: 0x80, SERVER: 0x40}
 
 
 def purpose_warnings(tls: TlsConfig, *, is_server: bool, has_https: bool) -> list[str]:
-    """One warning for each file and extension that makes handshakes fail. It never raises."""
+    """Returns a warning for each extension in the configured certificates that makes handshakes fail. Never raises."""
     uses = [(tls.internal_rpc, CLIENT)]
     if is_server:
         uses.append((tls.internal_rpc, SERVER))
     if has_https:
         uses.append((tls.https, SERVER))
-        if tls.https.verify_incoming:  # commands on this host tend to present the same certificate
+        # CLI commands on this host often present the agent's certificate as their client certificate.
+        if tls.https.verify_incoming:
             uses.append((tls.https, CLIENT))
     roles: dict[str, set[str]] = {}
     for part, role in uses:
@@ -44,8 +45,11 @@ def purpose_warnings(tls: TlsConfig, *, is_server: bool, has_https: bool) -> lis
 
 
 def _warnings(file: str, roles: list[str]) -> Iterator[str]:
-    """Skips what cannot be parsed: whether the file can be used at all is decided when it is loaded."""
-    from cryptography import x509  # slow to import
+    """Yields warnings about the certificates in a PEM file that OpenSSL would reject in these TLS roles.
+
+    Certificates that cannot be parsed are skipped. Whether the file is usable at all is decided when it is loaded.
+    """
+    from cryptography import x509  # This package is imported lazily, because its import is slow.
     from cryptography.exceptions import UnsupportedAlgorithm
 
     unparsed = (x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType, UnsupportedAlgorithm)
@@ -63,7 +67,10 @@ def _warnings(file: str, roles: list[str]) -> Iterator[str]:
 
 
 def refused_extensions(certificate: Certificate, role: str) -> Iterator[tuple[str, str]]:
-    """The name of each extension for which only OpenSSL refuses the certificate in this role, and the remedy."""
+    """Yields (extension, remedy) for each extension that makes OpenSSL, but not Go, reject the certificate.
+
+    ``role`` says whether the certificate is used for a TLS client or a TLS server.
+    """
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
     from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
@@ -82,6 +89,7 @@ def refused_extensions(certificate: Certificate, role: str) -> Iterator[tuple[st
             if not (value.digital_signature or enciphers or (role == CLIENT and value.key_agreement)):
                 yield "keyUsage", "with digitalSignature in keyUsage"
         elif isinstance(value, x509.UnrecognizedExtension) and value.oid.dotted_string == _NS_CERT_TYPE:
-            bits = int.from_bytes(value.value[3:4])  # after the tag, the length and the number of unused bits
+            # In the DER bit string, the flags follow three bytes: the tag, the length and the number of unused bits.
+            bits = int.from_bytes(value.value[3:4])
             if not bits & _NS_BITS[role]:
                 yield "nsCertType", "without nsCertType"

@@ -55,14 +55,14 @@ class NoDataDirError(ConfigError):
 
 
 def check_ports(ports: Ports) -> None:
-    """The server and Serf LAN ports cannot be disabled."""
+    """Rejects a disabled server RPC port or Serf LAN port."""
     for name, port in (("server", ports.server), ("serf-lan", ports.serf_lan)):
         if port <= 0:
             raise ConfigError(f"{name}-port must be greater than zero")
 
 
 def check_names(config: RuntimeConfig, raft_protocol: int) -> None:
-    """Checks datacenter, data directory, the web UI's content path and node name."""
+    """Validates the Raft protocol version, the datacenter, the data directory, the web UI's path and the node name."""
     if raft_protocol != 3:
         raise ConfigError(f"raft_protocol version {raft_protocol} is not supported by this version of Consul")
     if not config.datacenter:
@@ -142,7 +142,10 @@ def check_bootstrap(config: RuntimeConfig) -> list[str]:
 
 
 def clamp_limits(limits: Limits) -> tuple[Limits, list[str]]:
-    """Clamps the size limits to what fits into a log entry. Returns them with a warning for each one clamped."""
+    """Caps the KV and transaction size limits at what fits into a Raft log entry.
+
+    Returns the new limits, and a warning for each limit that was lowered.
+    """
     sizes = {name: getattr(limits, name) for name in SIZE_LIMITS}
     warnings = [
         f"limits.{name} = {size}: {CHANGE_BYTES_MAX} bytes count, as a change must fit into one entry of the log"
@@ -160,7 +163,7 @@ def check_node_meta(meta: Mapping[str, str]) -> None:
 
 
 def decode_encrypt_key(text: str) -> bytes:
-    """The gossip key as bytes. Its length is checked when the agent starts, as in Consul."""
+    """Decodes the gossip encryption key from base64. Its length is checked when the agent starts, as in Consul."""
     try:
         return decode_base64(text)
     except DecodeError as error:
@@ -168,7 +171,7 @@ def decode_encrypt_key(text: str) -> bytes:
 
 
 def check_unique(groups: Iterable[tuple[str, Iterable[ListenAddress]]]) -> None:
-    """No two listeners may have the same address and port."""
+    """Checks that no two listeners have the same address and port."""
     in_use: dict[tuple[str, str], str] = {}
     for name, addresses in groups:
         for address in addresses:
@@ -179,7 +182,8 @@ def check_unique(groups: Iterable[tuple[str, Iterable[ListenAddress]]]) -> None:
 
 
 def check_descriptors(conns_per_client_max: int) -> None:
-    if sys.platform == "win32":  # no such limit; the testing package reads settings there, too
+    # Windows has no limit on file descriptors. This code runs there because pyconsul.testing reads configurations.
+    if sys.platform == "win32":
         return
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)  # the agent raises its soft limit to the hard one
     if limit != resource.RLIM_INFINITY and conns_per_client_max > limit - DESCRIPTORS_RESERVED:
@@ -201,13 +205,14 @@ def check_ui(config: RuntimeConfig) -> None:
 
 @redacted_errors()
 def check_setup(config: RuntimeConfig) -> None:
-    """Checks log level, TLS and what is in the data directory."""
+    """Validates the log level, the TLS and auto-config settings, and the contents of the data directory."""
     if config.log.level.upper() not in LOG_LEVELS:
         valid = " ".join(LOG_LEVELS)
         raise ConfigError(f"Invalid log level: {config.log.level}", remedy=f". Valid log levels are: [{valid}]")
     check_tls(config.tls, config.server)
     if config.introductions.enabled:
-        from pyconsul.config.auto_config import check_auto_config  # lazily: most agents never need it
+        # This import is lazy, because most agents do not use auto-config.
+        from pyconsul.config.auto_config import check_auto_config
 
         check_auto_config(config)
     if config.data_dir and path_exists(Path(config.data_dir, "mdb")):
@@ -225,7 +230,7 @@ def check_setup(config: RuntimeConfig) -> None:
 
 
 def has_consuls_state(config: RuntimeConfig) -> bool:
-    """Whether the data directory holds the Raft state of a Consul server."""
+    """Returns whether this is a server whose data directory holds Raft state written by Consul."""
     raft = Path(config.data_dir, "raft")
     return config.server and not config.dev and (path_exists(raft / "raft.db") or path_exists(raft / "wal"))
 
@@ -235,7 +240,10 @@ def has_own_state(config: RuntimeConfig) -> bool:
 
 
 def check_start(config: RuntimeConfig) -> None:
-    """Errors that are found only after the banner. The agent logs them as ``Error starting agent``."""
+    """Validates the gossip key's length, the protocol version and the ACL default and down policies.
+
+    These checks run after the startup banner, and the agent logs a failure as ``Error starting agent``.
+    """
     if config.encrypt_key and len(config.encrypt_key) not in KEY_SIZES:
         raise ConfigError("Failed to configure keyring: Invalid key: key size must be 16, 24 or 32 bytes")
     wanted = config.protocol
@@ -254,7 +262,7 @@ def check_start(config: RuntimeConfig) -> None:
 
 
 def check_protection(config: RuntimeConfig) -> None:
-    """Refuses to work without the protection (such as TLS or ACLs) that the configuration asks for."""
+    """Rejects a configuration that enables a security feature which this version does not support."""
     if config.unprotected:
         raise ConfigError(
             f"{', '.join(config.unprotected)}: this version does not support this protection. "

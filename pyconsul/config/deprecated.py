@@ -46,11 +46,17 @@ _IMPLIED = {
     "acl_replication_token": ("acl.enable_token_replication", True),
     "verify_incoming": ("tls.grpc.verify_incoming", False),
 }
-"""The other setting that a deprecated key implies. False applies only if that key is not set."""
+"""Maps a deprecated key to an additional (key, value) that it implies.
+
+An implied True always applies. An implied False applies only if the additional key is not set explicitly.
+"""
 
 
 def modernize(tree: Tree) -> list[str]:
-    """Moves one source's deprecated keys to their replacements, unless those are set. Returns warnings."""
+    """Renames the deprecated keys of one configuration source in place, and returns deprecation warnings.
+
+    If the new key is set as well, its value wins, except that lists are concatenated.
+    """
     warnings = []
     if tree.pop("acl_enforce_version_8", None) is not None:
         warnings.append('config key "acl_enforce_version_8" is deprecated and should be removed')

@@ -31,10 +31,10 @@ def _with_keys() -> Iterator[tuple[Flag, str]]:
 
 
 OLD_FLAGS = {"join": "retry-join", "join-wan": "retry-join-wan"}
-"""Deprecated flags: accepted, with a warning."""
+"""Maps deprecated flags, which are accepted with a warning, to their replacements."""
 
 PATHS = {flag.name: (flag, path) for flag, path in sorted(_with_keys(), key=lambda pair: pair[0].name)}
-"""Flags that stand for a key, with its dotted name."""
+"""Maps the name of each flag that sets a configuration key to the flag and the key's dotted path."""
 
 AGENT_FLAGS = FlagSet(
     (flag for flag, _ in PATHS.values()),
@@ -65,7 +65,10 @@ AGENT_FLAGS = FlagSet(
 
 
 def config_of_flags(parsed: ParsedFlags) -> tuple[Tree, Tree]:
-    """The configuration set by these flags. Lists are separate, because they are merged first."""
+    """Converts parsed flags to two configuration trees: one with the list-valued keys, and one with all others.
+
+    They are separate because the lists are merged before the configuration files, and the other values after them.
+    """
     lists: Tree = {}
     others: Tree = {}
     for flag, path in PATHS.values():
@@ -75,7 +78,7 @@ def config_of_flags(parsed: ParsedFlags) -> tuple[Tree, Tree]:
 
 
 def key_of_flag(name: str) -> str:
-    """The dotted configuration key that a flag sets; empty if it sets none."""
+    """Returns the dotted configuration key that a flag sets, or an empty string if it sets none."""
     flag = AGENT_FLAGS.get(name)
     _, path = PATHS.get(flag.into if flag is not None else name, (None, ""))
     return path

@@ -1,4 +1,4 @@
-"""``getifaddrs`` of the C library."""
+"""Lists the addresses of the host's network interfaces, by calling the C library's ``getifaddrs`` with ctypes."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _IfAddrs._fields_ = [
 
 
 def getifaddrs() -> list[InterfaceAddress]:
-    """See host_interfaces."""
+    """Returns the IP addresses of all interfaces, in the system's order. Raises StorageError if the call fails."""
     first = ctypes.POINTER(_IfAddrs)()
     if libc().getifaddrs(ctypes.byref(first)) != 0:
         raise StorageError(f"cannot list the network interfaces: errno {ctypes.get_errno()}")
@@ -77,8 +77,8 @@ def _ip(pointer: ctypes._Pointer[_SockAddr]) -> IpAddress | None:
         return None
     family = pointer.contents.sa_family
     data = bytes(pointer.contents.sa_data)
-    if family == socket.AF_INET:  # port (2 bytes), address
+    if family == socket.AF_INET:  # In sockaddr_in, the address follows the 2-byte port.
         return ipaddress.IPv4Address(data[2:6])
-    if family == socket.AF_INET6:  # port (2), flow (4), address
+    if family == socket.AF_INET6:  # In sockaddr_in6, the address follows the port and 4 bytes of flow info.
         return ipaddress.IPv6Address(data[6:22])
     return None

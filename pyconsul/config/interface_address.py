@@ -1,4 +1,4 @@
-"""An IP address of a network interface, and whether others can reach it."""
+"""Represents the IP address of a network interface, and classifies it as private or public."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PRIVATE_V4 = tuple(
         "192.168.0.0/16",
     )
 )
-"""What counts as a private IPv4 address when one has to be chosen."""
+"""The IPv4 networks that count as private when the agent has to choose one of its addresses."""
 
 NOT_PUBLIC_V6 = tuple(
     ipaddress.IPv6Network(block)
@@ -39,7 +39,11 @@ NOT_PUBLIC_V6 = tuple(
 
 
 class InterfaceAddress(msgspec.Struct, frozen=True):
-    """An address of an interface. ``name`` may be an alias, such as ``eth0:1``. ``other_flags``: by Go's names."""
+    """One IP address of a network interface.
+
+    ``name`` may be an alias, such as ``eth0:1``. ``other_flags`` holds the interface's flags other than up and
+    loopback, named as in Go.
+    """
 
     name: str
     ip: IpAddress

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pyconsul.config.interface_address import InterfaceAddress
 
 _ANY = "00000000"
-"""0.0.0.0 in the table of routes."""
+"""The address 0.0.0.0 as /proc/net/route writes it."""
 
 
 class DefaultRoute(NamedTuple):
@@ -20,14 +20,15 @@ class DefaultRoute(NamedTuple):
 
 
 def host_interfaces() -> list[InterfaceAddress]:
-    """All IP addresses of this host, in the system's order. Raises StorageError if the system call fails."""
-    from pyconsul.config.getifaddrs import getifaddrs  # lazily: ctypes is not needed with -bind
+    """Returns all IP addresses of this host, in the system's order. Raises StorageError if the system call fails."""
+    # This import is lazy, because an agent that is started with -bind does not need ctypes.
+    from pyconsul.config.getifaddrs import getifaddrs
 
     return getifaddrs()
 
 
 def default_routes(table: Path = Path("/proc/net/route")) -> list[DefaultRoute]:
-    """The default routes of IPv4, the preferred one first; empty on systems other than Linux."""
+    """Returns the IPv4 default routes, the preferred one first. The list is empty on systems other than Linux."""
     try:
         lines = table.read_text().splitlines()[1:]
     except OSError:
@@ -37,7 +38,7 @@ def default_routes(table: Path = Path("/proc/net/route")) -> list[DefaultRoute]:
 
 
 def has_ipv6() -> bool:
-    """Whether IPv6 is usable. Containers often have it disabled, and some kernels lack it."""
+    """Returns whether IPv6 is usable. Containers often have it disabled, and some kernels lack it."""
     try:
         with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
             probe.bind(("::1", 0))
@@ -47,19 +48,22 @@ def has_ipv6() -> bool:
 
 
 def private_ipv4(addresses: Iterable[InterfaceAddress]) -> list[InterfaceAddress]:
-    """The addresses to advertise if 0.0.0.0 is bound. Loopback addresses only if there are no others."""
+    """Returns the private IPv4 addresses that an agent bound to 0.0.0.0 could advertise.
+
+    The loopback address is returned only if no other active interface has an IPv4 address.
+    """
     usable = [address for address in addresses if address.up and isinstance(address.ip, ipaddress.IPv4Address)]
     return [address for address in _without_loopback(usable) if address.private]
 
 
 def public_ipv6(addresses: Iterable[InterfaceAddress]) -> list[InterfaceAddress]:
-    """The addresses to advertise if :: is bound."""
+    """Returns the public IPv6 addresses that an agent bound to ``::`` could advertise."""
     usable = [address for address in addresses if address.up and isinstance(address.ip, ipaddress.IPv6Address)]
     return [address for address in usable if address.public]
 
 
 def lacks_ipv4(addresses: Iterable[InterfaceAddress]) -> bool:
-    """Whether other hosts can reach this one by IPv6 only, or not even the loopback interface has IPv4."""
+    """Returns whether the host is IPv6-only, judged by its routable addresses or, if it has none, by all addresses."""
     up = [each.ip for each in addresses if each.up]
     routable = [ip for ip in up if not ip.is_loopback and not ip.is_link_local]
     return {ip.version for ip in routable or up} == {6}

@@ -1,4 +1,4 @@
-"""What was probably meant by a configuration key that does not exist, and by an invalid gossip key.
+"""Suggests corrections ("did you mean …?") for unknown configuration keys and for an invalid gossip key.
 
 The hints are derived from the error's text, so they also work for a reload, whose error comes over HTTP.
 """
@@ -24,7 +24,10 @@ KeyPath = tuple[str, ...]
 
 
 def key_hints(error: str) -> str:
-    """A line for each unknown key of a ConfigError that resembles a known one; empty if there is none."""
+    """Returns hints for a ConfigError's message: one line per unknown key that resembles a known key.
+
+    An invalid gossip key gets a hint too. The result is empty if there is nothing to suggest.
+    """
     if "encrypt has invalid key" in error or "key size must be" in error:
         return "encrypt is no password, but the key that all agents share. For a new cluster, make one: pyconsul keygen"
     file, paths = _FILE.search(error), _UNKNOWN.findall(error)
@@ -36,7 +39,7 @@ def key_hints(error: str) -> str:
 
 
 def _of_bare_definition(paths: list[str], is_json: bool) -> str:
-    """For the fields of a service, a check or a config entry at the top of a file."""
+    """Returns a hint if the unknown top-level keys look like the fields of a service, a check or a config entry."""
     names = {_plain(path) for path in paths if "." not in path}
     if "name" not in names:
         return ""
@@ -65,20 +68,25 @@ def _of_key(path: str, is_json: bool) -> str:
 
 
 def _split(path: str) -> tuple[Schema, KeyPath, str]:
-    """The innermost block that exists, its path, and the unknown name in it."""
+    """Splits an unknown key's path into the innermost known block's schema, that block's path, and the unknown rest."""
     schema, parents = CONFIG, list[str]()
     names = _INDEX.sub("", path).split(".")
     while len(names) > 1 and (key := schema.find(names[0])) and (key.keys or key.name == "sidecar_service"):
         schema = schema.child(key.name)
         parents.append(key.name)
         names.pop(0)
-    if schema.find(".".join(names)):  # the whole path is one name, with dots in it
+    # The path is valid, so the file must have written it as one dotted name instead of as nested blocks.
+    if schema.find(".".join(names)):
         return CONFIG, (), path
     return schema, tuple(parents), ".".join(names)
 
 
 def _candidates(schema: Schema, parents: KeyPath, written: str) -> list[KeyPath]:
-    """The best kind of match wins: another spelling, a typo, a key of another block, and a typo of such a key."""
+    """Returns the paths of the keys that the user may have meant by the unknown key ``written``.
+
+    Only the best kind of match is returned. From best to worst, the kinds are: another spelling of a key, a typo, a key
+    that belongs in another block, and a typo of such a key.
+    """
     wanted = _plain(written)
     below = [((*parents, *path), key) for path, key in _all(schema.keys)]
     everywhere = list(_all(CONFIG.keys))
@@ -107,7 +115,8 @@ def _candidates(schema: Schema, parents: KeyPath, written: str) -> list[KeyPath]
 def _all(keys: tuple[Key, ...]) -> Iterator[tuple[KeyPath, Key]]:
     for key in keys:
         yield (key.name,), key
-        if key.kind in _BLOCKS and key.name not in DEFINITIONS.values():  # those have the keys of the singular
+        # Do not descend into `services` and `checks`, which have the same keys as `service` and `check`.
+        if key.kind in _BLOCKS and key.name not in DEFINITIONS.values():
             yield from (((key.name, *path), inner) for path, inner in _all(key.keys))
 
 
@@ -120,7 +129,7 @@ def _plain(name: str) -> str:
 
 
 def _nested(path: KeyPath, is_json: bool) -> str:
-    """A key inside its blocks, as the file's format writes it."""
+    """Formats a key's path as nested JSON objects or HCL blocks, to show the user how to write the key."""
     if len(path) == 1:
         return path[0]
     if is_json:

@@ -1,8 +1,8 @@
-"""All configuration keys.
+"""Assembles ``CONFIG``, the schema of all configuration keys.
 
-Keys with an effect of their own are the fields of ``RuntimeConfig``. This module adds the others: definitions of
-services and checks, keys that only contribute to a field (addresses, deprecated names), and Consul's keys that are not
-supported (``unserved``).
+Keys that map directly to a field are declared in ``RuntimeConfig`` and its sections. This module adds the others:
+definitions of services and checks, keys that only contribute to a field (addresses, deprecated names), and Consul's
+keys that are not supported (from ``unserved``).
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ TLS_PARTS = ("defaults", "internal_rpc", "https", "grpc")
 
 
 def _keys_of(fields: Iterable[Field]) -> tuple[Key, ...]:
-    """The keys for the fields of a record."""
+    """Derives configuration keys from the field table of an API record, such as a service or a check."""
     return tuple(
         Key(
             field.in_files,
@@ -266,11 +266,11 @@ ENTERPRISE_KEYS = (
     Key("acl.tokens.managed_service_provider", OBJECTS, keys=of_kind(STRING, "accessor_id secret_id")),
     *of_kind(STRING, "license_path partition"),
 )
-"""Accepted, with Consul's warning that they have no effect."""
+"""The keys of Consul Enterprise. They are accepted, with Consul's warning that they have no effect."""
 
 
 def _tls(part: str) -> Iterator[Key]:
-    """The TLS keys of one protocol, or of ``tls.defaults``."""
+    """Yields the keys of one block under ``tls``: ``defaults``, ``internal_rpc``, ``https`` or ``grpc``."""
     version = "TLSv1_2" if part == "defaults" else None
     subject = _TLS_SUBJECTS[part]
     for key in (
@@ -341,7 +341,7 @@ _NOT_FOR_USERS = (
     *under("consul.raft", *of_kind(DURATION, "election_timeout heartbeat_timeout leader_lease_timeout")),
     Key("peering.test_allow_peer_registrations", BOOL),
 )
-"""Consul accepts and overrides them; its test harness writes some into every file."""
+"""Consul's internal keys, which it accepts but overrides. Its test harness writes some of them into every file."""
 _SEGMENT = Key(
     "segment",
     STRING,
@@ -363,7 +363,7 @@ def _current_keys() -> Iterator[Key]:
 
 
 def keys_with_effect() -> list[Key]:
-    """The keys that change what an agent does, by their dotted names. Deprecated names are left out."""
+    """Returns the keys that change what an agent does, with dotted names. Deprecated keys are left out."""
     inert = {key.name for key in (*ENTERPRISE_KEYS, *_NOT_FOR_USERS, _SEGMENT, *_UPDATE_CHECK)}
     return [key for key in _current_keys() if key.effect == SERVED and key.name not in inert]
 
@@ -375,7 +375,7 @@ def _keys() -> Iterator[Key]:
         help_ = f"The old name of `{new}`."
         if new in current:
             yield Key(old, current[new].kind, help=help_)
-        else:  # a group
+        else:  # The deprecated name is that of a whole block, so each key inside the block gets an old name.
             inner = (
                 msgspec.structs.replace(key, name=old + name.removeprefix(new))
                 for name, key in current.items()

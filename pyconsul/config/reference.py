@@ -1,4 +1,7 @@
-"""All configuration keys and agent flags in Markdown, for docs/reference/configuration.md (packaging/reference.py)."""
+"""Generates the Markdown reference of all configuration keys and agent flags.
+
+packaging/reference.py puts the output into docs/reference/configuration.md.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,7 @@ _TOPICS = {
     "Logging": "log_* *syslog*",
     "Telemetry": "telemetry.*",
 }
-"""The headings of the served keys, each with the patterns of its keys."""
+"""Maps each heading of the reference to glob patterns for the supported keys that are listed under it."""
 
 _DEFINITION_TOPICS = {
     "Check definitions": "check.*",
@@ -65,7 +68,7 @@ _NOTES = {
         "Envoy."
     ),
 }
-"""What applies to all keys under a heading."""
+"""Introductory notes that apply to all keys under a heading."""
 
 _DEFINITIONS = """\
 ## Services and checks
@@ -107,7 +110,7 @@ or disable something that pyconsul never does, such as checking for updates.
 
 
 def reference() -> str:
-    """In Markdown."""
+    """Returns the configuration reference as Markdown."""
     parts: dict[str, list[tuple[str, Key]]] = {"old": [], "unserved": [], "meaningless": [], "served": []}
     for path, key in _keys(key for key in CONFIG.keys if key.name not in _HOLDERS):
         parts[_part(path, key)].append((path, key))
@@ -139,7 +142,7 @@ def reference() -> str:
 
 
 _HOLDERS = {"check": CHECK_KEYS, "checks": (), "service": SERVICE_KEYS, "services": ()}
-"""The keys that hold definitions. Their inner keys are listed once, for the singular form."""
+"""The keys that hold service and check definitions. Their inner keys are listed only under the singular form."""
 
 
 _RELOADABLE = {
@@ -153,7 +156,7 @@ _RELOADABLE = {
 
 
 def _part(path: str, key: Key) -> str:
-    """The section of the page that lists a key."""
+    """Returns the section of the reference page that a key belongs in."""
     if key.effect == IGNORED:
         return "unserved"
     if path in MOVED:
@@ -162,7 +165,7 @@ def _part(path: str, key: Key) -> str:
 
 
 def _keys(keys: Iterable[Key], prefix: str = "") -> Iterator[tuple[str, Key]]:
-    """The leaf keys with their paths, sorted by name."""
+    """Yields the leaf keys with their dotted paths, sorted by name."""
     for key in sorted(keys, key=lambda key: key.name):
         path = f"{prefix}{key.name}"
         if key.kind == OBJECT and key.keys is not CHECK_KEYS:
@@ -185,7 +188,7 @@ def _table(heads: str, rows: Iterable[str]) -> Iterator[str]:
 
 
 def _by_topic(topics: dict[str, str], heads: str, rows: dict[str, str]) -> Iterator[str]:
-    """A heading and a table for each topic. A key goes to the last topic that has a pattern for it."""
+    """Yields a Markdown heading and table for each topic. A key goes to the last topic with a matching pattern."""
     topic_of = {
         path: topic
         for topic, patterns in topics.items()
@@ -214,7 +217,7 @@ def _definition_row(path: str, key: Key) -> str:
 
 
 def _unserved_rows(keys: Iterable[tuple[str, Key]]) -> Iterator[str]:
-    """One row for each reason."""
+    """Yields table rows that group the unsupported keys by the reason why they have no effect."""
     names: dict[str, list[str]] = {}
     for path, key in keys:
         names.setdefault(key.reason, []).extend(f"`{name}`" for name in (path, *_aliases(path, key)))
@@ -222,7 +225,7 @@ def _unserved_rows(keys: Iterable[tuple[str, Key]]) -> Iterator[str]:
 
 
 def _lists(paths: Iterable[str]) -> Iterator[str]:
-    """One list item for the top-level keys, then one for each top-level object."""
+    """Yields a Markdown list of keys: one item for the top-level keys, then one per top-level block."""
     sections: dict[str, list[str]] = {"": []}
     for path in paths:
         sections.setdefault(path.partition(".")[0] if "." in path else "", []).append(f"`{path}`")

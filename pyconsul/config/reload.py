@@ -10,9 +10,10 @@ from pyconsul.config.setting import live_fields
 
 
 class Reload(msgspec.Struct, frozen=True):
-    """The result, as names of RuntimeConfig fields.
+    """The outcome of comparing a reloaded configuration with the running one.
 
-    ``applied``: changed, and already updated in ``config``. ``restart``: changed, but only a restart applies them.
+    ``applied`` names the changed RuntimeConfig fields whose new values are in ``config``. ``restart`` names the fields
+    with changes that need a restart.
     """
 
     config: RuntimeConfig
@@ -21,13 +22,16 @@ class Reload(msgspec.Struct, frozen=True):
 
 
 _METADATA = ("warnings", "without_effect", "unprotected", "files")
-"""Metadata about the configuration, not settings."""
+"""The RuntimeConfig fields that describe the configuration itself. They are copied, and never count as changes."""
 _LIVE = frozenset(("checks", "http_roomy_conns_per_client", "services", "tls", "tokens", "watches"))
-"""The reloadable fields that have no key of their own."""
+"""The reloadable fields that are not declared with ``setting``, and so cannot be marked with ``live=True``."""
 
 
 def changes(running: RuntimeConfig, wanted: RuntimeConfig) -> Reload:
-    """The changes in ``wanted`` that a running agent can apply. An invalid log level is ignored."""
+    """Merges the reloadable settings of ``wanted`` into a copy of ``running``, and reports what needs a restart.
+
+    An invalid log level is ignored.
+    """
     applied: list[str] = []
     restart: list[str] = []
     taken: dict[str, object] = {name: getattr(wanted, name) for name in _METADATA}
@@ -46,7 +50,7 @@ def changes(running: RuntimeConfig, wanted: RuntimeConfig) -> Reload:
 
 
 def _reloaded(old: object, new: object) -> object:
-    """The section with the new values of its reloadable fields; all others keep the old ones."""
+    """Returns the configuration section ``old`` with its reloadable fields taken from ``new``."""
     if type(old) not in SECTIONS or not isinstance(old, msgspec.Struct):
         return old
     live = {name: getattr(new, name) for name in live_fields(type(old)) | _LIVE if hasattr(new, name)}

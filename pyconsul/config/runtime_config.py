@@ -1,4 +1,7 @@
-"""The configuration that an agent runs with: merged, validated, typed and immutable. Units are as in ``sections``."""
+"""The configuration that an agent runs with: merged, validated, typed and immutable.
+
+Times are in seconds, and sizes are in bytes.
+"""
 
 from __future__ import annotations
 
@@ -393,9 +396,9 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     files: tuple[str, ...]
     """The configuration files that were read, in order."""
     warnings: tuple[str, ...]
-    """To be logged at WARN once logging works."""
+    """Warnings about the configuration, which the agent logs at WARN once logging is set up."""
     without_effect: tuple[str, ...]
-    """Keys that were set and that this version does not serve."""
+    """Keys that were set, but that this version does not support and ignores."""
     unprotected: tuple[str, ...]
     """Security keys that were set and that this version cannot enforce."""
 

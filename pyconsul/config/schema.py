@@ -1,7 +1,8 @@
-"""Turns configuration text into checked values: types of keys, strict decoding, merging.
+"""Defines the types of configuration keys, and decodes and merges configuration documents by them.
 
-A ``Key`` describes one key. ``decode`` turns a parsed document into nested dicts with normalized key names, which hold
-only what was set. ``merge`` combines two of them. The keys themselves are declared in ``keys``.
+A ``Key`` describes one key. ``decode`` strictly type-checks a parsed document, and turns it into a tree: nested dicts
+with normalized key names, which hold only what was set. ``merge`` combines two trees. The keys themselves are declared
+in the ``keys`` module.
 """
 
 from __future__ import annotations
@@ -53,8 +54,8 @@ REFUSED = "refused"
 class Key(msgspec.Struct, frozen=True):
     """A configuration key, and its command-line flag if it has one.
 
-    ``name`` may contain dots (``ports.http``); ``nested`` turns these into objects. ``default`` is written as in a
-    file, for example durations as text; None: not set.
+    ``name`` may be a dotted path (``ports.http``), which ``nested`` turns into nested objects. ``default`` is written
+    as in a file, so a duration is a string. None means that there is no default.
     """
 
     name: str
@@ -66,12 +67,15 @@ class Key(msgspec.Struct, frozen=True):
     keys: tuple[Key, ...] = ()
     aliases: tuple[str, ...] = ()
     reason: str = ""
-    """Why the key is not served, for the reference."""
+    """Why the key is not supported. The configuration reference shows this text."""
     moot: tuple[Value, ...] = ()
-    """The values that ask for what pyconsul does anyway. If none is given: false, empty, zero and less."""
+    """The values of an unsupported key that match what pyconsul does anyway, and so cause no warning.
+
+    If none are listed, these are false, empty values, zero and negative numbers.
+    """
 
     def asks_for_more(self, value: object) -> bool:
-        """For a key that is not served: whether this value makes a difference."""
+        """Returns whether setting this unsupported key to ``value`` requests behavior that pyconsul lacks."""
         if value in (None, "", [], {}):
             return False
         if self.moot:
@@ -80,12 +84,12 @@ class Key(msgspec.Struct, frozen=True):
 
 
 def of_kind(kind: str, names: str) -> tuple[Key, ...]:
-    """Keys of one kind without defaults, from their names."""
+    """Creates keys of one type, without defaults, from a string of space-separated names."""
     return tuple(Key(name, kind) for name in names.split())
 
 
 def under(group: str, *keys: Key) -> tuple[Key, ...]:
-    """The keys of an object."""
+    """Returns copies of the keys with the block name ``group`` and a dot prepended to their names."""
     return tuple(msgspec.structs.replace(key, name=f"{group}.{key.name}") for key in keys)
 
 
@@ -104,7 +108,7 @@ def nested(keys: Iterable[Key]) -> tuple[Key, ...]:
 
 
 def leaves(keys: Iterable[Key], prefix: str = "") -> Iterator[tuple[str, Key]]:
-    """All keys that hold a value or a list, with their dotted paths."""
+    """Walks the nested blocks, and yields each key that holds a value or a list, with its dotted path."""
     for key in keys:
         if key.kind == OBJECT:
             yield from leaves(key.keys, f"{prefix}{key.name}.")
@@ -113,7 +117,7 @@ def leaves(keys: Iterable[Key], prefix: str = "") -> Iterator[tuple[str, Key]]:
 
 
 class Document(msgspec.Struct):
-    """A decoded file or fragment."""
+    """The result of decoding one configuration file or ``-hcl`` fragment."""
 
     tree: Tree
     unknown: list[str] = []
@@ -121,7 +125,10 @@ class Document(msgspec.Struct):
 
 
 class Schema:
-    """A set of keys that can be looked up by any of their names. ``around``: the enclosing object's schema."""
+    """The keys of one configuration block, which can be looked up by name or alias.
+
+    ``around`` is the schema of the enclosing block.
+    """
 
     def __init__(self, keys: tuple[Key, ...], around: Schema | None = None) -> None:
         self.keys = keys
@@ -131,14 +138,17 @@ class Schema:
             self._children |= {key.name: around for key in keys if key.kind == SERVICE}
 
     def find(self, written: str) -> Key | None:
-        """The key with this name in a file. Case is ignored, underscores are not."""
+        """Looks up a key as it is spelled in a file, or returns None. Case is ignored, but underscores matter."""
         return self._by_name.get(written.lower())
 
     def child(self, name: str) -> Schema:
         return self._children[name]
 
     def default(self, path: str) -> Value | None:
-        """The default of a key, by its dotted path. An unknown path is a programming error and raises KeyError."""
+        """Returns the default of the key at a dotted path.
+
+        An unknown path is a programming error and raises KeyError.
+        """
         schema = self
         *parents, last = path.split(".")
         for parent in parents:
@@ -147,7 +157,10 @@ class Schema:
 
 
 def decode(schema: Schema, document: dict[str, object]) -> Document:
-    """Decodes a document. Unknown keys are returned. Raises ConfigError that lists all values of a wrong type."""
+    """Type-checks a parsed configuration document, and normalizes its key names.
+
+    Unknown keys are listed in the result. Raises a ConfigError that lists all values of a wrong type.
+    """
     decoder = _Decoder()
     tree = decoder.decode_object(schema, document, "")
     if decoder.errors:
@@ -190,7 +203,7 @@ class _Decoder:
     def decode_value(self, schema: Schema, key: Key, value: object, name: str) -> Value:
         if key.kind in (STRINGS, OBJECTS, MAPS):
             return self.decode_list(schema, key, value, name)
-        # A list with one element is accepted for that element.
+        # A one-element list is accepted where a single value is expected.
         if isinstance(value, list) and len(value) == 1:
             value = value[0] if key.kind != ANY or isinstance(value, HclBlocks) else unwrap_blocks(value)
         if key.kind == ANY:
@@ -213,7 +226,8 @@ class _Decoder:
     def decode_list(self, schema: Schema, key: Key, value: object, name: str) -> list[object]:
         if key.kind == STRINGS:
             return _strings(value, name)
-        if isinstance(value, dict) and "." in name:  # inside of a definition
+        # Below the top level, as in a service definition, a single object is accepted in place of a list.
+        if isinstance(value, dict) and "." in name:
             value = [value]
         if not isinstance(value, list):
             raise _WrongType(f"'{name}': source data must be an array or slice, got {_go_kind(value)}")
@@ -226,11 +240,11 @@ class _Decoder:
 
 
 DEFINITIONS = {"service": "services", "check": "checks"}
-"""Keys for one definition, and those for several."""
+"""Maps each key that holds a single definition to the key that holds a list of them."""
 
 
 def _add(schema: Schema, tree: Tree, name: str, value: Value) -> None:
-    """Adds a value. Duplicate keys of an object are merged as if they came from several files."""
+    """Stores a key's value in the tree. A duplicate key is merged as if its values came from several files."""
     several = DEFINITIONS.get(name, "")
     if name not in tree:
         tree[name] = value
@@ -239,7 +253,7 @@ def _add(schema: Schema, tree: Tree, name: str, value: Value) -> None:
 
 
 def repeated_keys(schema: Schema, value: object, path: str = "") -> Iterator[str]:
-    """Warns about each duplicate key in a JSON object, unless the last value wins, as in Consul."""
+    """Yields a warning for each duplicate JSON key that is handled differently than in Consul, where the last wins."""
     if isinstance(value, list):
         for at, item in enumerate(value):
             yield from repeated_keys(schema, item, path if isinstance(value, Repeated) else f"{path}[{at}]")
@@ -255,7 +269,7 @@ def repeated_keys(schema: Schema, value: object, path: str = "") -> Iterator[str
 
 
 def _meaning(key: Key, values: Repeated) -> str:
-    """How ``_add`` combines the values, for the warning; empty if the last one wins."""
+    """Describes how the values of a duplicate key are combined. Returns an empty string if the last value wins."""
     if values[-1] is None:
         return "null is skipped"
     if key.name in DEFINITIONS:
@@ -283,7 +297,7 @@ def _mapping(value: object, name: str) -> dict[str, object]:
 
 
 def _items(value: object, name: str) -> Iterator[tuple[str, object, str]]:
-    """The entries of a map: key, value and path. Of duplicate keys the last wins."""
+    """Yields (key, value, path) for each non-null entry of a map. If a key is repeated, its last value wins."""
     for text, given in _mapping(value, name).items():
         item = given[-1] if isinstance(given, Repeated) else given
         if item is not None:
@@ -314,7 +328,7 @@ def _scalar(kind: str, value: object, name: str) -> str | bool | int | float:
 
 
 def _hint(kind: str, value: object) -> str:
-    """A hint at what was probably meant; empty if there is none."""
+    """Suggests how to correct a value of the wrong type, or returns an empty string."""
     if isinstance(value, str):
         meant = ("true", "false") if kind == BOOL else (value,) if kind in (INT, FLOAT) and value.isdecimal() else ()
         return f"write {value.lower()} without quotes" if value.lower() in meant else ""
@@ -324,9 +338,10 @@ def _hint(kind: str, value: object) -> str:
 
 
 def plain(value: object) -> Value:
-    """A free-form value without the parser's types: a single block becomes an object.
+    """Converts a free-form value from the parser's types to plain Python types. A single HCL block becomes a dict.
 
-    Whole numbers become integers, because in JSON files all numbers are floats, and consumers may need integers.
+    Whole numbers become integers, because all numbers in JSON files are parsed as floats, and consumers may need
+    integers.
     """
     if isinstance(value, Repeated):
         return plain(value[-1])
@@ -378,7 +393,7 @@ def _go_float(value: float) -> str:
 
 
 def look_up(tree: Tree, path: str) -> object:
-    """The value at a dotted path; None if it is not set."""
+    """Returns the value at a dotted path, or None if it is not set."""
     *parents, last = path.split(".")
     for parent in parents:
         inner = tree.get(parent)
@@ -406,7 +421,7 @@ def merge(schema: Schema, below: Tree, above: Tree) -> Tree:
 
 
 def _copied(tree: Tree) -> Tree:
-    """Shares only the items of lists, which merging does not change."""
+    """Copies a tree's dicts and lists. The items of lists are shared, since merging never modifies them."""
     return {
         name: _copied(each) if isinstance(each, dict) else list(each) if isinstance(each, list) else each
         for name, each in tree.items()

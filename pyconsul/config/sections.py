@@ -1,7 +1,7 @@
-"""The sections of ``RuntimeConfig``. Each part of the agent takes the one it needs.
+"""The sections of ``RuntimeConfig``: groups of related settings, so that each component receives only what it needs.
 
-Times are in seconds, sizes in bytes. Port -1 means "off". Fields that are not made by ``setting`` are computed in
-``build``.
+Times are in seconds, and sizes are in bytes. A port of -1 is disabled. Fields that are not declared with ``setting``
+are computed in the ``build`` module.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ NO_GRPC = "pyconsul has no public gRPC port, which Envoy, dataplanes and cluster
 
 
 NOT_SERVED = -1
-"""The port of an unsupported protocol, whatever is configured: orchestrators read here what they can use."""
+"""The port that is reported for an unsupported protocol, whatever is configured.
+
+Orchestrators read the reported ports to learn which protocols they can use.
+"""
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,12 +86,15 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def sidecars(self) -> range:
-        """The ports that are assigned to sidecars; empty if that is off."""
+        """The ports that the agent may assign to sidecar services. The range is empty if assignment is disabled."""
         return range(self.sidecar_min_port, self.sidecar_max_port + 1) if self.sidecar_min_port > 0 else range(0)
 
 
 class Addresses(msgspec.Struct, frozen=True, kw_only=True):
-    """The agent's own addresses. ``client`` may be empty: then there is no HTTP API."""
+    """The addresses that the agent listens on and advertises.
+
+    ``client`` may be empty, in which case the HTTP API has no default address to listen on.
+    """
 
     bind: str
     advertise: str
@@ -106,7 +112,11 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True):
     tagged: Mapping[str, str]
 
     def ipv6_loopback(self, listeners: Sequence[ListenAddress]) -> ListenAddress | None:
-        """The listener on ``::1`` that goes with the one on ``0.0.0.0``, unless the configuration uses that port."""
+        """Returns the extra ``::1`` address to listen on if one of the listeners is bound to ``0.0.0.0``.
+
+        Returns None if there is no such listener, or if a configured listener already uses the port on ``::1`` or
+        ``::``.
+        """
         port = next((each.port for each in listeners if each.host == "0.0.0.0"), 0)
         used = (*self.http, *self.https, *self.dns, self.rpc_bind, self.serf_lan_bind, self.serf_wan_bind)
         if port <= 0 or ListenAddress("::1", port) in used or ListenAddress("::", port) in used:
@@ -174,7 +184,7 @@ ALL_LOGS = 2**63 - 1
 
 
 class RaftTiming(msgspec.Struct, frozen=True, kw_only=True):
-    """When snapshots are taken, and how much of the log is kept behind them."""
+    """Raft's tuning: the timeout multiplier, when to take snapshots, and how much log to keep after a snapshot."""
 
     multiplier: int = setting(
         "performance.raft_multiplier",
@@ -211,7 +221,10 @@ class RaftTiming(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def in_effect(self) -> RaftTiming:
-        """As in Consul, 0 means the default, and a negative number of log entries more than there will ever be."""
+        """A copy of the snapshot and log settings with their special values resolved.
+
+        As in Consul, 0 selects the default, and a negative number of log entries means unlimited.
+        """
         usual = default(RaftTiming)
 
         def entries(given: int, usually: int) -> int:
@@ -226,7 +239,7 @@ class RaftTiming(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RaftVerification(msgspec.Struct, frozen=True, kw_only=True):
-    """How servers verify that they have the same replicated state."""
+    """The settings for the periodic check that all servers have the same replicated state."""
 
     interval_seconds: float = setting(
         "raft_verification.interval",
@@ -245,7 +258,7 @@ class RaftVerification(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AutopilotDefaults(msgspec.Struct, frozen=True, kw_only=True):
-    """Used when a cluster starts for the first time. Afterwards the replicated configuration applies."""
+    """The initial autopilot settings of a new cluster. After its first start, the replicated configuration applies."""
 
     cleanup_dead_servers: bool = setting(
         "autopilot.cleanup_dead_servers",
@@ -283,11 +296,15 @@ class AutopilotDefaults(msgspec.Struct, frozen=True, kw_only=True):
 DISABLED, PERMISSIVE, ENFORCING = REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")
 
 HTTP_CONNS_PER_CLIENT = 6000
-"""The default of ``limits.http_max_conns_per_client``: 5,000 blocking queries, and the host's other requests. Consul
-needs fewer connections, because its clients share one for many requests with HTTP/2.
+"""The default of ``limits.http_max_conns_per_client``: enough for a host's 5,000 blocking queries and other requests.
+
+Consul needs fewer connections, because its clients multiplex requests over HTTP/2.
 """
 CONSUL_HTTP_CONNS_PER_CLIENT = 200
-"""Consul's default of that key. An agent with few file descriptors lowers its own default, but not below this."""
+"""Consul's default of ``limits.http_max_conns_per_client``.
+
+An agent with few file descriptors lowers its own default, but not below this value.
+"""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -396,10 +413,12 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
         live=True,
     )
     explicit_sizes: tuple[str, ...] = ()
-    """Those of ``SIZE_LIMITS`` that the configuration sets."""
+    """The names of the size limits (``SIZE_LIMITS``) that the configuration sets explicitly."""
     http_roomy_conns_per_client: int = 0
-    """How many connections of one address may have large buffers that no budget counts; 0 for all. It bounds the memory
-    that the high default of ``http_max_conns_per_client`` admits. Whoever sets that key chooses the bound instead.
+    """How many connections from one address are exempt from the shared limit on buffer memory. 0 exempts all.
+
+    This bounds the memory that the high default of ``http_max_conns_per_client`` would allow. If that key is set
+    explicitly, this field is 0, and the key alone bounds the memory.
     """
 
 
@@ -407,7 +426,10 @@ SIZE_LIMITS = ("kv_max_value_size", "txn_max_req_len")
 
 
 class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
-    """The key history. The leader's settings apply, but for ``require_write``."""
+    """The settings of the key history, which records the former values of KV keys.
+
+    The leader's settings apply to the whole cluster, except for ``require_write``.
+    """
 
     enabled: bool = setting(
         "key_history.enabled",
@@ -450,7 +472,7 @@ class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """How the HTTP API treats requests. ``max_header_bytes`` 0: the HTTP server's default."""
+    """The settings of the HTTP API. A ``max_header_bytes`` of 0 selects the HTTP server's default."""
 
     block_endpoints: tuple[str, ...] = setting(
         "http_config.block_endpoints",
@@ -492,7 +514,7 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UnixSockets(msgspec.Struct, frozen=True, kw_only=True):
-    """Who may use the Unix sockets of the HTTP API."""
+    """The owner, group and file permissions of the HTTP API's Unix sockets."""
 
     user: str = setting(
         "unix_sockets.user", None, "User who owns the Unix sockets of the HTTP API, as a name or a numeric ID."
@@ -508,7 +530,10 @@ class UnixSockets(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TlsProtocolConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """TLS settings of one protocol: its own keys, else those of ``tls.defaults``, which ``keys`` declares."""
+    """The TLS settings of one protocol, with unset values inherited from ``tls.defaults``.
+
+    The corresponding configuration keys are declared in the ``keys`` module.
+    """
 
     ca_file: str
     ca_path: str
@@ -521,7 +546,7 @@ class TlsProtocolConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """TLS of all connections. ``internal_rpc`` is for connections to servers. ``grpc`` has no effect yet."""
+    """The TLS settings of all protocols. ``internal_rpc`` is for connections to servers. ``grpc`` has no effect."""
 
     internal_rpc: TlsProtocolConfig
     https: TlsProtocolConfig
@@ -561,13 +586,13 @@ class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def auto_encrypt_hosts(self) -> list[str | IPv4Address | IPv6Address]:
-        """All that the certificate of ``auto_encrypt`` is to be valid for."""
+        """The DNS names and IP addresses to request as SANs of the ``auto_encrypt`` certificate."""
         addresses = map(ip_address, ("127.0.0.1", "::1", *self.auto_encrypt_ip_san))
         return list(dict.fromkeys(("localhost", *self.auto_encrypt_dns_san, *addresses)))
 
 
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Where the log goes. ``level`` is as configured; it is checked when logging starts."""
+    """The log's level, format and destinations. ``level`` is kept as written, and is validated when logging starts."""
 
     level: str = setting(
         "log_level",
@@ -756,7 +781,7 @@ class DnsConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UiConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """The web UI. ``content_path`` begins and ends with a slash."""
+    """The settings of the web UI. ``content_path`` begins and ends with a slash."""
 
     enabled: bool = setting(
         "ui_config.enabled", False, "Serve the built-in web UI on the ports of the HTTP API.", flag="ui"
@@ -787,7 +812,7 @@ def _authorization_setting(name: str, help: str = "") -> Any:  # noqa: A002
 
 
 class AutoConfigAuthorization(msgspec.Struct, frozen=True, kw_only=True):
-    """``auto_config.authorization``: how servers validate the intro tokens (JWTs) of Consul's client agents."""
+    """The settings by which servers validate the ``auto_config`` intro tokens (JWTs) of Consul's client agents."""
 
     enabled: bool = setting(
         "auto_config.authorization.enabled",
@@ -863,7 +888,10 @@ class AutoConfigAuthorization(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConnectConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Certificates for services. The CA settings are used when a cluster starts for the first time."""
+    """The settings of the Connect CA, which issues certificates to services.
+
+    The CA's provider and configuration apply only when a cluster starts for the first time.
+    """
 
     enabled: bool = setting(
         "connect.enabled",
@@ -887,7 +915,7 @@ class ConnectConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AclTokens(msgspec.Struct, frozen=True, kw_only=True):
-    """Secrets of tokens; empty where none is set."""
+    """The secrets of the ACL tokens in ``acl.tokens``. A token that is not set is an empty string."""
 
     initial_management: str = setting(
         "acl.tokens.initial_management",
@@ -927,12 +955,12 @@ class AclTokens(msgspec.Struct, frozen=True, kw_only=True):
     )
 
     def __repr__(self) -> str:
-        """Tracebacks and logs may show it, so it omits the secrets."""
+        """Hides the secrets, because tracebacks and logs may print this object."""
         return "AclTokens(…)"
 
 
 class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Access control."""
+    """The access control settings in the ``acl`` block."""
 
     enabled: bool = setting(
         "acl.enabled",
@@ -1001,7 +1029,7 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TelemetryConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """How metrics are named, and who gets them."""
+    """The settings for naming and filtering metrics, and the sinks that they are sent to."""
 
     metrics_prefix: str = setting(
         "telemetry.metrics_prefix",

@@ -49,16 +49,17 @@ _UNSET: dict[str, object] = {
 def setting(
     name: str, default: Value | None = None, help: str = "", *, flag: str = "", unserved: str = "", live: bool = False  # noqa: A002
 ) -> Any:  # fmt: skip
-    """A field with the value of the configuration key ``name`` (dotted).
+    """Declares a struct field that holds the value of the configuration key with the dotted path ``name``.
 
-    ``flag``: its command-line flag. ``live``: a reload applies it; all others need a restart.
-    ``unserved``: why the key has no effect, although its value is shown or checked.
+    ``flag`` names the key's command-line flag. With ``live``, a reload applies changes to the key; otherwise they need
+    a restart. ``unserved`` marks a key that has no effect, although its value is shown or validated, and gives the
+    reason.
     """
     return _Setting(Key(name, "", default, help, flag, IGNORED if unserved else SERVED, reason=unserved), live)
 
 
 class _Setting(msgspec.Struct, frozen=True):
-    """Placeholder for the default of a field. ``Values.build`` always replaces it."""
+    """A key's declaration, stored as the default of its field. ``Values.build`` always supplies the real value."""
 
     key: Key
     live: bool
@@ -72,17 +73,17 @@ def _settings(section: type[msgspec.Struct]) -> Iterator[tuple[str, _Setting]]:
 
 
 def keys_of(section: type[msgspec.Struct]) -> dict[str, Key]:
-    """The configuration keys of those fields that stand for one."""
+    """Returns the configuration key of each field that the section declares with ``setting``, by field name."""
     found = {}
     for name, given in _settings(section):
-        # Without evaluation of annotations, they are the texts that stand in the class.
+        # Annotations are not evaluated in these classes, so a field's type is looked up by its source text.
         kind = DURATION if name.endswith("_seconds") else _KINDS[section.__annotations__[name]]
         found[name] = msgspec.structs.replace(given.key, kind=kind)
     return found
 
 
 def default(section: type[Section], **given: object) -> Section:
-    """The settings of a section where nothing is configured but what is ``given``."""
+    """Creates a configuration section with the ``given`` field values, and defaults for all other settings."""
     for name, key in keys_of(section).items():
         if name not in given:
             given[name] = _typed(key)
@@ -96,11 +97,14 @@ def _typed(key: Key) -> object:
 
 
 def live_fields(section: type[msgspec.Struct]) -> set[str]:
-    """The fields that a reload applies."""
+    """Returns the names of the section's fields that a configuration reload can change."""
     return {name for name, given in _settings(section) if given.live}
 
 
 def matching_fields(receiver: type[msgspec.Struct], *sections: msgspec.Struct) -> dict[str, Any]:
-    """The settings that a layer takes as they are: those that ``receiver`` has under the same name."""
+    """Returns the values of the sections' fields that the struct ``receiver`` also has, by field name.
+
+    The result serves as keyword arguments for a component's own settings struct.
+    """
     wanted = receiver.__struct_fields__
     return {name: getattr(each, name) for each in sections for name in each.__struct_fields__ if name in wanted}

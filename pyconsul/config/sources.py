@@ -22,7 +22,7 @@ from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_text
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
-"""No real configuration file is this large, but a file that was given by mistake may be."""
+"""The size limit for a configuration file. Only a file that was given by mistake should reach it."""
 
 _FAST_GOSSIP: Tree = {
     "gossip_interval": "100ms",
@@ -44,7 +44,7 @@ DEV: Tree = {
     "server": True,
     "ui_config": {"enabled": True},
 }
-"""What ``-dev`` sets, below files and flags."""
+"""The settings that ``-dev`` implies. Files and flags override them."""
 _CERTIFICATES = [f"tls.{part}.{key}" for part in TLS_PARTS for key in ("ca_file", "ca_path", "cert_file", "key_file")]
 
 
@@ -53,7 +53,7 @@ HCL_FLAG = "flags-{}.hcl"
 
 
 class Sources(msgspec.Struct):
-    """The merged configuration."""
+    """The merged values of the configuration sources, with the files that were read and the warnings they caused."""
 
     tree: Tree = {}
     dev: bool = False
@@ -61,7 +61,7 @@ class Sources(msgspec.Struct):
     warnings: list[str] = []
 
     def add(self, tree: Tree, file: str = "") -> None:
-        """Merges a decoded source over the earlier ones. ``file``: its path, if it is a file."""
+        """Merges a decoded source over the earlier ones. ``file`` is the source's path, if it is a file."""
         self.warnings += modernize(tree)
         if file:
             _find_certificates(tree, Path(file).parent)
@@ -74,7 +74,10 @@ class Sources(msgspec.Struct):
 
 
 def _find_certificates(tree: Tree, folder: Path) -> None:
-    """Paths are relative to the working directory. A missing file is also looked for next to the configuration file."""
+    """Rewrites the paths of TLS files that are not in the working directory, but exist relative to ``folder``.
+
+    ``folder`` is the directory of the configuration file that contains the paths.
+    """
     for key in _CERTIFICATES:
         name = look_up(tree, key)
         if isinstance(name, str) and name and not path_exists(Path(name)) and path_exists(folder / name):
@@ -93,8 +96,9 @@ def _single_definitions(tree: Tree) -> Tree:
 
 @redacted_errors()
 def from_command_line(argv: Sequence[str]) -> Sources:
-    """All sources named by the arguments of ``agent``. Raises FlagError, or ConfigError for the first invalid
-    source.
+    """Reads and merges all configuration sources that the arguments of ``pyconsul agent`` name.
+
+    Raises FlagError for an invalid flag, and ConfigError for the first invalid source.
     """
     parsed = AGENT_FLAGS.parse(argv)
     if parsed.args and any(word.startswith(EXEC) or f"={EXEC}" in word or "provider=" in word for word in argv):
@@ -109,7 +113,7 @@ def from_command_line(argv: Sequence[str]) -> Sources:
     ]
     texts = _files(parsed.strings("config-file"), parsed.string("config-format"), sources, "config: ")
     lists, others = config_of_flags(parsed)
-    # Lists are appended, and those of flags must come first.
+    # Merging concatenates lists, and the items from flags must precede the items from files.
     sources.add(lists)
     if sources.dev:
         sources.add(DEV)
@@ -122,15 +126,16 @@ def from_command_line(argv: Sequence[str]) -> Sources:
 
 
 def files_of(argv: Sequence[str]) -> list[str]:
-    """The configuration files that a command line names now, including those in its directories."""
+    """Returns the configuration files that a command line names, including the current contents of its directories."""
     paths = AGENT_FLAGS.parse(argv).strings("config-file")
     return [name for path in paths for name in (_in_folder(path, []) if Path(path).is_dir() else [path])]
 
 
 def omits_local_config(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
-    """Whether CONSUL_LOCAL_CONFIG is set, and no file of this command line has its text.
+    """Returns whether CONSUL_LOCAL_CONFIG is set, but none of the command line's configuration files has its content.
 
-    The image's entry point writes that file, but does not always run, nor always name its folder.
+    The container image's entry point writes the variable to a file. But the entry point does not always run, and does
+    not always add the file's directory to the command line.
     """
     wanted = environ.get("CONSUL_LOCAL_CONFIG", "").split()
     if not wanted:
@@ -143,7 +148,7 @@ def omits_local_config(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
 
 @redacted_errors()
 def from_files(paths: Sequence[str], config_format: str = "") -> Sources:
-    """The sources for ``pyconsul validate``. Raises ConfigError."""
+    """Reads and merges configuration files and directories, for ``pyconsul validate``. Raises ConfigError."""
     sources = Sources()
     for name, text, kind in _files(paths, config_format, sources, ""):
         sources.add(_decoded(name, text, kind, sources.warnings), name)
@@ -151,9 +156,10 @@ def from_files(paths: Sequence[str], config_format: str = "") -> Sources:
 
 
 def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: str) -> list[tuple[str, str, str]]:
-    """Name, text and format of every given file, and of every file in a given directory.
+    """Reads the given files and the files in the given directories, and returns (name, text, format) for each.
 
-    One that is named twice counts at its last place only: the image's entry point adds a directory to the user's files.
+    A file that is named twice is returned once, at its last position. Such duplicates occur because the container
+    image's entry point adds a directory to the user's arguments.
     """
     if config_format not in ("", "hcl", "json"):
         raise ConfigError(f"{prefix}-config-format must be either 'hcl' or 'json{chr(39) if prefix else ''}")
@@ -190,7 +196,7 @@ def _read(name: str, kind: str) -> str:
 
 
 def _in_folder(path: str, warnings: list[str]) -> list[str]:
-    """The files in a directory, sorted by name. Symbolic links are followed, subdirectories ignored."""
+    """Returns the files in a directory, sorted by name. Symbolic links are followed, and subdirectories are ignored."""
     names = sorted(os.listdir(path))  # noqa: PTH208 - messages quote the path as it was written
     joined = [f"{path.rstrip('/') or '/'}/{name}".replace("//", "/") for name in names]
     found = []
@@ -205,7 +211,10 @@ def _in_folder(path: str, warnings: list[str]) -> list[str]:
 
 
 def _format(name: str, in_folder: bool) -> str:
-    """The format, by extension. For a symbolic link in a directory, its target's extension comes first."""
+    """Returns "hcl" or "json" according to a file's extension, or an empty string for any other extension.
+
+    For a symbolic link that was found in a directory, the extension of its target takes precedence.
+    """
     names = (os.path.realpath(name), name) if in_folder else (name, os.path.realpath(name))
     return next((kind for each in names for kind in ("hcl", "json") if each.endswith(f".{kind}")), "")
 
@@ -225,12 +234,12 @@ def _decoded(name: str, text: str, kind: str, warnings: list[str]) -> Tree:
 
 
 def error_list(errors: Sequence[str]) -> str:
-    """Several errors as one text, formatted as Consul does."""
+    """Formats several error messages as one, in Consul's style."""
     count = "1 error" if len(errors) == 1 else f"{len(errors)} errors"
     listed = "".join(f"\n\t* {error}" for error in errors)
     return f"{count} occurred:{listed}\n\n"
 
 
 def path_exists(path: Path) -> bool:
-    """Whether the path exists for this user. ``Path.exists`` would raise if its directory is not accessible."""
+    """Returns whether the path exists. Unlike ``Path.exists``, it does not raise if the directory is inaccessible."""
     return os.path.exists(path)  # noqa: PTH110

@@ -1,4 +1,4 @@
-"""The TLS settings for internal RPC, HTTPS and gRPC, each of which falls back to ``tls.defaults``."""
+"""Builds and validates the TLS settings for internal RPC, HTTPS and gRPC, which inherit from ``tls.defaults``."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ VERSION_NAMES = tuple(name for name in VERSIONS if name)
 
 
 def build_tls(values: Values, warnings: list[str]) -> TlsConfig:
-    """Raises ConfigError for a key in the wrong stanza; records an error for an invalid version.
+    """Builds the TLS settings from the configuration's values.
 
-    What cannot be in a certificate is left out, and named in ``warnings``.
+    Raises ConfigError for a key in the wrong stanza. An invalid TLS version is recorded in ``values.errors``. An
+    ``auto_encrypt`` SAN that a certificate cannot hold is dropped, and a message is appended to ``warnings``.
     """
     _allow_only_in(values, "verify_outgoing", *(part for part in TLS_PARTS if part != "grpc"))
     _allow_only_in(values, "verify_server_hostname", "internal_rpc")
@@ -124,13 +125,13 @@ def check_tls(tls: TlsConfig, server: bool) -> None:
 
 
 def files_of_tls(tls: TlsConfig) -> list[str]:
-    """The files whose contents a reload reads again."""
+    """Returns the paths of the CAs, certificates and private keys that a reload reads again."""
     parts = (tls.internal_rpc, tls.https)
     return [name for part in parts for name in (part.ca_file, part.ca_path, part.cert_file, part.key_file) if name]
 
 
 def key_permission_warnings(tls: TlsConfig) -> list[str]:
-    """Warnings about private keys that are world-readable."""
+    """Returns a warning for each private key file that is world-readable."""
     names = {
         part.key_file for part in (tls.internal_rpc, tls.https) if part.key_file and path_exists(Path(part.key_file))
     }

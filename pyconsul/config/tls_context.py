@@ -36,13 +36,14 @@ CIPHERS = {
 """OpenSSL's names of the suites that Consul accepts, for TLS 1.2 and below."""
 
 OLD_VERSIONS_ALLOWED = ":@SECLEVEL=0"
-"""Without this OpenSSL refuses TLS 1.0 and 1.1 whatever the minimum is."""
+"""The cipher list suffix that permits TLS 1.0 and 1.1. Without it, OpenSSL refuses them whatever the minimum is."""
 
 
 def incoming_context(part: TlsProtocolConfig) -> ssl.SSLContext:
-    """The context for incoming connections. Raises ConfigError."""
+    """Creates the server-side TLS context for incoming connections. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.num_tickets = 0  # hardly any client resumes a session, and each ticket takes a tenth of a handshake
+    # Session tickets are disabled: hardly any client resumes a session, and each ticket costs a tenth of a handshake.
+    context.num_tickets = 0
     _configure(context, part)
     if part.verify_incoming:
         _load_ca_certificates(context, part)
@@ -51,7 +52,10 @@ def incoming_context(part: TlsProtocolConfig) -> ssl.SSLContext:
 
 
 def outgoing_context(part: TlsProtocolConfig) -> ssl.SSLContext:
-    """The context for outgoing connections. Certificates are verified, host names are not. Raises ConfigError."""
+    """Creates the client-side TLS context for outgoing connections. Raises ConfigError.
+
+    The context verifies the server's certificate if ``verify_outgoing`` is set. It does not verify the host name.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     _configure(context, part)
@@ -71,7 +75,7 @@ def check_files(part: TlsProtocolConfig) -> None:
 
 
 def ca_certificates(part: TlsProtocolConfig) -> list[str]:
-    """The configured CA certificates, each in PEM. Raises ConfigError."""
+    """Returns the configured CA certificates as PEM strings. Raises ConfigError if they cannot be loaded."""
     if not (part.ca_file or part.ca_path):
         return []
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -80,7 +84,10 @@ def ca_certificates(part: TlsProtocolConfig) -> list[str]:
 
 
 def ca_files(part: TlsProtocolConfig) -> list[Path]:
-    """Raises ConfigError."""
+    """Returns the CA files to load: ``ca_file`` if it is set, and otherwise the files under ``ca_path``.
+
+    Raises ConfigError if ``ca_path`` is inaccessible or has no files.
+    """
     return [Path(part.ca_file)] if part.ca_file else _files_in(part.ca_path) if part.ca_path else []
 
 
@@ -94,7 +101,8 @@ def _configure(context: ssl.SSLContext, part: TlsProtocolConfig) -> None:
     ciphers = ":".join(map(CIPHERS.__getitem__, names)) or "DEFAULT"
     context.set_ciphers(ciphers + (OLD_VERSIONS_ALLOWED if minimum < ssl.TLSVersion.TLSv1_2 else ""))
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # old versions are only enabled on purpose
+        # Python warns about TLS 1.0 and 1.1, but these versions are only enabled if the operator asks for them.
+        warnings.simplefilter("ignore", DeprecationWarning)
         context.minimum_version = minimum
     if part.cert_file and part.key_file:
         _load_certificate(context, part.cert_file, part.key_file)
@@ -108,9 +116,8 @@ def _load_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) ->
 
 
 def _load_ca_certificates(context: ssl.SSLContext, part: TlsProtocolConfig) -> None:
-    context.verify_flags |= (
-        ssl.VERIFY_X509_PARTIAL_CHAIN
-    )  # any configured CA is a trust anchor, an intermediate one too
+    # Any configured CA is a trust anchor, even an intermediate one.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     for file in ca_files(part):
         try:
             pem.load_ca_file(context, str(file))
@@ -121,8 +128,9 @@ def _load_ca_certificates(context: ssl.SSLContext, part: TlsProtocolConfig) -> N
 
 
 def _files_in(ca_path: str) -> list[Path]:
-    """The files under the path, recursively, or the path itself if it is a file. Raises ConfigError if there is
-    none.
+    """Returns all files under a directory, recursively, or the path itself if it is a file.
+
+    Raises ConfigError if no file is found.
     """
     top = Path(ca_path)
     try:

@@ -1,4 +1,4 @@
-"""Consul's configuration keys that are accepted and checked but not served, each with the reason."""
+"""Consul's configuration keys that pyconsul parses and validates but does not implement, each with the reason."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ NOT_IN_CONSUL_EITHER = "These keys have no effect in Consul 1.16 either."
 
 
 def ignored(reason: str, *keys: Key) -> tuple[Key, ...]:
-    """The keys, marked as without effect for this reason. Those that are refused stay so."""
+    """Returns copies of the keys that are marked as ignored, with this reason. Keys marked REFUSED remain refused."""
     return tuple(
         msgspec.structs.replace(key, effect=REFUSED if key.effect == REFUSED else IGNORED, reason=reason)
         for key in keys

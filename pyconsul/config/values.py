@@ -25,7 +25,7 @@ _ADDRESS_FUNCTION = re.compile("Get(All|Default|Private|Public|Interface)")
 
 
 class Values:
-    """Reads values by dotted path. If a value is not set, the schema's default is used."""
+    """A typed reader of configuration values by dotted path. An unset key reads as the schema's default."""
 
     def __init__(self, tree: Tree, network: HostNetwork) -> None:
         self.tree = tree
@@ -34,19 +34,19 @@ class Values:
         self.warnings: list[str] = []
 
     def raise_errors(self) -> None:
-        """Raises ConfigError with all errors found so far."""
+        """Reports all errors collected so far in a single ConfigError. Does nothing if there are none."""
         if self.errors:
             raise ConfigError(error_list(self.errors))
 
     def build(self, section: type[Section], **computed: object) -> Section:
-        """Creates a settings object. Fields that stand for a key are read; the others are passed in."""
+        """Creates a configuration section. Fields that are not passed in ``computed`` are read from their keys."""
         for name, key in keys_of(section).items():
             if name not in computed:
                 computed[name] = self.read(key.kind, key.name)
         return section(**computed)
 
     def read(self, kind: str, path: str) -> object:
-        """The value, converted to the type of this kind of field."""
+        """Returns the value at ``path``, converted to the Python type for this ``kind`` of key."""
         readers: dict[str, Any] = {
             STRING: self.text,
             BOOL: self.boolean,
@@ -99,7 +99,7 @@ class Values:
         return {str(key): str(item) for key, item in value.items()} if isinstance(value, dict) else {}
 
     def free_object(self, path: str) -> dict[str, object]:
-        """A free-form object."""
+        """Returns the free-form object at ``path``. Records an error if the value is not an object."""
         value = self.get(path)
         if value is not None and not isinstance(value, dict):
             self.errors.append(f"{path}: must be an object")
@@ -110,11 +110,14 @@ class Values:
         return tuple(item for item in value if isinstance(item, dict)) if isinstance(value, list) else ()
 
     def seconds(self, path: str) -> float:
-        """A duration in seconds; 0 if it is invalid, or has neither a value nor a default."""
+        """Returns the duration at ``path`` in seconds, or 0 if it is invalid or has neither a value nor a default."""
         return _seconds(self.text(path))
 
     def durations(self, path: str) -> dict[str, float]:
-        """In seconds, by name. Invalid ones are reported by ``check_durations``."""
+        """Returns the map of durations at ``path``, in seconds.
+
+        Invalid durations are reported by ``check_durations``.
+        """
         return {name: _seconds(text) for name, text in self.mapping(path).items()}
 
     def check_duration(self, name: str, text: str) -> None:
@@ -125,14 +128,14 @@ class Values:
             self.errors.append(f"{name}: invalid duration: {quote(text)}: {error}")
 
     def port(self, name: str) -> int:
-        """A port; -1 if it is switched off."""
+        """Returns the port ``ports.NAME``, or -1 if it is disabled."""
         value = self.integer(f"ports.{name}")
         if value > 65535:
             self.errors.append(f"ports.{name}: invalid port: {value}")
         return value if value > 0 else -1
 
     def cidrs(self, name: str, texts: Sequence[str]) -> list[str]:
-        """An error message for each string that is not a valid CIDR."""
+        """Returns an error message for each string that is not a valid CIDR."""
         bad = []
         for text in texts:
             try:
@@ -144,7 +147,7 @@ class Values:
         return bad
 
     def expand(self, name: str, text: str) -> str:
-        """The text with its templates replaced; empty if a template is invalid."""
+        """Expands the address templates in a text. For an invalid template, records an error and returns ""."""
         try:
             return self._expanded(name, text)
         except ConfigError as error:
@@ -152,19 +155,21 @@ class Values:
             return ""
 
     def _expanded(self, name: str, text: str, redact: Callable[[str], str] = str) -> str:
-        """Raises ConfigError."""
+        """Expands the address templates in a text, and records any warning. Raises ConfigError for an invalid one."""
         if "{{" not in text:
             return text.strip()
-        from pyconsul.config.templates.expand import expand  # lazily: most configurations have no template
+        # This import is lazy, because most configurations have no template.
+        from pyconsul.config.templates.expand import expand
 
         expanded, warning = expand(name, text, self.network, redact)
         self.warnings += filter(None, [warning])
         return expanded
 
     def addresses(self, name: str, text: str) -> list[str]:
-        """IP addresses and ``unix://`` paths, separated by spaces; empty if one of them is invalid.
+        """Expands templates, and parses the result as space-separated IP addresses and ``unix://`` paths.
 
-        On a host without IPv6, "::" becomes "0.0.0.0".
+        If any address is invalid, an error is recorded and the list is empty. On a host without IPv6, "::" becomes
+        "0.0.0.0".
         """
         result = []
         for word in self.expand(name, text).split():
@@ -181,7 +186,7 @@ class Values:
         return result
 
     def ips(self, name: str, text: str) -> list[str]:
-        """Like ``addresses``, for IP addresses only."""
+        """Parses space-separated IP addresses like ``addresses``, but records an error for a Unix socket."""
         found = self.addresses(name, text)
         if any(address.startswith(UNIX_PREFIX) for address in found):
             self.errors.append(f"{name} cannot be a unix socket")
@@ -189,14 +194,17 @@ class Values:
         return found
 
     def one_ip(self, name: str, text: str) -> str:
-        """A single IP address; empty if there is none."""
+        """Parses a single IP address, or returns "" if there is none. Records an error if there are several."""
         found = self.ips(name, text) if text else []
         if len(found) > 1:
             self.errors.append(f"{name}: multiple addresses found: [{' '.join(found)}]")
         return found[0] if found else ""
 
     def hosts(self, path: str, *, split: bool = False) -> tuple[str, ...]:
-        """Addresses or host names of peers. A template may expand to several; with ``split``, any string may."""
+        """Returns the list of addresses or host names at ``path``, with templates expanded.
+
+        A template may expand to several entries. With ``split``, plain strings are split at whitespace too.
+        """
         result: list[str] = []
         for text in self.strings(path):
             if not split and is_lookup(text):
@@ -206,8 +214,12 @@ class Values:
         return tuple(filter(None, result))
 
     def _lookup(self, path: str, entry: str) -> str:
-        """It stays one entry when its templates are replaced. Their errors would repeat its secrets."""
-        is_command = command_of(entry) is not None  # docker and kubectl take templates of their own
+        """Expands the templates in a ``provider=…`` or ``exec=…`` join entry, without splitting the result.
+
+        The details of a template error are not reported, because they could reveal secrets in the entry.
+        """
+        # In a command, {{ }} may be a template for docker or kubectl, which must be passed on unchanged.
+        is_command = command_of(entry) is not None
         if is_command and not _ADDRESS_FUNCTION.search(entry):
             return entry.strip()
         try:
@@ -220,11 +232,10 @@ class Values:
             return ""
 
     def listeners(self, protocol: str, client: Sequence[str], port: int) -> tuple[ListenAddress, ...]:
-        """Where a protocol listens: on its own addresses or, by default, on the client addresses. Empty if its port is
-        off.
+        """Returns the addresses that a protocol listens on: those of ``addresses.PROTOCOL``, or else ``client``.
 
-        "::" means all addresses of both families, as in Go, unless IPv4 addresses stand beside it. Each family has a
-        socket of its own, so that clients appear with their usual addresses.
+        The result is empty if the port is disabled. As in Go, "::" covers both IPv4 and IPv6, unless IPv4 addresses are
+        listed too. Each family gets its own socket, so that IPv4 clients do not appear with IPv4-mapped addresses.
         """
         name = f"addresses.{protocol}"
         own = self.addresses(name, self.text(name)) if self.is_set(name) else list(client)

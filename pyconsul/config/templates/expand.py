@@ -1,5 +1,7 @@
-"""Chooses the result of a template: that of go-sockaddr, unless that would break or expose an agent that ran with the
-result of earlier versions.
+"""Expands address templates without harming agents that relied on the results of pyconsul 0.3.0 and earlier.
+
+A template normally gives the same result as in go-sockaddr. If that result would break or expose an agent that ran with
+the legacy result, the legacy result is kept.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from pyconsul.errors import ConfigError
 _OWN_ADDRESS_KEYS = ("bind_addr", "serf_lan", "serf_wan", "advertise_addr")
 _CLIENT_KEYS = ("client_addr", "addresses.")
 _PARENTHESES = "put the pipeline in parentheses: {{ ( ... ) }}"
-"""Earlier versions refuse them, so such a template has only one result."""
+"""Advice on how to opt in to Consul's result. The legacy evaluator rejects parentheses, so only one result remains."""
 
 
 class Expansion(NamedTuple):
@@ -26,7 +28,10 @@ class Expansion(NamedTuple):
 
 
 def expand(key: str, template: str, network: HostNetwork, redact: Callable[[str], str] = str) -> Expansion:
-    """``key``: the setting that has the template. ``redact``: hides secrets in the warning. Raises ConfigError."""
+    """Expands the address template of the setting ``key``, with a warning if Consul and pyconsul 0.3.0 disagree on it.
+
+    ``redact`` hides secrets in the warning. Raises ConfigError if the template cannot be evaluated.
+    """
 
     def shown(text: str) -> str:
         return quote(redact(text)) if text else "no address"
@@ -59,7 +64,7 @@ def expand(key: str, template: str, network: HostNetwork, redact: Callable[[str]
 
 
 def _harm(key: str, before: list[str], now: list[str], network: HostNetwork) -> str:
-    """Why the earlier result must stay, or ""."""
+    """Describes the harm of switching a setting from the legacy template result to Consul's, or returns "" if safe."""
     if key.startswith(_CLIENT_KEYS):
         could_start = all(each.startswith(UNIX_PREFIX) or _bindable([each]) for each in before)
         return "that would change who can reach the agent" if could_start else ""
@@ -67,12 +72,12 @@ def _harm(key: str, before: list[str], now: list[str], network: HostNetwork) -> 
         return "" if now else "then nobody would be contacted"
     old, new = _bindable(before), _bindable(now)
     if old is None and (before or key == "bind_addr"):
-        return ""  # no agent ran with it
+        return ""  # No agent could have started with the legacy result, so nothing can break.
     if new is None:
         return "the agent cannot use that"
     if any(each.ip == new and not each.up for each in network.interfaces()):
         return "that interface is down"
-    if old is None or old.is_loopback:  # no other host knew the agent by it
+    if old is None or old.is_loopback:  # No other host could have known the agent by the legacy result.
         is_harmless = _scope(new) == "private" or (old is not None and new.is_loopback)
     else:
         is_harmless = (new.version, _scope(new)) == (old.version, _scope(old))
@@ -80,7 +85,10 @@ def _harm(key: str, before: list[str], now: list[str], network: HostNetwork) -> 
 
 
 def _bindable(words: list[str]) -> IpAddress | None:
-    """The only address. A link-local one of IPv6 would need a zone."""
+    """Returns the IP address in ``words`` if there is exactly one and it can be bound, and otherwise None.
+
+    An IPv6 link-local address cannot be bound, because it would need a zone.
+    """
     text = parse_ip(words[0]) if len(words) == 1 else None
     ip = None if text is None else ip_address(text)
     return None if ip is None or (ip.version == 6 and ip.is_link_local) else ip

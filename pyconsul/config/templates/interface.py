@@ -1,4 +1,4 @@
-"""An address of an interface as templates see it: its attributes, flags and arithmetic."""
+"""The value that address templates operate on: an interface address with attributes, flags and arithmetic."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ _LINK_LOCAL_MULTICAST = IPv4Network("224.0.0.0/24")
 
 
 class IfAddr(msgspec.Struct, frozen=True):
-    """``flags``: those of the interface, by Go's names."""
+    """An interface's IP address and prefix length, as a value in an address template.
+
+    ``flags`` holds the interface's flags, named as in Go.
+    """
 
     name: str
     ip: IpAddress
@@ -27,7 +30,7 @@ class IfAddr(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(address: InterfaceAddress) -> IfAddr:
-        """An alias such as ``eth0:1`` counts as its interface."""
+        """Converts one of the host's interface addresses. An alias such as ``eth0:1`` gets the name ``eth0``."""
         flags = address.other_flags.union(["up"] * address.up, ["loopback"] * address.loopback)
         return IfAddr(address.name.partition(":")[0], address.ip, address.prefix_length, flags)
 
@@ -46,14 +49,14 @@ class IfAddr(msgspec.Struct, frozen=True):
         return type(self.ip)(number % (1 << self.ip.max_prefixlen))
 
     def is_inside(self, block: IPv4Network | IPv6Network) -> bool:
-        """The whole subnet must be inside, not only the address."""
+        """Returns whether this address's whole subnet, and not just the address, lies within ``block``."""
         return self.prefix_length >= block.prefixlen and self.ip in block
 
     def is_in_rfc(self, rfc: int) -> bool:
         return any(map(self.is_inside, blocks_of(rfc)))
 
     def address_flags(self) -> dict[str, bool]:
-        """The flags that depend on the address."""
+        """Returns the flags that describe the IP address rather than its interface, such as ``forwardable``."""
         ip = getattr(self.ip, "ipv4_mapped", None) or self.ip
         scope = ip.packed[1] & 0xF if ip.version == 6 and ip.is_multicast else 0
         is_special = ip.is_unspecified or ip.is_loopback or ip.is_multicast or ip.is_link_local or ip == _BROADCAST
@@ -103,7 +106,10 @@ class IfAddr(msgspec.Struct, frozen=True):
         return _text(values[name.lower()])
 
     def calculated(self, operation: str, operand: str) -> IfAddr:
-        """``math``. Raises ValueError for an invalid number."""
+        """Applies the template function ``math``, which offsets or masks the address, and returns the new address.
+
+        Raises ValueError if the operand is not a valid number.
+        """
         bits, operation = self.ip.max_prefixlen, operation.lower()
         if operation == "mask":
             length = parse_uint(operand)
@@ -123,5 +129,5 @@ class IfAddr(msgspec.Struct, frozen=True):
 
 
 def _text(value: object) -> str:
-    """Go writes an IPv4-mapped address as IPv4."""
+    """Converts a value to a string. An IPv4-mapped IPv6 address is written as IPv4, as in Go."""
     return str(value.ipv4_mapped or value) if isinstance(value, IPv6Address) else str(value)

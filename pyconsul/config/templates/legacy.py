@@ -1,4 +1,7 @@
-"""What a template gave up to pyconsul 0.3.0. It is only compared with today's result, and must never change."""
+"""Evaluates address templates as pyconsul did up to 0.3.0.
+
+``expand`` compares this result with the current one to detect changes on upgrade, so the behavior must never change.
+"""
 
 from __future__ import annotations
 
@@ -34,12 +37,12 @@ Addresses = list[InterfaceAddress]
 
 
 def evaluate(text: str, network: HostNetwork) -> str | None:
-    """None if the template was refused."""
+    """Returns the result that pyconsul 0.3.0 gave for an address template, or None if it rejected the template."""
     if text.count("{{") != len(_ACTION.findall(text, 0, text.rfind("}}") + 2)):
         return None
     routed = {route.interface for route in network.default_routes()}
     try:
-        with warnings.catch_warnings(action="ignore"):  # re warns of Go's [[:digit:]]
+        with warnings.catch_warnings(action="ignore"):  # Python's `re` warns about Go patterns such as [[:digit:]].
             return _ACTION.sub(lambda found: _pipeline(found[1], network, routed), _TRIMMED.sub("", text)).strip()
     except (KeyError, ValueError, OverflowError, RecursionError, re.error):
         return None

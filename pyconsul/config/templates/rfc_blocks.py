@@ -6,7 +6,7 @@ from functools import cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
 SPECIAL_PURPOSE = 6890
-"""What templates call private."""
+"""The RFC whose address blocks count as private in templates such as ``GetPrivateIP``."""
 NOT_FORWARDABLE = 2**32 - 1
 
 _PRIVATE = "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16"

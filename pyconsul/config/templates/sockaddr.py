@@ -1,4 +1,7 @@
-"""The functions of go-sockaddr 1.0.2, with its oddities: a template must choose the address that Consul chooses."""
+"""Implements the address template functions of go-sockaddr 1.0.2, such as ``GetPrivateIP``.
+
+The library's quirks are reproduced, because a template must select the same address as in Consul.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +24,12 @@ IfAddrs = tuple[IfAddr, ...]
 Test = Callable[[IfAddr], bool]
 
 INSERTION_SORT_MAX = 12
-"""Go sorts this many by insertion. That decides the order, since addresses of different families compare as equal."""
+"""The longest list that Go sorts by insertion sort.
+
+The algorithm affects the resulting order, because addresses of different families compare as equal.
+"""
 ADDRESSES_MAX = 10_000
-"""Of a list: ``a|b`` can repeat its entries."""
+"""The maximum length of an address list. A filter with alternatives (``a|b``) can multiply a list's entries."""
 
 _INTERFACE_FLAGS = {
     "broadcast": "broadcast",
@@ -37,7 +43,7 @@ _TYPES = {"ip": (4, 6), "ipv4": (4,), "ipv6": (6,), "unix": ()}
 
 
 def evaluate(text: str, network: HostNetwork) -> str:
-    """The output of a template. Raises ConfigError."""
+    """Renders an address template with the host's interfaces. Raises ConfigError if that fails."""
     host = HostFunctions(network)
     try:
         return render(text, host.functions(), host.all)
@@ -46,7 +52,7 @@ def evaluate(text: str, network: HostNetwork) -> str:
 
 
 class HostFunctions:
-    """The functions that depend on the host."""
+    """The template functions, bound to one host's interfaces and routes."""
 
     def __init__(self, network: HostNetwork) -> None:
         self._network = network
@@ -146,7 +152,10 @@ def _is_forwardable(address: IfAddr) -> bool:
 
 
 def _select(wanted: bool, selector: str, value: str, given: IfAddrs) -> IfAddrs:
-    """``include`` and ``exclude``. Each alternative of ``a|b`` adds its own result, also when excluding."""
+    """Implements the template filters ``include`` (``wanted`` is True) and ``exclude``.
+
+    Each alternative of ``a|b`` is applied separately and adds its own results, even when excluding.
+    """
     selector = selector.lower()
     tests = _tests(selector, value)
     if len(tests) * len(given) > ADDRESSES_MAX:
@@ -176,8 +185,10 @@ def _tests(selector: str, value: str) -> list[Test]:
 
 
 def _has_flags(names: list[str]) -> Test:
-    """The interface has all the flags that concern interfaces, or the address has one of those that concern addresses.
-    ``down`` only cancels an ``up`` before it, so by itself it matches everything.
+    """Returns the predicate for the ``flags`` selector of a template.
+
+    An address matches if its interface has all the named interface flags, or if it has any of the named address flags.
+    ``down`` only cancels a preceding ``up``, so by itself it matches everything.
     """
     of_interface: set[str] | None = None
     for name in names:
@@ -220,7 +231,7 @@ def _is_in_rfc(number: int) -> Test:
 
 
 def _unique(name: str, given: IfAddrs) -> IfAddrs:
-    """Drops only repetitions that follow each other."""
+    """Implements the template filter ``unique``, which drops only consecutive duplicates of a name or address."""
     if given and name.lower() not in ("address", "name"):
         raise DecodeError(f"unsupported unique constraint {quote(name)}: choose from address, name")
     runs = groupby(given, lambda each: each.name if name.lower() == "name" else str(each))
