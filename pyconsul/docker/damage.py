@@ -11,9 +11,9 @@ from pyconsul.model.kv import KVEntry
 
 
 class RepairWrite(msgspec.Struct, frozen=True, rename="pascal"):
-    """A check-and-set write of one key, or its delete (``after`` is None).
+    """A check-and-set operation that changes one KV key's value from ``before`` to ``after``.
 
-    ``index`` 0 and ``before`` None: the key must not exist.
+    If ``after`` is None, the key is deleted. If ``index`` is 0 and ``before`` is None, the key must not exist yet.
     """
 
     key: str
@@ -23,7 +23,7 @@ class RepairWrite(msgspec.Struct, frozen=True, rename="pascal"):
     after: bytes | None
 
     def operation(self) -> dict[str, Any]:
-        """The operation as ``/v1/txn`` takes it."""
+        """Returns this write as an operation for the request body of ``/v1/txn``."""
         if self.after is None:
             return {"KV": {"Verb": "delete-cas", "Key": self.key, "Index": self.index}}
         fields = {"Verb": "cas", "Key": self.key, "Value": self.after, "Flags": self.flags, "Index": self.index}
@@ -31,9 +31,10 @@ class RepairWrite(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Damage(msgspec.Struct, frozen=True, rename="pascal"):
-    """``what`` is wrong, in a few words, and what ``harm`` it does. ``network``: the affected network's ID, or "".
+    """One inconsistency in Docker's network keys, with the transaction (``changes``) that repairs it.
 
-    The changes are one transaction.
+    ``what`` briefly describes the problem, and ``harm`` its consequences. ``network`` is the affected network's ID, or
+    "".
     """
 
     what: str

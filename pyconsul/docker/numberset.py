@@ -1,7 +1,8 @@
-"""Docker's run-length encoded bitmap (libnetwork's ``bitseq``) of allocated addresses and VXLAN IDs.
+"""Reads and edits Docker's run-length encoded bitmap (libnetwork's ``bitseq``) of allocated addresses and VXLAN IDs.
 
-It has the size and the number of free entries, 8 bytes each, and then runs of equal blocks. A run is a block of 4 bytes
-for 32 numbers, the highest bit for the lowest number, and 8 bytes for how often the block is repeated.
+The encoding begins with the size and the number of free entries, 8 bytes each, followed by runs of equal blocks. A run
+consists of a 4-byte block and an 8-byte repeat count. A block covers 32 numbers, with the highest bit for the lowest
+number.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _RUN = struct.Struct(">IQ")
 
 
 class NumberSet(msgspec.Struct, frozen=True):
-    """``runs``: (block, repeat count)."""
+    """A set of allocated numbers as a run-length encoded bitmap. ``runs`` holds (32-bit block, repeat count) pairs."""
 
     size: int
     free: int
@@ -27,7 +28,7 @@ class NumberSet(msgspec.Struct, frozen=True):
 
     @classmethod
     def decode(cls, data: bytes) -> NumberSet:
-        """Raises DecodeError."""
+        """Parses libnetwork's binary encoding of the bitmap. Raises DecodeError if the length is invalid."""
         if len(data) < _HEAD.size or (len(data) - _HEAD.size) % _RUN.size:
             raise DecodeError(f"a set of numbers cannot have {len(data)} bytes")
         size, free = _HEAD.unpack_from(data)
@@ -37,7 +38,7 @@ class NumberSet(msgspec.Struct, frozen=True):
         return _HEAD.pack(self.size, self.free) + b"".join(_RUN.pack(*run) for run in self.runs)
 
     def __iter__(self) -> Iterator[int]:
-        """The allocated numbers, in order. There may be millions: take only as many as are needed."""
+        """Yields the allocated numbers in order. There may be millions, so consume only as many as you need."""
         first = 0
         for block, count in self.runs:
             bits = [bit for bit in range(BLOCK) if block >> (BLOCK - 1 - bit) & 1]
@@ -47,7 +48,7 @@ class NumberSet(msgspec.Struct, frozen=True):
             first += BLOCK * count
 
     def without(self, numbers: Iterable[int]) -> NumberSet:
-        """The set with these numbers released. All of them must be allocated."""
+        """Returns a copy of the set with these numbers released. All of them must be allocated."""
         released: dict[int, int] = {}
         for number in numbers:
             at, bit = divmod(number, BLOCK)
@@ -67,7 +68,7 @@ class NumberSet(msgspec.Struct, frozen=True):
 
 
 def _append(runs: list[tuple[int, int]], block: int, count: int) -> None:
-    """Merges equal adjacent blocks into one run, as engines do."""
+    """Appends a run of blocks, and merges it with the previous run if the blocks are equal, as Docker does."""
     if not count:
         return
     if runs and runs[-1][0] == block:

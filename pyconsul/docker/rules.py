@@ -35,18 +35,21 @@ Subject = TypeVar("Subject", str, int)
 
 
 def find_damages(before: Scan, now: Scan) -> list[Damage]:
-    """The inconsistencies that are in both scans."""
+    """Returns the inconsistencies that are present in both scans of Docker's keys."""
     return [damage for rule in RULES for damage in rule(before, now)]
 
 
 def _persistent(find: Callable[[Scan], dict[Subject, Hashable]], before: Scan, now: Scan) -> list[Subject]:
-    """The subjects that both scans have in the same state, sorted."""
+    """Returns the suspect networks, pools or VXLAN IDs that are unchanged between two scans, in sorted order.
+
+    ``find`` maps each suspect in a scan to a version, such as its modify index, which must be equal in both scans.
+    """
     found = find(now).items()
     return sorted(subject for subject, _ in (found if now is before else found & find(before).items()))
 
 
 def half_removed(before: Scan, now: Scan) -> list[Damage]:
-    """A network whose removal stopped in the middle."""
+    """Finds the networks whose removal was interrupted."""
     damages = []
     for network in _persistent(_in_removal, before, now):
         if network in now.counts:
@@ -67,7 +70,7 @@ def _in_removal(scan: Scan) -> dict[str, Hashable]:
 
 
 def miscounted(before: Scan, now: Scan) -> list[Damage]:
-    """A network whose endpoint count does not match its endpoints."""
+    """Finds the networks whose stored endpoint count differs from their actual number of endpoints."""
     damages = []
     for network in _persistent(_differently_counted, before, now):
         stored, counted = len(now.endpoints.get(network, ())), now.count(network)
@@ -101,7 +104,7 @@ def _differently_counted(scan: Scan) -> dict[str, Hashable]:
 
 
 def orphaned_keys(before: Scan, now: Scan) -> list[Damage]:
-    """Orphaned keys of deleted networks."""
+    """Finds the keys that deleted networks have left behind."""
     entries = [entry for network in _persistent(_orphaned, before, now) for entry in now.keys_of(network)]
     harm = "Engines neither need nor remove them."
     return [
@@ -116,7 +119,7 @@ def _orphaned(scan: Scan) -> dict[str, Hashable]:
 
 
 def unused_pools(before: Scan, now: Scan) -> list[Damage]:
-    """Address pools without a network."""
+    """Finds the address pools that no network uses."""
     unused = _persistent(_pools_without_network, before, now)[: CHANGES_MAX - 1]
     if not unused:
         return []
@@ -142,7 +145,10 @@ def _without(pools: Pools, unused: list[str]) -> Pools:
 
 
 def _pools_without_network(scan: Scan) -> dict[str, Hashable]:
-    """A pool's state is the index of its address bitmap; sub-pools have none, so theirs is that of the pool list."""
+    """Maps each unused address pool to a modify index, which shows whether the pool changes between scans.
+
+    The index is that of the pool's address bitmap. A sub-pool has no bitmap, so it gets the index of the list of pools.
+    """
     used: set[str] = set()
     try:
         known = scan.pools().subnets.keys() | scan.addresses.keys()
@@ -157,7 +163,7 @@ def _pools_without_network(scan: Scan) -> dict[str, Hashable]:
 
 
 def unused_vxlan_ids(before: Scan, now: Scan) -> list[Damage]:
-    """VXLAN IDs that are allocated, but not used by any network."""
+    """Finds the VXLAN IDs that are allocated, but not used by any network."""
     unused = _persistent(_vxlan_ids_without_network, before, now)
     if not unused or now.vxlan_ids is None:
         return []
@@ -169,7 +175,11 @@ def unused_vxlan_ids(before: Scan, now: Scan) -> list[Damage]:
 
 
 def _vxlan_ids_without_network(scan: Scan) -> dict[int, Hashable]:
-    """The state covers all networks, because an ID is allocated before it is stored in its network."""
+    """Maps each allocated but unused VXLAN ID to the modify indexes that must not change between scans.
+
+    The indexes cover the overlay records of all networks, because Docker allocates an ID before storing it in a
+    network.
+    """
     if scan.vxlan_ids is None:
         return {}
     used: set[int] = set()

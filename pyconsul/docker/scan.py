@@ -24,7 +24,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.model.kv import KVEntry
 
 NETWORK_KEYS = "network/v1.0/"
-"""Follows ``docker/`` and the prefix that the engines are configured with."""
+"""The last part of the prefix of Docker's network keys, after the engines' configured prefix and ``docker/``."""
 
 
 class _Entry(msgspec.Struct, rename="pascal"):
@@ -47,10 +47,12 @@ def decode_entries(body: bytes) -> list[KVEntry]:
 
 
 class Scan:
-    """``root`` ends with NETWORK_KEYS; keys outside it are ignored.
+    """A snapshot of Docker's network keys, grouped by record type.
 
-    By network ID: the network's key, Docker's endpoint count, the overlay driver's record, the endpoints. By pool ID:
-    its allocated addresses.
+    ``root`` is the keys' prefix, which ends with NETWORK_KEYS. Keys outside it are ignored.
+
+    ``networks``, ``counts`` (Docker's endpoint counts), ``overlays`` (the overlay driver's records) and ``endpoints``
+    are indexed by network ID. ``addresses`` holds the bitmaps of allocated addresses, by pool ID.
     """
 
     def __init__(self, root: str, entries: Iterable[KVEntry]) -> None:
@@ -86,12 +88,12 @@ class Scan:
                 self.vxlan_ids = entry
 
     def keys_of(self, network: str) -> list[KVEntry]:
-        """All keys that belong to this network alone."""
+        """Returns the KV entries that belong exclusively to this network."""
         own = [keys[network] for keys in (self.networks, self.counts, self.overlays) if network in keys]
         return own + self.endpoints.get(network, [])
 
     def network(self, network: str) -> DockerNetwork | None:
-        """None if its value cannot be decoded."""
+        """Returns the decoded record of the network with this ID, or None if it cannot be decoded."""
         if network not in self._decoded:
             try:
                 self._decoded[network] = decode(self.networks[network].value, DockerNetwork)
@@ -100,7 +102,7 @@ class Scan:
         return self._decoded[network]
 
     def count(self, network: str) -> int | None:
-        """Docker's endpoint count; None if it is missing or cannot be decoded."""
+        """Returns the endpoint count that Docker has stored for a network, or None if it is missing or malformed."""
         if network not in self.counts:
             return None
         try:
@@ -110,5 +112,5 @@ class Scan:
         return found.count
 
     def pools(self) -> Pools:
-        """Raises DecodeError."""
+        """Returns Docker's record of the address pools in use. Raises DecodeError if it is malformed."""
         return Pools() if self.pools_entry is None else decode(self.pools_entry.value, Pools)
