@@ -1,4 +1,7 @@
-"""The overlay networks' state in the KV store, through the HTTP API of the local agent, which may be Consul's."""
+"""Reads and writes the overlay networks' state in the KV store.
+
+All access goes through the HTTP API of the local agent, so the plugin works with a Consul agent too.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +27,9 @@ from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 TIMEOUT_SECONDS = 3.0
-"""Per request."""
+"""The timeout of one HTTP request to the agent, other than a blocking query."""
 RETRY_DEADLINE_SECONDS = 5.0
-"""No retry starts later than this, because users of ``docker`` are waiting."""
+"""How long after the first attempt a retry may still start. It is short, because a ``docker`` command is waiting."""
 RETRY = RetryPolicy(0.2)
 WAIT_SECONDS = 300
 SESSION_TTL_SECONDS = 30
@@ -35,14 +38,17 @@ logger = logging.getLogger("docker-network")
 
 
 class AgentStore:
-    """Raises RetryError when the agent is unreachable or has no leader, CallerError when it denies a request.
+    """The plugin's client for the local agent's KV and session API.
 
-    ACL filtering hides keys silently, which must not look as if all networks and hosts were gone. So a result without
-    this host's own key raises RetryError, and ``acquire_host`` must be called first. ``host``: its name.
+    Methods raise RetryError when the agent is unreachable or has no leader, and CallerError when it denies a request.
+
+    ``host`` is this host's node name. ACL filtering hides keys silently, which must not look as if all networks and
+    hosts were gone. So a read that lacks this host's own key raises RetryError, and ``acquire_host`` must be called
+    first.
     """
 
     def __init__(self, settings: Settings, clock: Clock, read_token: Callable[[], str] = str) -> None:
-        """Must be called in the event loop."""
+        """Sets up the HTTP transport. Must be called in the running event loop."""
         self._clock = clock
         self._address = f"{settings.scheme}://{settings.authority}{settings.prefix}"
         self._transport = LoopTransport(settings)
@@ -51,7 +57,10 @@ class AgentStore:
         self.host = ""
 
     async def reload_token(self) -> None:
-        """The token stays while its file is empty or missing, as during its replacement."""
+        """Reads the ACL token again, and switches to a new connection if the token has changed.
+
+        The current token is kept if the token file is empty or missing, as it may be while it is being replaced.
+        """
         try:
             token = await asyncio.to_thread(self._read_token)
         except SettingsError as error:
@@ -67,7 +76,7 @@ class AgentStore:
         await self._transport.close()
 
     async def read(self) -> View:
-        """A consistent read. Retries for a while, to outlast an election."""
+        """Fetches all overlay state with a consistent read. Retries for a few seconds, to outlast a leader election."""
         deadline = self._clock.monotonic() + RETRY_DEADLINE_SECONDS
         while True:
             try:
@@ -78,13 +87,17 @@ class AgentStore:
             await asyncio.sleep(RETRY.delay())
 
     async def wait(self, index: int) -> tuple[View, int]:
-        """A blocking query: returns after a change since ``index``, or on timeout."""
+        """Runs a blocking query for changes after ``index``, and returns the overlay state and its new index.
+
+        The query also returns when its wait time expires without a change.
+        """
         while True:
             transport = self._transport
             try:
                 return await self._read([("index", str(index)), ("wait", f"{WAIT_SECONDS}s")], WAIT_SECONDS * 1.1)
             except RetryError:
-                if transport is self._transport:  # else a new token has closed the connection
+                # If the transport was replaced, `reload_token` has closed the connection, so just repeat the query.
+                if transport is self._transport:
                     raise
 
     async def _read(self, query: Query, timeout_seconds: float) -> tuple[View, int]:
@@ -97,7 +110,11 @@ class AgentStore:
         return view, response.index
 
     async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
-        """Retries for a while. If an attempt's outcome is unknown, a conflict on the next one is checked by a read."""
+        """Applies a check-and-set transaction, and returns False if it conflicts with another write.
+
+        Temporary errors are retried for a few seconds. A conflict on a retry may mean that an earlier attempt
+        succeeded, so in that case a read decides the result.
+        """
         body = msgspec.json.encode([change.operation() for change in transaction])
         deadline = self._clock.monotonic() + RETRY_DEADLINE_SECONDS
         is_first = True
@@ -116,24 +133,24 @@ class AgentStore:
             await asyncio.sleep(RETRY.delay())
 
     async def self_info(self) -> tuple[str, str]:
-        """Name and address of the agent's node."""
+        """Returns the agent's node name and advertised address."""
         info = await self._json("GET", "/v1/agent/self")
         return str(info["Config"]["NodeName"]), str(info["Member"]["Addr"])
 
     async def create_session(self) -> str:
-        """The session's keys are released as soon as the host dies."""
+        """Creates the plugin's session, and returns its ID. The session releases its keys when the host dies."""
         wanted = {"Name": "docker-network", "TTL": f"{SESSION_TTL_SECONDS}s", "LockDelay": "0s", "Behavior": "release"}
         return str((await self._json("PUT", "/v1/session/create", msgspec.json.encode(wanted)))["ID"])
 
     async def renew_session(self, session: str) -> bool:
-        """False if the session no longer exists."""
+        """Renews a session's TTL. Returns False if the session no longer exists."""
         response = await self._request("PUT", f"/v1/session/renew/{session}")
         if response.status not in (200, 404):
             raise _error(response)
         return response.status == 200
 
     async def read_host(self) -> tuple[Host | None, str]:
-        """This host's stored record, and the session that holds its key."""
+        """Returns this host's stored record (None if missing or corrupt), and the session that holds its key."""
         response = await self._request("GET", f"/v1/kv/{HOSTS}{self.host}")
         if response.status not in (200, 404):
             raise _error(response)
@@ -142,11 +159,11 @@ class AgentStore:
         entry = decode_entries(response.body)[0]
         try:
             return msgspec.json.decode(entry.value, type=Host), entry.session
-        except msgspec.MsgspecError:  # it is written anew
+        except msgspec.MsgspecError:  # A corrupt record counts as missing, so that the caller overwrites it.
             return None, entry.session
 
     async def acquire_host(self, host: bytes, session: str) -> bool:
-        """False if another session holds this host's key."""
+        """Writes this host's record and locks its key with the session. Returns False if another session holds it."""
         return bool(await self._json("PUT", f"/v1/kv/{HOSTS}{self.host}", host, [("acquire", session)]))
 
     async def _json(self, method: str, path: str, body: bytes = b"", query: Query = ()) -> Any:

@@ -1,6 +1,7 @@
-"""Gratuitous ARP and unsolicited neighbour advertisements for a container's address.
+"""Builds gratuitous ARP packets and unsolicited neighbour advertisements for a container's address.
 
-Other hosts may have learned an earlier location of it, and containers an earlier MAC address.
+These refresh stale caches: other hosts may still send the address's traffic to its previous host, and containers may
+have cached its previous MAC address.
 """
 
 from __future__ import annotations
@@ -12,24 +13,24 @@ ARP, IPV6 = 0x0806, 0x86DD
 ICMP6 = 58
 ADVERTISEMENT = 136
 OVERRIDE = 0x20000000
-"""Flag: replace the cached entry."""
+"""The neighbour advertisement's Override flag, which makes receivers replace their cached entry."""
 ALL_NODES = IPv6Address("ff02::1").packed
 
 
 def announcement(address: str, mac: str) -> bytes:
-    """A broadcast or multicast Ethernet frame."""
+    """Builds a broadcast or multicast Ethernet frame which announces that ``address`` has this MAC address."""
     source, parsed = bytes.fromhex(mac.replace(":", "")), ip_address(address)
     return _for_ipv4(parsed, source) if isinstance(parsed, IPv4Address) else _for_ipv6(parsed, source)
 
 
 def _for_ipv4(address: IPv4Address, source: bytes) -> bytes:
-    """An ARP announcement (RFC 5227)."""
+    """Builds an ARP announcement (RFC 5227)."""
     head = struct.pack(">6s6sHHHBBH", b"\xff" * 6, source, ARP, 1, 0x0800, 6, 4, 1)
     return head + source + address.packed + bytes(6) + address.packed
 
 
 def _for_ipv6(address: IPv6Address, source: bytes) -> bytes:
-    """An unsolicited neighbour advertisement (RFC 4861)."""
+    """Builds an unsolicited neighbour advertisement (RFC 4861)."""
     body = struct.pack(">I16sBB6s", OVERRIDE, address.packed, 2, 1, source)
     ends = address.packed + ALL_NODES
     size = len(body) + 4
@@ -45,7 +46,7 @@ def _for_ipv6(address: IPv6Address, source: bytes) -> bytes:
 
 
 def checksum(data: bytes) -> int:
-    """The checksum of an even number of bytes (RFC 1071)."""
+    """Computes the Internet checksum (RFC 1071) of an even number of bytes."""
     total = sum(struct.unpack(f">{len(data) // 2}H", data))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)

@@ -16,11 +16,13 @@ from pyconsul.system.clock import SystemClock
 
 
 async def clean_up_host(engine_socket: str, plugin_socket: Path, data_dir: Path) -> None:
-    """The plugin must have stopped. A stub answers the engine's calls, because it would wait for a minute otherwise.
+    """Removes the overlay networks from this host's Docker Engine and kernel. The plugin must be stopped first.
 
-    The engine removes a network whatever the driver replies.
+    A stub plugin rejects the engine's driver calls meanwhile, since the engine would wait for a minute if nothing
+    answered. The engine removes a network whatever the driver replies.
     """
-    logging.getLogger("docker-network").setLevel(logging.ERROR)  # the stub rejects every call
+    # The stub plugin rejects every driver call, and would log a warning for each.
+    logging.getLogger("docker-network").setLevel(logging.ERROR)
     known = KnownNetworks(data_dir)
     engine = DockerEngine(engine_socket, known)
     plugin = Plugin(plugin_socket, lambda: None, Findings(SystemClock()))

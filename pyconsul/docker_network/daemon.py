@@ -1,4 +1,7 @@
-"""The plugin's process: serves the engine, and reconciles engine, KV store and kernel until it is signalled."""
+"""The network plugin's main process.
+
+It answers Docker's driver calls, and keeps the Docker Engine, the KV store and the kernel's devices in sync.
+"""
 
 from __future__ import annotations
 
@@ -46,32 +49,46 @@ from pyconsul.system.retry import RetryPolicy
 
 REGISTER_SECONDS = SESSION_TTL_SECONDS / 6
 CHECK_SECONDS = 5.0
-"""The interval of the checks of paths and conflicts. What two in a row find is reported."""
+"""The interval between checks for broken network paths and for conflicts.
+
+A problem must be found twice in a row to be reported.
+"""
 SAVE_SECONDS = 1.0
-"""The state is saved at most this often, and at the end."""
+"""The minimum interval between saves of the plugin's state to disk. The state is also saved at shutdown."""
 KEY_SECONDS = 24 * 3600.0
 """The rotation interval of this host's WireGuard key."""
 START_SECONDS = 120.0
-"""How long the engine's start may wait for the store. Its containers need it, and the engine does not retry. After a
-power cut, the other servers may boot later than this host. The unit's ``TimeoutStartSec`` must be longer.
+"""How long the plugin waits for the KV store before it tells systemd that it is ready, which lets Docker start.
+
+Starting containers need the store, and Docker does not retry them. After a power cut, the other servers may boot later
+than this host. The unit's ``TimeoutStartSec`` must be longer than this.
 """
 RECONCILE_SECONDS = 60.0
 """The interval of a full reconciliation, which catches missed events."""
 RETRY = RetryPolicy(1.0, RECONCILE_SECONDS)
 PAUSE = RetryPolicy(0.02, 1.0)
-"""After a failed reconciliation. It may have raced with a user, or the engine may keep rejecting the same request."""
+"""The backoff after a failed reconciliation.
+
+The failure may be a race with a user's command, or Docker may keep rejecting the same request.
+"""
 UNUSED_SECONDS = 120.0
-"""Longer than an engine takes from requesting an address until its container has it."""
+"""How long an allocated address may stay unused before it counts as leaked.
+
+This must exceed the time from Docker's request for an address until the container has it.
+"""
 
 logger = logging.getLogger("docker-network")
 
 
 @dataclass(frozen=True)
 class Options:
-    """``agent``: its address and credentials. ``pool``: the default address pool, for networks without a subnet.
+    """The settings of the plugin's process.
 
-    ``encrypts``: encrypt all networks created here. ``resolves``: forward other DNS questions to the host's resolver.
-    ``read_token``: returns the current token, whose file may have been replaced.
+    - ``agent`` has the local agent's address and credentials.
+    - ``pool`` is the default address pool, for networks that are created without a subnet.
+    - ``encrypts`` makes encryption the default for networks that are created on this host.
+    - ``resolves`` forwards DNS queries that name no container to the host's resolver.
+    - ``read_token`` returns the current ACL token, whose file may have been replaced.
     """
 
     agent: Settings
@@ -85,8 +102,10 @@ class Options:
 
 
 class Daemon:
+    """The running plugin, which wires its components together and owns their background tasks."""
+
     def __init__(self, options: Options) -> None:
-        """Must be called in the event loop."""
+        """Creates the components and loads the saved state. Must be called in the running event loop."""
         clock, random = SystemClock(), system_random()
         self._options = options
         self._findings = Findings(clock)
@@ -120,7 +139,7 @@ class Daemon:
 
     async def run(self) -> None:
         """Runs until SIGTERM or SIGINT. Traffic between containers does not depend on this process."""
-        raise_limit()  # each unanswered DNS question holds a descriptor for seconds
+        raise_limit()  # Each unanswered DNS query holds a file descriptor for seconds, so many may be needed.
         stop = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -163,7 +182,11 @@ class Daemon:
             raise errors.exceptions[0] from None
 
     async def _learn_priorities(self) -> None:
-        """Lookups need them also while no store lets a reconciliation begin. That reports the engine's errors."""
+        """Loads the containers' ``gw-priority`` values from the Docker Engine at startup.
+
+        DNS lookups need these values even while the KV store is down and no reconciliation can load them. Errors are
+        ignored here, since reconciliation reports them.
+        """
         with suppress(PyconsulError):
             await self._engine.networks(View(()))
 
@@ -180,7 +203,11 @@ class Daemon:
                 self._data_plane.changed.set()
 
     def _correct_old_views(self) -> None:
-        """A host without a session cannot read the store, so it may take this host's containers for earlier ones."""
+        """Tells the reachable hosts that have no session which containers currently hold this host's addresses.
+
+        Such a host cannot read the KV store, so it might resolve a former container's name to an address that was
+        reused.
+        """
         view, pinger = self._directory.view, self._data_plane.pinger
         addresses = [
             host.address for name, host in view.hosts.items() if not view.sessions[name] and view.is_current(name)
@@ -205,25 +232,30 @@ class Daemon:
             except PyconsulError as error:
                 self._findings.problem("Cannot register this host", error)
                 if self._registration.is_rival_alive:
-                    self._systemd.ready()  # the engine would wait in vain
+                    self._systemd.ready()  # Let Docker start, since waiting will not resolve this error.
             await _wait(self._data_plane.changed, REGISTER_SECONDS if self._published else RETRY.delay())
 
     async def _identify(self) -> None:
-        """Follows the agent's address. A new name alone would cut the running containers off from their records."""
+        """Fetches this host's node name and address from the agent, and starts the data plane at that address.
+
+        Once the host is registered, a new name is adopted only together with a new address. A rename alone would
+        separate the running containers from their records, which are stored under the old name.
+        """
         await self._store.reload_token()
         name, address = await self._store.self_info()
         if ":" in address:
             raise ConfigError(f"hosts reach each other by IPv4 here, but the agent of {name} has the address {address}")
         if address != self._controller.address or not self._registration.is_owner:
             if not await self._data_plane.segments.is_local(address):
-                self._systemd.ready()  # the engine would wait in vain
+                self._systemd.ready()  # Let Docker start, since waiting will not resolve this error.
                 raise RetryError(
                     f"no interface of this host has the address {address} of the agent {name}. Each host needs an "
                     "agent of its own, with a local address: start one here, and give the plugin its -http-addr"
                 )
             self._store.host = self._controller.host = self._data_plane.pinger.name = name
             self._controller.address = address
-            if own := self._directory.view.hosts.get(name):  # until a reconciliation has found them again
+            # Keep publishing the stored `kept_subnets` until a reconciliation has computed them again.
+            if own := self._directory.view.hosts.get(name):
                 self._controller.kept_subnets = own.kept_subnets
         try:
             await self._data_plane.start(address)
@@ -241,7 +273,10 @@ class Daemon:
         return Host(controller.address, key, reaches, FORMAT, self._broken_paths, controller.kept_subnets, conflicts)
 
     async def _check(self) -> None:
-        """Large probes only inform: a path that loses them still carries small packets."""
+        """Periodically probes the paths to other hosts, and reports the broken paths and conflicts that persist.
+
+        The loss of large probes is only reported and changes nothing, since such a path still carries small packets.
+        """
         paths_before: set[BrokenPath] = set()
         conflicts_before: set[str] = set()
         while True:
@@ -257,12 +292,13 @@ class Daemon:
             self._broken_paths, paths_before = sorted(paths & paths_before), paths
 
     async def _renew_key(self) -> None:
-        """Rotates the key daily, and on SIGHUP."""
+        """Rotates this host's WireGuard key daily, and on SIGHUP."""
         while True:
             await _wait(self._wants_new_key, KEY_SECONDS)
             self._wants_new_key.clear()
             try:
-                await self._store.read()  # without the store, peers could not learn the new key
+                # Check that the KV store is reachable, because the other hosts learn the new key from it.
+                await self._store.read()
                 await self._data_plane.renew_key()
             except PyconsulError as error:
                 logger.warning("The key for encrypted networks stays", extra=pairs(error=error))
@@ -318,7 +354,7 @@ class Daemon:
                 await self._controller.reconcile()
                 self._findings.clear("Cannot reconcile this host's networks")
                 failures = 0
-            except EngineUnreachableError:  # _follow_engine notices its return
+            except EngineUnreachableError:  # `_follow_engine` triggers a reconciliation when Docker is back.
                 self._findings.clear("Cannot reconcile this host's networks")
             except PyconsulError as error:
                 self._findings.problem("Cannot reconcile this host's networks", error)

@@ -1,4 +1,4 @@
-"""The data plane of the overlay networks on this host: their segments, their encryption and their name servers."""
+"""Manages what carries overlay traffic on this host: the VXLAN segments, WireGuard encryption and the DNS servers."""
 
 from __future__ import annotations
 
@@ -17,31 +17,37 @@ from pyconsul.system.log import pairs
 
 ATTEMPTS = 12
 ATTEMPT_SECONDS = 0.25
-"""Of the pings that decide whether a host is gone."""
+"""The wait after each of the ``ATTEMPTS`` pings with which ``answers_now`` decides whether a host is gone."""
 
 logger = logging.getLogger("docker-network")
 
 
 class DataPlane:
-    """Raises LinkError."""
+    """The kernel devices, encryption and DNS servers of this host's overlay networks.
+
+    Methods raise LinkError if the kernel rejects an operation.
+    """
 
     def __init__(self, segments: Segments, names: NameServers, pinger: Pinger) -> None:
         self.segments = segments
         self.pinger = pinger
         self._names = names
         self._peers: dict[str, str] | None = None
-        """The other hosts with their keys. None until read from the store; the segments keep their peers meanwhile."""
+        """The other hosts' public keys, by address.
+
+        Until the store is read, it is None, and existing tunnels keep their peers.
+        """
         self._started_at = ""
         self._mtu = 0
         self.own_addresses: set[str] = set()
         """The VXLAN endpoints that this machine has had since it booted, as far as known."""
         self.key = ""
-        """This host's public WireGuard key. "": there are no encrypted networks."""
+        """This host's public WireGuard key, or "" if there are no encrypted networks."""
         self.changed = asyncio.Event()
-        """Set when there is news for the other hosts, such as a new key."""
+        """An event that is set when this host's record needs to be published again, for example with a new key."""
 
     async def resume(self) -> None:
-        """Starts at the address that the previous process had, if there was one since the machine booted."""
+        """Starts the data plane at the host address of the plugin's previous process, if one has run since boot."""
 
         async def start() -> None:
             if address := await self.segments.former_address():
@@ -50,7 +56,10 @@ class DataPlane:
         await self._try(start())
 
     async def start(self, address: str) -> None:
-        """Starts pinging, and restores the encryption of existing networks. Moves them if the address has changed."""
+        """Sets up the pings between hosts at this host address, and restores the encryption of existing networks.
+
+        If the address has changed, the networks' tunnels are moved to it.
+        """
         if address == self._started_at:
             return
         self.own_addresses.add(address)
@@ -65,14 +74,14 @@ class DataPlane:
         self._started_at = address
 
     async def _try(self, step: Awaitable[None]) -> None:
-        """Only logs a failure: ``make`` repairs the network when a container needs it."""
+        """Awaits a setup step, and only logs a failure: ``make`` repairs a network when a container needs it."""
         try:
             await step
         except LinkError as error:
             logger.warning("A network does not work", extra=pairs(error=error))
 
     async def set_peers(self, peers: dict[str, str]) -> None:
-        """The addresses of the other hosts, with their keys."""
+        """Updates the VXLAN and WireGuard peers. ``peers`` maps the other hosts' addresses to their public keys."""
         if peers != self._peers:
             self._peers = peers
             await self.segments.set_peers(peers)
@@ -80,7 +89,7 @@ class DataPlane:
                 await self._encrypt()
 
     async def make(self, network: Network) -> int:
-        """Returns the MTU for new containers."""
+        """Creates or repairs a network's kernel devices and DNS server, and returns the MTU for new containers."""
         is_encrypted = options.is_encrypted(network)
         if is_encrypted:
             await self._encrypt()
@@ -105,7 +114,10 @@ class DataPlane:
         await self.segments.remove(vni)
 
     async def answers_now(self, address: str) -> bool:
-        """Whether a plugin at this address answers, unless with another name than this host's. It may take seconds."""
+        """Pings an address, and returns whether a live plugin there may be using this host's node name.
+
+        A plugin that reports a different name does not count, but one that reports no name does. This may take seconds.
+        """
         for _ in range(ATTEMPTS):
             self.pinger.ask_name(address)
             self.pinger.ping([address])
@@ -115,7 +127,10 @@ class DataPlane:
         return False
 
     async def broken_paths(self, networks: Iterable[Network]) -> set[BrokenPath]:
-        """Probes the hosts that answer pings, with the largest packets of each network; or of a new one, if none."""
+        """Returns the paths to other hosts that answer pings, but lose the largest packets of one of the networks.
+
+        If there are no networks, the probes have the size that a new network would use.
+        """
         peers = {address: key for address, key in (self._peers or {}).items() if self.pinger.answers(address)}
         if not peers or not self._started_at:
             return set()
@@ -126,14 +141,17 @@ class DataPlane:
         kinds = {(options.is_encrypted(one), min(mtu, options.path_mtu(one))) for one in networks} or {(False, mtu)}
         broken = await self._probe(peers, {size for is_encrypted, size in kinds if not is_encrypted}, False)
         if not self.key and any(is_encrypted for is_encrypted, _ in kinds) and await self.segments.encrypts():
-            await self._encrypt()  # it has failed at the start
+            await self._encrypt()  # Retry the WireGuard setup, which failed at startup.
         if self.key:
             with_keys = [address for address, key in peers.items() if key]
             broken |= await self._probe(with_keys, {size for is_encrypted, size in kinds if is_encrypted}, True)
         return broken
 
     async def _probe(self, addresses: Iterable[str], sizes: set[int], is_encrypted: bool) -> set[BrokenPath]:
-        """For each host, the smallest size that fails. A plain path that loses even small packets is for the pings."""
+        """Probes hosts with packets of these sizes, and returns the smallest lost size for each host that loses any.
+
+        An unencrypted path that loses even small packets is left out, because the regular pings detect that.
+        """
         if not sizes:
             return set()
         overhead = options.WIREGUARD_OVERHEAD if is_encrypted else options.VXLAN_OVERHEAD

@@ -1,5 +1,7 @@
-"""Finds what ``status`` says about this host's containers: which could not start, which cannot resolve all names, and
-which Compose networks ignore a changed declaration.
+"""Diagnoses this host's containers for ``pyconsul docker-network status``.
+
+It finds containers that could not start or cannot resolve all names, and Compose networks that would ignore a changed
+declaration.
 """
 
 from __future__ import annotations
@@ -35,13 +37,13 @@ LIMITS = {
     "link": "The alias of a --link to a container of another host does not resolve; a --network-alias would",
     "replica": "A name that containers share with those of other hosts resolves here only to the local ones",
 }
-"""Docker's embedded DNS answers these lookups itself, or sends them elsewhere."""
+"""Notes on the lookups that never reach the plugin, because Docker's embedded DNS answers or forwards them itself."""
 
 Inspected = dict[str, Any]
 
 
 async def diagnose_containers(engine_socket: str, view: View) -> Report:
-    """Raises EngineError."""
+    """Inspects the containers that use overlay networks, and returns their problems. Raises EngineError."""
     engine = EngineApi(engine_socket, may_activate=False)
     try:
         networks = await engine.request("GET", "/networks")
@@ -61,10 +63,11 @@ async def diagnose_containers(engine_socket: str, view: View) -> Report:
 
 
 def diagnose(containers: list[Inspected], view: View, ids: dict[str, str], hashed: Collection[str] = ()) -> Report:
-    """The problems and notes about this host's ``containers``, and about their networks.
+    """Returns the problems and notes about this host's ``containers`` and their networks.
 
-    A failed start in a shared network is a problem if Docker should keep the container running. Otherwise its user has
-    seen it. ``ids`` are the IDs of the engine's networks, by name. ``hashed`` names those with the label CONFIG_HASH.
+    A failed start in a shared network is a problem if the container has a restart policy. Otherwise it is only a note,
+    since the user has seen the error. ``ids`` maps the names of the engine's networks to their IDs. ``hashed`` names
+    the networks with the label CONFIG_HASH.
     """
     report = Report()
     own = {container["Id"][:12] for container in containers}
@@ -106,9 +109,9 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str], hashe
 
 
 def _compose_notes(view: View, remote: dict[str, set[str]], hashed: Collection[str]) -> Iterator[str]:
-    """Names the Compose networks with containers for which ``up`` on this host would not apply a changed declaration.
+    """Yields notes on the Compose networks in use whose settings ``docker compose up`` would not change on this host.
 
-    ``remote``: the names of other hosts' containers, by network.
+    ``remote`` holds the names of other hosts' containers, by network.
     """
     in_use = sorted(one.name for one in view.all.networks if is_from_compose(one) and view.addresses(one.vni))
     if used_elsewhere := [name for name in in_use if remote[name]]:
@@ -121,7 +124,10 @@ def _compose_notes(view: View, remote: dict[str, set[str]], hashed: Collection[s
 
 
 def _lost_by_service(container: Inspected, view: View) -> str:
-    """What the container of a Compose service lacks: its network, or its service name in one. "" if neither."""
+    """Describes what a Compose service's container has lost: its network, or its service alias in a network.
+
+    Returns "" if it has lost neither.
+    """
     labels = container.get("Config", {}).get("Labels") or {}
     if labels.get(COMPOSE_ONE_OFF) != "False":
         return ""
@@ -137,19 +143,21 @@ def _lost_by_service(container: Inspected, view: View) -> str:
 
 
 def _has_lost_network(container: Inspected, view: View) -> bool:
-    """Whether the container was created in a Compose network, but is not connected to that any more."""
+    """Returns whether the container is disconnected from the Compose network that it was created in."""
     network = view.named(container["HostConfig"].get("NetworkMode"))
     return network is not None and is_from_compose(network) and network.name not in _endpoints(container)
 
 
 def _endpoints(container: Inspected) -> dict[str, Inspected]:
-    """By the name of the network, or by its ID before the container's first start."""
+    """Returns a container's endpoints, keyed by network name, or by network ID before the container's first start."""
     return dict((container.get("NetworkSettings") or {}).get("Networks") or {})
 
 
 def _hidden_names(container: Inspected, view: View, own: set[str]) -> Iterator[tuple[str, str, str]]:
-    """Docker answers from this host's containers, ``own``, without asking the plugin. Yields each name for which it
-    so passes over the first network that has it, with that network and the one that answers.
+    """Yields (name, expected network, actual network) for each name that this container resolves in the wrong network.
+
+    Docker's embedded DNS answers from this host's containers (``own``) without asking the plugin. So a local container
+    shadows a remote one with the same name, even if the remote one's network comes first in the lookup order.
     """
     joined = _endpoints(container)
     networks = filter(None, map(view.named, joined))
@@ -179,7 +187,10 @@ def _remedy(container: Inspected, ids: dict[str, str]) -> str:
 
 
 def _limits(container: Inspected, remote: dict[str, set[str]]) -> set[str]:
-    """``remote``: the names of other hosts' containers, by network."""
+    """Returns the DNS limitations that affect this container, as keys of ``LIMITS``.
+
+    ``remote`` holds the names of other hosts' containers, by network.
+    """
     limits = set()
     servers = container["HostConfig"].get("Dns") or [ADDRESS]
     if servers[0] != ADDRESS:
@@ -197,8 +208,11 @@ def _limits(container: Inspected, remote: dict[str, set[str]]) -> set[str]:
 
 
 def _resolv_conf(container: Inspected) -> str:
-    """It has the options of the host and of daemon.json, too."""
+    """Returns a container's resolv.conf, which includes the DNS options inherited from the host and daemon.json.
+
+    If the file is unreadable, the result has only the container's own options.
+    """
     try:
         return Path(container["ResolvConfPath"]).read_text("utf-8", "replace")
-    except OSError:  # without root, or the container has just ended
+    except OSError:  # Reading the file fails without root, or if the container has just ended.
         return " ".join(["options", *(container["HostConfig"].get("DnsOptions") or ())])

@@ -16,7 +16,7 @@ from pyconsul.system.clock import SystemClock
 
 WAIT_SECONDS = 2.0
 NO_QUESTION = bytes(wire.HEADER_BYTES)
-"""An empty message, which is rejected at once."""
+"""A DNS message without a question. It serves as a probe, because the server rejects it at once."""
 OUTSIDE = {"macvlan", "ipvlan"}
 """Drivers whose containers cannot reach their host."""
 SILENT_ENGINES = (((23, 0, 11), (24, 0, 0)), ((25, 0, 5), (26, 1, 0)))
@@ -24,8 +24,10 @@ SILENT_ENGINES = (((23, 0, 11), (24, 0, 0)), ((25, 0, 5), (26, 1, 0)))
 
 
 class Sandbox(NamedTuple):
-    """A container's namespace, by one of its processes. ``drivers``: of its networks, by name. ``is_internal``: all of
-    them are.
+    """A container's network namespace, identified by the PID of one of its processes.
+
+    ``drivers`` maps the names of the container's networks to their drivers. ``is_internal`` says whether all of these
+    networks are internal.
     """
 
     process: int
@@ -34,7 +36,10 @@ class Sandbox(NamedTuple):
 
 
 async def list_sandboxes(engine_socket: str) -> tuple[list[Sandbox], str]:
-    """One sandbox for each set of networks of a running container, and the engine's version. Raises EngineError."""
+    """Returns the container namespaces to probe, and the Docker Engine's version. Raises EngineError.
+
+    One running container is chosen for each distinct combination of networks.
+    """
     engine = EngineApi(engine_socket, may_activate=False)
     try:
         networks = {network["Name"]: network for network in await engine.request("GET", "/networks")}
@@ -55,7 +60,10 @@ async def list_sandboxes(engine_socket: str) -> tuple[list[Sandbox], str]:
 
 
 def find_dns_problems(sandboxes: Sequence[Sandbox], engine: str) -> list[str]:
-    """Messages with remedies. ``engine``: its version. Takes seconds if something is wrong. Raises LinkError."""
+    """Probes the plugin's DNS server from each container namespace, and returns the problems with their remedies.
+
+    ``engine`` is the Docker Engine's version. The call takes seconds if something is wrong. Raises LinkError.
+    """
     problems = []
     timed_out = _timed_out(sandboxes)
     blocked = {name for sandbox in timed_out for name in sandbox.drivers if not OUTSIDE & {*sandbox.drivers.values()}}
@@ -82,7 +90,10 @@ def find_dns_problems(sandboxes: Sequence[Sandbox], engine: str) -> list[str]:
 
 
 def _timed_out(sandboxes: Sequence[Sandbox]) -> list[Sandbox]:
-    """The sandboxes whose probe times out. A refusal or a missing route fails at once, and is no problem."""
+    """Sends a DNS probe from each container namespace, and returns the namespaces in which it times out.
+
+    A refused connection or a missing route is not a problem, because such a lookup fails at once.
+    """
     silent = []
     end = SystemClock.monotonic() + WAIT_SECONDS
     with ExitStack() as stack:

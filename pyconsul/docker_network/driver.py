@@ -1,7 +1,7 @@
-"""The calls of libnetwork's remote network driver and IPAM driver.
+"""Implements libnetwork's remote network driver and IPAM driver APIs, which the Docker Engine calls.
 
-The ID of a network's IPv4 pool is its VNI. That of its IPv6 pool is the subnet, since the engine requests it without
-naming the network. No call includes a network's name.
+The ID of a network's IPv4 pool is the network's VNI. The ID of an IPv6 pool is its subnet, because the engine requests
+that pool without identifying the network. No call includes a network's name.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ CONSTANT_RESPONSES: dict[str, Body] = {
 
 
 class Driver:
-    """Raises PyconsulError with a message for the user of ``docker``."""
+    """The handlers for Docker's network driver and IPAM driver calls.
+
+    A handler that fails raises PyconsulError, with a message for the user of ``docker``.
+    """
 
     def __init__(
         self,
@@ -56,9 +59,12 @@ class Driver:
         self._data_plane = data_plane
         self._directory = directory
         self._addresses: dict[str, list[tuple[int, str]]] = {}
-        """By endpoint: its IPv4 address, and any IPv6 address, each with the VNI."""
+        """Maps an endpoint ID to (VNI, address) pairs: one for its IPv4 address, and one for any IPv6 address."""
         self._routes: dict[str, tuple[str, int]] = {}
-        """By endpoint: its sandbox, and the prefix length of its route to the name server, unique in that sandbox."""
+        """Maps an endpoint ID to its sandbox and the prefix length of its route to the DNS server.
+
+        Each endpoint of a sandbox gets a different prefix length.
+        """
         self.calls = {
             "IpamDriver.RequestPool": self._request_pool,
             "IpamDriver.ReleasePool": self._release_pool,
@@ -103,7 +109,10 @@ class Driver:
         return {"Address": f"{address}/{ip_network(network.subnet if network else pool).prefixlen}", "Data": {}}
 
     async def _of_pool(self, vni: int) -> Network:
-        """The store lacks a network that this host keeps for its stopped containers."""
+        """Returns the network with this VNI, from this host's own records or else from the KV store.
+
+        The store lacks a removed network that this host still keeps for its stopped containers.
+        """
         known = next((network for network in self._known.networks.values() if network.vni == vni), None)
         return known or await self._controller.network(vni)
 
@@ -134,7 +143,7 @@ class Driver:
         await self._data_plane.make(network)
         try:
             await asyncio.to_thread(self._known.add, body["NetworkID"], network)
-        except StorageError:  # the engine does not delete what it could not create
+        except StorageError:  # Docker sends no DeleteNetwork after a failed CreateNetwork, so clean up here.
             if not self._known.ids(vni):
                 await self._data_plane.remove(vni)
             raise
@@ -201,10 +210,10 @@ class Driver:
 
 
 def _is_ipv6(body: Body) -> bool:
-    """Whether an IPAM call is for an IPv6 pool."""
+    """Returns whether an IPAM call is for an IPv6 pool."""
     return ":" in body["PoolID"]
 
 
 def _link(body: Body) -> str:
-    """The name of the container's interface until the engine renames it."""
+    """Returns the name that an endpoint's veth interface has until Docker renames it in the container."""
     return f"pc{body['EndpointID'][:12]}"

@@ -1,4 +1,4 @@
-"""The networks and containers of this host's Docker Engine."""
+"""Lists, creates and removes overlay networks in this host's Docker Engine, and inspects their containers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DRIVER = "pyconsul"
 JOIN = "vni"
 """The IPAM option with which the engine creates a network that other hosts already have."""
 MAC_ADDRESS = "pyconsul.mac-address"
-"""The option of an endpoint that carries its ``--mac-address`` over a reconnect, at which Engine 26 forgets it."""
+"""The endpoint option that preserves a container's ``--mac-address``, which Docker Engine 26 forgets on a reconnect."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
 FAMILIES = ("IPv4Address", "IPv6Address")
 STOPPED = ("created", "exited")
@@ -36,15 +36,23 @@ logger = logging.getLogger("docker-network")
 
 
 class DockerEngine(EngineApi):
+    """The controller's ``Engine`` interface, implemented with the Docker Engine API."""
+
     def __init__(self, socket_path: str, known: KnownNetworks, may_activate: bool = True) -> None:
         super().__init__(socket_path, may_activate)
         self._known = known
         self.priorities: dict[tuple[str, str], int] = {}
         """The ``gw-priority`` of the running containers, by network and short ID."""
         self._reconnected: set[str] = set()
-        """The networks that no container of a predecessor waits for."""
+        """The IDs of the networks for which ``reconnect`` is finished.
+
+        No container still refers to an earlier network with the same name as one of these.
+        """
         self._containers: dict[tuple[str, str], dict[str, Container]] = {}
-        """A cache, by endpoint ID and name, since a container can be renamed."""
+        """Cached container details.
+
+        The key has the name as well as the endpoint ID, since a container can be renamed.
+        """
 
     async def networks(self, view: View) -> list[LocalNetwork]:
         listed = await self.request("GET", f"/networks?filters={filters({'driver': [DRIVER]})}")
@@ -54,7 +62,7 @@ class DockerEngine(EngineApi):
         for inspected in filter(None, details):
             network = await self._identify(inspected, view)
             if network is None:
-                continue  # still being created
+                continue  # The network is still being created.
             endpoints = {}
             for container, endpoint in (inspected["Containers"] or {}).items():
                 key = (endpoint["EndpointID"], endpoint["Name"])
@@ -69,14 +77,18 @@ class DockerEngine(EngineApi):
         return found
 
     async def _identify(self, inspected: dict[str, Any], view: View) -> Network | None:
-        """Identifies an inspected network, and completes it with the name and labels, which driver calls lack."""
+        """Returns the overlay network that a ``docker network inspect`` result belongs to, or None if it is unknown.
+
+        The network's name and labels, which driver calls do not carry, are added to this host's record of it.
+        """
         known, stored = self._known.networks.get(inspected["Id"]), view.named(inspected["Name"])
         if known is None and stored is not None:
             subnets = {config.get("Subnet") for config in inspected["IPAM"]["Config"] or ()}
             known = stored if stored.subnet in subnets else None
         if known is None:
             return None
-        if known.name not in ("", inspected["Name"]):  # it has the VNI of another network, as by --ipam-opt
+        # A different name means that this network has taken another network's VNI, for example through --ipam-opt.
+        if known.name not in ("", inspected["Name"]):
             await asyncio.to_thread(self._known.remove, inspected["Id"])
             return None
         named = replace(known, name=inspected["Name"], internal=inspected["Internal"], labels=inspected["Labels"] or {})
@@ -91,9 +103,10 @@ class DockerEngine(EngineApi):
         return self._known.named(vni)
 
     async def _inspect_container(self, container: str, network: str) -> dict[str, Container]:
-        """For each address family, a container with the names that Docker's embedded DNS has for it in this network.
+        """Returns a container's short ID and DNS names in a network, in one ``Container`` per address family.
 
-        Empty while it is being connected: the engine lists its endpoint under another ID then.
+        The names are the ones that Docker's embedded DNS knows. The result is empty while the container is being
+        connected, because the engine then lists its endpoint under another ID.
         """
         inspected = await self.request("GET", f"/containers/{container}/json", missing=True)
         if not inspected:
@@ -102,7 +115,8 @@ class DockerEngine(EngineApi):
         name = inspected["Name"].removeprefix("/").lower()
         aliases = {alias.lower() for field in ("Aliases", "DNSNames") for alias in endpoint.get(field) or ()}
         names, fixed = [name, *sorted(aliases - {name})], endpoint.get("IPAMConfig") or {}
-        for other, settings in inspected["NetworkSettings"]["Networks"].items():  # it may have joined them just now
+        # Record the priorities for all of the container's networks, since it may have just joined others too.
+        for other, settings in inspected["NetworkSettings"]["Networks"].items():
             self.priorities[other, container[:12]] = settings.get("GwPriority") or 0
         return {family: Container(container[:12], names, not fixed.get(family)) for family in FAMILIES}
 
@@ -132,7 +146,10 @@ class DockerEngine(EngineApi):
         return network is not None and bool(await self._list_containers(network.name))
 
     async def reconnect(self, vni: int) -> None:
-        """A container remembers its network's ID. Connecting it again replaces that in one step."""
+        """Connects stopped containers to this network if they refer to a removed network of the same name.
+
+        A container remembers its network by ID. Connecting the container again replaces the stale ID in one step.
+        """
         network, ids = self._known.named(vni), self._known.ids(vni)
         if network is None or self._reconnected.issuperset(ids):
             return
@@ -143,20 +160,25 @@ class DockerEngine(EngineApi):
                 continue
             if listed["State"] in STOPPED:
                 await self._reconnect(listed["Id"], network.name)
-            else:  # between two restarts, it would get an endpoint that outlives a `docker stop`
+            else:  # Try later: a restarting container would get an endpoint that outlives a `docker stop`.
                 is_done = False
         if is_done:
             self._reconnected = {*ids, *(self._reconnected & self._known.networks.keys())}
 
     async def _reconnect(self, container: str, network: str) -> None:
-        """Only logs a refusal, as of a fixed address outside the new subnet."""
+        """Connects a stopped container to the network again, with its previous endpoint settings.
+
+        If the engine refuses, for example because a fixed address is outside the new subnet, the error is only logged.
+        """
         inspected = await self.request("GET", f"/containers/{container}/json", missing=True)
         endpoint = inspected and inspected["NetworkSettings"]["Networks"].get(network)
         if not endpoint:
             return
         about = {"container": inspected["Name"].removeprefix("/"), "network": network}
         config = {field: endpoint.get(field) for field in CONFIGURED}
-        if not endpoint.get("IPAddress"):  # else both are left from its last run, and may be another container's now
+        # If the endpoint still has an IP address, both that and the MAC address are left over from the last run, and
+        # may belong to another container by now.
+        if not endpoint.get("IPAddress"):
             config["MacAddress"] = endpoint.get("MacAddress")
         if inspected["HostConfig"]["NetworkMode"] == network and (mac := inspected["Config"].get("MacAddress")):
             config["DriverOpts"] = {**(config["DriverOpts"] or {}), MAC_ADDRESS: mac}
@@ -170,7 +192,7 @@ class DockerEngine(EngineApi):
             logger.warning("Cannot reconnect a stopped container", extra=pairs(**about, error=error))
 
     async def _list_containers(self, network: str) -> list[dict[str, Any]]:
-        """The running and the stopped containers of the network with this name."""
+        """Returns the running and the stopped containers of the network with this name."""
         return list(await self.request("GET", f"/containers/json?all=1&filters={filters({'network': [network]})}"))
 
     def events(self) -> AsyncIterator[None]:
@@ -182,7 +204,7 @@ class DockerEngine(EngineApi):
 
 
 async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwork]:
-    """The overlay networks of this host's engine; none if it is not running."""
+    """Returns the overlay networks of this host's Docker Engine, or an empty list if the engine is not running."""
     engine = DockerEngine(engine_socket, KnownNetworks(data_dir))
     try:
         return await engine.networks(View(()))
@@ -193,5 +215,5 @@ async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwo
 
 
 def filters(wanted: dict[str, list[str]]) -> str:
-    """The value of the query parameter ``filters``."""
+    """Encodes filters for the ``filters`` query parameter of the Docker Engine API."""
     return quote(json.dumps(wanted))

@@ -18,9 +18,10 @@ TIMEOUT_SECONDS = 30.0
 
 
 class EngineApi:
-    """Must be created in the event loop. Raises EngineError or its subclass EngineUnreachableError.
+    """An HTTP client for the Docker Engine's Unix socket. It must be created in the running event loop.
 
-    ``may_activate``: whether a request may start a stopped engine through systemd's socket activation.
+    ``may_activate`` says whether a request may start a stopped engine through systemd's socket activation. Requests
+    raise EngineError or its subclass EngineUnreachableError.
     """
 
     def __init__(self, socket_path: str, may_activate: bool = True) -> None:
@@ -45,7 +46,7 @@ class EngineApi:
         return self._versions
 
     async def request(self, method: str, path: str, body: object = None, missing: bool = False) -> Any:
-        """``missing``: return None for 404 instead of raising."""
+        """Sends a request and returns the parsed JSON response. With ``missing``, a 404 gives None, not an error."""
         try:
             async with (
                 asyncio.timeout(TIMEOUT_SECONDS),
@@ -77,7 +78,7 @@ class EngineApi:
         return f"{BASE}{(await self.versions()).prefix}{path}"
 
     def _unreachable(self, error: Exception) -> EngineUnreachableError:
-        self._versions = None  # it may come back as another version
+        self._versions = None  # The engine may come back with a different version.
         return EngineUnreachableError(f"the engine cannot be reached: {error}")
 
 

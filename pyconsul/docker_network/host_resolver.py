@@ -1,10 +1,10 @@
-"""Forwards DNS questions to the host's own resolvers, for names that are not containers', such as a VPN's or
-``consul``.
+"""Forwards DNS queries that name no container to the host's own resolvers.
 
-/etc/resolv.conf is reloaded whenever it changes. A resolver on the host's loopback works here, although no container
-could reach it directly.
+Containers can thus resolve the names that the host can, such as those of a VPN or under ``consul``. /etc/resolv.conf is
+reloaded whenever it changes. A resolver on the host's loopback works too, although no container could reach it
+directly.
 
-Listing the host's resolvers in daemon.json would not do, because Docker keeps those until it is restarted.
+Listing the host's resolvers in daemon.json would not be enough, because Docker keeps that list until it is restarted.
 """
 
 from __future__ import annotations
@@ -25,21 +25,24 @@ from pyconsul.system.clock import Random
 RESOLV_CONF = Path("/etc/resolv.conf")
 PORT = 53
 SERVERS_MAX = 3
-"""The C library's limit, too."""
+"""How many name servers of resolv.conf are used. The C library has the same limit."""
 TIMEOUT_SECONDS = 3.6
-"""For all servers together. Docker waits 4 seconds before it tries its next one."""
+"""The total timeout for trying all of the host's resolvers. After 4 seconds, Docker moves on to its next DNS server."""
 OWN_SECONDS = 1.0
 """The timeout for a name server on this host, which may recurse."""
 
 
 def name_servers(resolv_conf: str) -> list[str]:
-    """The addresses as written: a link-local one has its interface after a ``%``."""
+    """Returns the ``nameserver`` addresses of a resolv.conf as written, including any ``%interface`` suffix."""
     lines = [line.split() for line in resolv_conf.splitlines()]
     return [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
 
 
 class HostResolver:
-    """``own``: the plugin's own DNS address, which must not be queried."""
+    """A DNS forwarder that uses the name servers in the host's resolv.conf.
+
+    ``own`` is the plugin's own DNS address, which is never queried.
+    """
 
     def __init__(self, random: Random, own: str, path: Path = RESOLV_CONF) -> None:
         self._recursors = Recursors(random)
@@ -50,10 +53,10 @@ class HostResolver:
         self._in_flight: dict[tuple[bool, bytes], asyncio.Task[bytes | None]] = {}
 
     async def ask(self, message: bytes, over_tcp: bool) -> bytes | None:
-        """The answer to a DNS message; None if no server gives one.
+        """Forwards a DNS query and returns the response, or None if no server responds.
 
-        Identical questions share one query. That also breaks forwarding loops: the host's resolver may be a container,
-        which queries us in turn.
+        Identical concurrent queries share one upstream request. This also breaks forwarding loops: the host's resolver
+        may be a container, which queries the plugin in turn.
         """
         key = (over_tcp, message[2:])
         task = self._in_flight.get(key)
@@ -68,14 +71,14 @@ class HostResolver:
             task.cancel()
 
     def _servers(self) -> DnsSettings:
-        """The current servers."""
+        """Returns the settings for querying the host's name servers, and rereads resolv.conf if it has changed."""
         try:
             state = self._path.stat()
             version = (state.st_ino, state.st_mtime_ns, state.st_size)
             if version != self._version:
                 self._settings = self._read()
                 self._version = version
-        except OSError:  # it is being replaced; keep the last servers
+        except OSError:  # resolv.conf may be in the middle of being replaced, so keep the last known servers.
             self._version = None
         return self._settings if self._settings.recursors else _settings(["127.0.0.1"])
 
@@ -90,7 +93,7 @@ def _settings(servers: list[str]) -> DnsSettings:
 
 
 def resolver_for_containers() -> str | None:
-    """An address of this host that containers can reach and at which its own name server answers.
+    """Finds an address at which containers can reach a name server on this host, or returns None.
 
     Docker's bridge address is preferred, as it never changes.
     """

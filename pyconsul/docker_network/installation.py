@@ -1,4 +1,7 @@
-"""The file changes that start the plugin before the engine, and make the engine use it as DNS server."""
+"""Plans the file changes that install or uninstall the plugin.
+
+A systemd unit starts the plugin before the Docker Engine, and daemon.json makes the plugin the containers' DNS server.
+"""
 
 from __future__ import annotations
 
@@ -22,20 +25,21 @@ SERVICE = "pyconsul-docker-network"
 UNIT = f"etc/systemd/system/{SERVICE}.service"
 DAEMON = "etc/docker/daemon.json"
 BEFORE = f"{DAEMON}.before-pyconsul"
-"""A backup of DAEMON; empty if there was none."""
+"""The backup of daemon.json from before the installation. It is empty if there was no daemon.json."""
 TOKEN = f"etc/{SERVICE}.token"
-"""For the token that was given as a flag: all users can read a unit file."""
+"""The private file for an ACL token that was given as a flag. The unit file is unsuitable, as all users can read it."""
 RESOLVERS = (
     "etc/resolv.conf",
     "run/systemd/resolve/resolv.conf",
     "run/NetworkManager/no-stub-resolv.conf",
     "run/dnsmasq/resolv.conf",
 )
-"""The first file with servers that containers can reach is used: a host may have a local stub resolver in front of
-them.
+"""The files that are searched for fallback DNS servers. The first with servers that containers can reach is used.
+
+/etc/resolv.conf alone is not enough, since it may name only a local stub resolver.
 """
 OTHERS_MAX = 2
-"""Docker uses three servers, and the plugin is one."""
+"""The maximum number of fallback DNS servers. Docker uses three servers, and the plugin is one of them."""
 RESOLVE = "-resolve"
 """The plugin's flag for forwarding to the host's resolver."""
 
@@ -69,7 +73,7 @@ WantedBy=multi-user.target docker.service
 
 
 class FileChange(NamedTuple):
-    """None: the file does not exist."""
+    """A reversible change to a file's content. None in ``before`` or ``after`` means that the file does not exist."""
 
     path: Path
     before: bytes | None
@@ -93,38 +97,42 @@ class FileChange(NamedTuple):
 
 def _open_privately(path: str, flags: int) -> int:
     descriptor = os.open(path, flags, 0o600)
-    os.fchmod(descriptor, 0o600)  # it may exist
+    os.fchmod(descriptor, 0o600)  # `os.open` does not change the mode of an existing file.
     return descriptor
 
 
 def has_token_in_unit(root: Path) -> bool:
-    """As ``install -token`` wrote it before 0.5.0, unless an administrator has made the unit private."""
+    """Returns whether the systemd unit is world-readable and contains an ACL token.
+
+    ``install -token`` wrote such units before 0.5.0.
+    """
     if not (root / UNIT).exists() or not (root / UNIT).stat().st_mode & stat.S_IROTH:
         return False
     return re.search(rb"^ExecStart=.*[ \"]-token=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
 
 
 def has_token(root: Path) -> bool:
-    """Whether the installed plugin has a token, or a file with one."""
+    """Returns whether the installed systemd unit starts the plugin with ``-token`` or ``-token-file``."""
     return re.search(rb"^ExecStart=.*[ \"]-token(-file)?=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
 
 
 def is_dns_configured(root: Path) -> bool:
-    """Whether daemon.json lists the plugin's name server."""
+    """Returns whether daemon.json lists the plugin's name server."""
     return ADDRESS in _servers(_parse(root / DAEMON, _read(root / DAEMON)))
 
 
 def changes_to_install(
     root: Path, command: Sequence[str], own_resolver: Callable[[], str | None] = lambda: None, token: str = ""
 ) -> list[FileChange]:
-    """``command`` runs the plugin. Empty if nothing has to change. Raises ConfigError for an invalid file.
+    """Returns the file changes that install the plugin, or an empty list if nothing has to change.
 
-    ``token`` is written to TOKEN, for the command to read. Without it, the file goes unless the command names it.
+    ``command`` is the plugin's command line. ``token`` is written to the file TOKEN, for the plugin to read. Without a
+    token, that file is deleted unless the command refers to it. Raises ConfigError if an existing file is invalid.
 
-    Containers send all DNS questions to the plugin, which forwards them to the host's resolver. daemon.json lists
-    fallback servers for when the plugin is down; ``own_resolver`` finds the host's own at an address that containers
-    can reach. If the administrator has configured servers for containers, the plugin refuses other names and those
-    servers answer.
+    Containers send all DNS queries to the plugin, which forwards them to the host's resolver. daemon.json lists
+    fallback servers for when the plugin is down; ``own_resolver`` finds a name server on this host that containers can
+    reach. If the administrator has configured DNS servers for containers, the plugin refuses unknown names, so that
+    those servers answer.
     """
     daemon = _read(root / DAEMON)
     config = _parse(root / DAEMON, daemon)
@@ -147,7 +155,11 @@ def changes_to_install(
 
 
 def changes_to_uninstall(root: Path) -> list[FileChange]:
-    """Restores daemon.json, or, if it was edited since, removes only what the installation added."""
+    """Returns the file changes that uninstall the plugin.
+
+    daemon.json is restored from its backup. If it was edited after the installation, only the added servers are
+    removed.
+    """
     daemon, before = _read(root / DAEMON), _read(root / BEFORE)
     config = _parse(root / DAEMON, daemon)
     wanted = [_change(root / UNIT, None), _change(root / BEFORE, None), _change(root / TOKEN, None, is_secret=True)]
@@ -161,14 +173,15 @@ def changes_to_uninstall(root: Path) -> list[FileChange]:
 
 
 def _configured_servers(root: Path, config: dict[str, Any]) -> list[str]:
-    """The servers that the administrator has put into daemon.json; none if an installation has put them there."""
+    """Returns the DNS servers that the administrator put into daemon.json, or [] if the installer chose them."""
     others = [server for server in _servers(config) if server != ADDRESS]
     if ADDRESS not in _servers(config):
         return others
     noted = re.search(rb"^X-Servers=(.*)$", _read(root / UNIT) or b"", re.MULTILINE)
     if noted is not None:
         return [] if others == noted[1].decode().split() else others
-    # Installed by an earlier version, which used the host's servers if none were configured.
+    # A unit without X-Servers comes from an earlier version, which added the host's DNS servers only if daemon.json had
+    # none. So the backup shows who chose the servers.
     before = _read(root / BEFORE)
     return others if before is None or _servers(_parse(root / BEFORE, before)) else []
 
@@ -177,7 +190,8 @@ def _fallback_servers(root: Path, own_resolver: Callable[[], str | None]) -> lis
     for path in RESOLVERS:
         servers = name_servers((_read(root / path) or b"").decode("utf-8", "replace"))
         if found := [server for server in servers if _is_for_containers(server)]:
-            return sorted(found, key=lambda server: ":" in server)[:OTHERS_MAX]  # many containers have no IPv6
+            # Prefer IPv4 servers, because many containers have no IPv6.
+            return sorted(found, key=lambda server: ":" in server)[:OTHERS_MAX]
     if own := own_resolver():
         return [own]
     raise ConfigError(
@@ -189,7 +203,11 @@ def _fallback_servers(root: Path, own_resolver: Callable[[], str | None]) -> lis
 
 
 def _is_for_containers(server: str) -> bool:
-    """Not a loopback address, and not a link-local one (``fe80::1%eth0``), with which Docker does not start."""
+    """Returns whether an address can serve as the containers' fallback DNS server.
+
+    Loopback and wildcard addresses and the plugin's own cannot. Neither can an IPv6 link-local address
+    (``fe80::1%eth0``), with which Docker does not start.
+    """
     try:
         address = ip_address(server)
     except ValueError:
@@ -212,7 +230,7 @@ def _read(path: Path) -> bytes | None:
 
 
 def _servers(config: dict[str, Any]) -> list[str]:
-    """Docker treats ``null`` as absent, here and for the whole file."""
+    """Returns the ``dns`` list of daemon.json. Docker treats ``null`` as absent, for this key and the whole file."""
     return config.get("dns") or []
 
 

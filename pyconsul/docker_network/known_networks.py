@@ -1,7 +1,7 @@
-"""Maps the engine's network IDs to overlay networks, in a file, since the engine keeps its networks over restarts.
+"""Persists which overlay network each of Docker's network IDs stands for, since Docker keeps networks across restarts.
 
-A starting engine requests its containers' addresses before it answers any request, so the plugin cannot ask it for this
-mapping.
+The plugin cannot ask the Docker Engine for this mapping: a starting engine requests its containers' addresses before it
+answers any API request.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ logger = logging.getLogger("docker-network")
 
 
 class KnownNetworks:
-    """``networks``: as they are or were in the store, by the engine's IDs. A lost or damaged file is rebuilt from the
-    store.
+    """A file-backed map from Docker's network IDs to the overlay networks on this host.
 
-    ``add`` and ``remove`` block, so call them in a thread. Raises StorageError if the file cannot be accessed.
+    ``networks`` holds each network as it is, or once was, in the KV store. A lost or damaged file is rebuilt from the
+    store. ``add`` and ``remove`` block, so call them in a thread. Raises StorageError if the file cannot be accessed.
     """
 
     def __init__(self, folder: Path) -> None:

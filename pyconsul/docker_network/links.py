@@ -26,9 +26,10 @@ def index(netlink: Any, name: str) -> int:
 
 
 def nsid_of(name: str | None, netlink: Any) -> int | None:
-    """The ID (nsid) that the namespace ``name``, or else the host's, has in that of ``netlink``.
+    """Returns the ID (nsid) of the network namespace ``name``, as seen from the namespace of the ``netlink`` socket.
 
-    None if the kernel has no such IDs. The main thread never leaves the host's namespace.
+    A ``name`` of None means the host's namespace, which is found through /proc/self, since the main thread never leaves
+    it. Returns None if the kernel has no namespace IDs.
     """
     with (Path("/run/netns", name) if name else Path("/proc/self/ns/net")).open() as file:
         try:
@@ -51,13 +52,16 @@ def add_link(netlink: Any, kind: str, **settings: Any) -> None:
 
 
 def devices_with(netlink: Any, address: str) -> list[int]:
-    """The indexes of those that have this address. On a point-to-point link, ``IFA_ADDRESS`` is the peer's."""
+    """Returns the indexes of the network devices that have this IP address.
+
+    ``IFA_LOCAL`` is checked first, because ``IFA_ADDRESS`` is the peer's address on a point-to-point link.
+    """
     own = ((each["index"], each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")) for each in netlink.get_addr())
     return [device for device, found in own if found == address]
 
 
 def mtu_of(netlink: Any, address: str) -> int:
-    """The MTU of the device that has this address."""
+    """Returns the MTU of the device that has this address."""
     for device in devices_with(netlink, address):
         (link,) = netlink.get_links(device)
         return int(link.get_attr("IFLA_MTU"))
@@ -66,7 +70,10 @@ def mtu_of(netlink: Any, address: str) -> int:
 
 @contextmanager
 def namespace(name: str | None) -> Iterator[None]:
-    """Enters a namespace in this thread; sockets opened meanwhile stay in it. None: the host's."""
+    """Moves this thread into a network namespace for the ``with`` block. With None, it stays in the host's namespace.
+
+    Sockets that are opened in the block remain in the namespace afterwards.
+    """
     if name is None:
         yield
         return
@@ -79,8 +86,10 @@ def namespace(name: str | None) -> Iterator[None]:
 
 @contextmanager
 def netlink_in(name: str | None) -> Iterator[Any]:
-    """A netlink socket in a namespace. (pyroute2's NetNS forks a process and ends it by a signal, which would reach our
-    own event loop, too.)
+    """Opens a netlink socket in a network namespace, or in the host's if ``name`` is None.
+
+    pyroute2's NetNS is not used, because it forks a process and ends it with a signal, which would reach the plugin's
+    event loop too.
     """
     with namespace(name):
         netlink = IPRoute()
@@ -90,6 +99,7 @@ def netlink_in(name: str | None) -> Iterator[Any]:
 
 @contextmanager
 def failing(what: str) -> Iterator[None]:
+    """Converts netlink and OS errors in the ``with`` block to a LinkError whose message begins with ``what``."""
     try:
         yield
     except (NetlinkError, OSError) as error:

@@ -1,12 +1,12 @@
-"""DNS for the names of containers on other hosts.
+"""The DNS server that resolves the names of containers on other hosts.
 
-Docker's embedded DNS knows only its host's containers, and forwards other questions to the servers in daemon.json. One
-of them is ADDRESS. Each network has that address in its own namespace, so the socket that receives a question
-determines its scope. An unknown name is forwarded to the host's resolver, or refused, so that Docker tries its next
-server.
+Docker's embedded DNS knows only its host's containers, and forwards other queries to the servers in daemon.json, one of
+which is ADDRESS. Each network has that address in its own namespace, so the socket that receives a query tells which
+network it came from.
 
-Docker would not try its next server after NXDOMAIN. Unknown names are refused to containers with only internal
-networks, to other hosts of the LAN, and to all containers if the administrator has chosen servers in daemon.json.
+A query for an unknown name is either forwarded to the host's resolver or answered with REFUSED. REFUSED makes Docker
+try its next server, which NXDOMAIN would not. It is the answer for containers with only internal networks, for other
+hosts of the LAN, and for all containers if the administrator has chosen servers in daemon.json.
 """
 
 from __future__ import annotations
@@ -29,23 +29,27 @@ ADDRESS = "169.254.53.53"
 PORT = 53
 TTL_SECONDS = 5
 ANSWERS_MAX = 15
-"""What fits into the 512 bytes that every client accepts, unless the name is long."""
+"""The most records in a response.
+
+This many fit into the 512 bytes that every client accepts, unless the name is long.
+"""
 
 PAUSES, PAUSE_SECONDS = 50, 0.02
-"""How long an undecided question waits."""
+"""How many times, and for how long each, a response is delayed while the client's network priorities are unknown."""
 
 Find = Callable[[str, str], list[str] | None]
-"""Looks up addresses, by the client's address and the name."""
+"""A function that takes the client's address and a name, and returns the name's addresses."""
 FindName = Callable[[str, str], str | None]
-"""Looks up a name, by the client's address and the wanted one."""
+"""A function that takes the client's address and an address to look up in reverse, and returns a name."""
 
 logger = logging.getLogger("docker-network")
 
 
 class NameServer:
-    """Answers for one network. ``resolver``: for other names, if ``may_recurse`` allows it for the client.
+    """The DNS responder for the container names of one overlay network.
 
-    ``is_undecided``: whether the answer for a client and a name is worth a short wait.
+    Other names are forwarded to ``resolver``, if ``may_recurse`` allows that for the client. The response is delayed
+    briefly while ``is_undecided(client, name)`` says that the right answer is not known yet.
     """
 
     def __init__(
@@ -68,7 +72,7 @@ class NameServer:
     def respond(
         self, message: bytes, over_tcp: bool, send: Send, client: str = "", size_max: int = wire.MESSAGE_MAX
     ) -> None:
-        """Calls ``send`` once, possibly later. Raises DecodeError for a message that is not a question."""
+        """Answers a DNS query by calling ``send`` once, now or later. Raises DecodeError if the message is no query."""
         try:
             question = wire.read_question(message)
         except wire.RcodeError as error:
@@ -106,7 +110,8 @@ class NameServer:
         try:
             target = self._find_name(client, str(ip_address(reversed_address(name.lower()))))
             return [wire.Record("", wire.PTR, TTL_SECONDS, target=target)] if target and wire.name_bytes(target) else []
-        except (ValueError, DecodeError):  # no address, or a container's name that DNS cannot carry
+        # The query does not encode an IP address, or the container's name is not a valid DNS name.
+        except (ValueError, DecodeError):
             return []
 
     def _authoritative_answer(self, question: wire.Question, records: list[wire.Record], over_tcp: bool) -> bytes:

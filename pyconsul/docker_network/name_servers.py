@@ -18,13 +18,19 @@ from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 
 CONNECTIONS_MAX = 1000
-"""High, because all containers outside overlay networks share the host's address."""
+"""The limit on DNS connections per client address.
+
+It is high because all containers outside overlay networks share the host's address.
+"""
 
 logger = logging.getLogger("docker-network")
 
 
 class NameServers:
-    """``resolver``: for all other names, which are refused without it."""
+    """The DNS listeners on this host: one per overlay network, and one for the host itself.
+
+    ``resolver`` handles the names that belong to no container. Without it, queries for such names are refused.
+    """
 
     def __init__(
         self,
@@ -42,15 +48,18 @@ class NameServers:
         self._ports: dict[int | None, DnsListener] = {}
 
     async def start(self) -> None:
-        """Serves the host and the existing networks. Needs neither the agent nor the engine."""
+        """Starts the DNS listeners for the host and the existing networks. This needs neither the agent nor Docker."""
         for vni in (None, *await self._segments.present() - {HOSTS_VNI}):
             try:
                 await self.serve(vni)
-            except LinkError as error:  # only this network; it is repaired when a container needs it
+            except LinkError as error:  # Go on with the other networks. This one is repaired when a container needs it.
                 logger.warning("Nobody answers questions about names", extra=pairs(network=vni, error=error))
 
     async def serve(self, vni: int | None) -> None:
-        """None: for the host, and its containers outside overlay networks. Raises LinkError."""
+        """Starts a network's DNS listener, unless it is running already. Raises LinkError.
+
+        With a ``vni`` of None, the listener serves the host and its containers outside overlay networks.
+        """
         if vni in self._ports:
             return
         port = self._ports[vni] = DnsListener(self._server(vni), self._clock, logger, CONNECTIONS_MAX)
@@ -84,9 +93,10 @@ class NameServers:
 
 
 class OwnAddresses:
-    """This host's addresses, to recognize its own DNS questions, which include its containers' because of NAT.
+    """The set of this host's IP addresses, used to tell whether a DNS query comes from this host.
 
-    Questions of other hosts, which could route packets through this one, do not match.
+    Queries of local containers match too, because of NAT. Queries of other hosts, which could route packets through
+    this host, do not match.
     """
 
     def __init__(self) -> None:

@@ -19,18 +19,21 @@ SMALL = IP_HEADER_BYTES + ICMP_HEADER_BYTES
 ATTEMPTS = 3
 WAIT_SECONDS = 0.5
 PAUSE_SECONDS = 0.002
-"""Between requests, so that the replies of many hosts do not overflow the socket's buffer."""
+"""The pause between echo requests, so that the replies of many hosts do not overflow the socket's buffer."""
 
 Probe = tuple[str, int]
 """An address, and the size of the IP packet."""
 
 
 async def unanswered(raw: socket.socket, probes: Iterable[Probe]) -> set[Probe]:
-    """``raw``: a raw ICMP socket, which this closes."""
+    """Sends ICMP echo requests, with retries, and returns the probes that got no reply.
+
+    ``raw`` is a raw ICMP socket, which this function closes.
+    """
     waiting = set(probes)
 
     def receive() -> None:
-        with suppress(OSError):  # nothing more to read, or the report of an undeliverable request
+        with suppress(OSError):  # An OSError means that the socket is drained, or reports an undeliverable request.
             while True:
                 packet, (address, _) = raw.recvfrom(65535)
                 if len(packet) > IP_HEADER_BYTES and packet[IP_HEADER_BYTES] == ECHO_REPLY:
@@ -43,7 +46,7 @@ async def unanswered(raw: socket.socket, probes: Iterable[Probe]) -> set[Probe]:
         try:
             for _ in range(ATTEMPTS):
                 for address, size in list(waiting):
-                    with suppress(OSError):  # then it stays unanswered
+                    with suppress(OSError):  # A probe that cannot be sent counts as unanswered.
                         raw.sendto(_echo_request(size), (address, 0))
                     await asyncio.sleep(PAUSE_SECONDS)
                 if waiting:
@@ -54,6 +57,6 @@ async def unanswered(raw: socket.socket, probes: Iterable[Probe]) -> set[Probe]:
 
 
 def _echo_request(size: int) -> bytes:
-    """Its data is zeros, which add nothing to the checksum."""
+    """Builds an ICMP echo request for an IP packet of ``size`` bytes. The zero padding does not affect the checksum."""
     header = struct.pack(">BBH", ECHO_REQUEST, 0, checksum(bytes([ECHO_REQUEST, 0])))
     return header.ljust(size - IP_HEADER_BYTES, b"\0")

@@ -1,4 +1,7 @@
-"""Checks which hosts are alive, by pings through a VXLAN network that contains only the hosts. The plugin answers."""
+"""Checks which hosts are alive, with UDP pings that their plugins answer.
+
+The pings travel through a VXLAN network that contains only the hosts.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +19,11 @@ from pyconsul.system.clock import Clock
 PORT = 4790
 PING, PONG = b"pyconsul?", b"pyconsul!"
 WHO, NAME = b"pyconsul-who?", b"pyconsul-name="
-"""The question for a host's node name, and the start of its answer. Plugins before format 6 ignore them."""
+"""The request for a host's node name, and the prefix of the response. Plugins before format 6 ignore them."""
 HOLDERS = b"pyconsul-holders="
-"""The start of a list of the sender's containers. Plugins before format 7 ignore it."""
+"""The prefix of a datagram that lists the sender's containers. Plugins before format 7 ignore it."""
 HOLDERS_MAX = 20
-"""In one datagram."""
+"""The maximum number of ``Holder`` entries in one datagram."""
 RETRY_SECONDS = 1.0
 """The interval of the pings to a host that does not answer."""
 FRESH_SECONDS = 4.5
@@ -30,6 +33,8 @@ SILENT_SECONDS = 12.0
 
 
 class Pinger(asyncio.DatagramProtocol):
+    """The UDP endpoint that pings other hosts' plugins, answers their pings, and remembers who has replied."""
+
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._last_pong: dict[str, float] = {}
@@ -50,7 +55,7 @@ class Pinger(asyncio.DatagramProtocol):
         self._transport = cast(asyncio.DatagramTransport, transport)
 
     def ping(self, addresses: Iterable[str]) -> None:
-        """Call it every RETRY_SECONDS."""
+        """Pings each of the addresses that has not answered recently. Call it every RETRY_SECONDS."""
         for address in addresses:
             if not self.answers(address, FRESH_SECONDS):
                 self._send(PING, address)
@@ -68,7 +73,7 @@ class Pinger(asyncio.DatagramProtocol):
             self._transport.sendto(data, (address, PORT))
 
     def name_at(self, address: str) -> str:
-        """The answer to the last ``ask_name``; "" if there is none."""
+        """Returns the node name that the host at this address gave after the last ``ask_name``, or "" if none."""
         return self._names.get(address, "")
 
     def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
@@ -81,7 +86,7 @@ class Pinger(asyncio.DatagramProtocol):
         elif data.startswith(NAME) and address[0] in self._names:
             self._names[address[0]] = data.removeprefix(NAME).decode("utf-8", "replace")
         elif data.startswith(HOLDERS):
-            with suppress(ValueError, msgspec.MsgspecError):  # like any other datagram that is not ours
+            with suppress(ValueError, msgspec.MsgspecError):  # A malformed list is ignored, like any unknown datagram.
                 self.on_holders(msgspec.msgpack.decode(data.removeprefix(HOLDERS), type=list[Holder]))
 
     def answers(self, address: str, within_seconds: float = SILENT_SECONDS) -> bool:

@@ -1,4 +1,4 @@
-"""The plugin's Unix socket, on which the engine calls it: POST /CALL, with JSON in both directions."""
+"""Serves Docker's plugin protocol on a Unix socket. Each call is ``POST /CALL``, with JSON in both directions."""
 
 from __future__ import annotations
 
@@ -18,14 +18,21 @@ from pyconsul.errors import PyconsulError, RetryError, StorageError
 from pyconsul.system.log import pairs
 
 TIMEOUT_SECONDS = 9.0
-"""After this, the user of ``docker`` gets an error. The engine's own timeout is much longer."""
+"""The timeout of a driver call, after which the ``docker`` command gets an error.
+
+Docker's own timeout is much longer.
+"""
 TYPE = "application/vnd.docker.plugins.v1.1+json"
 
 logger = logging.getLogger("docker-network")
 
 
 class Plugin:
-    """Without a ``driver``, it refuses all calls. ``activated`` is called whenever an engine starts."""
+    """The HTTP server that receives Docker's plugin calls and dispatches them to ``driver``.
+
+    While ``driver`` is None, the calls that need it are refused. ``activated`` is called whenever a Docker Engine
+    starts.
+    """
 
     def __init__(self, path: Path, activated: Callable[[], None], findings: Findings) -> None:
         self.driver: Driver | None = None
@@ -37,7 +44,7 @@ class Plugin:
         self._runner = web.AppRunner(app, access_log=None)
 
     async def start(self) -> None:
-        """Raises StorageError when the socket cannot be created."""
+        """Starts listening on the plugin's Unix socket. Raises StorageError if the socket cannot be created."""
         try:
             await asyncio.to_thread(self._path.parent.mkdir, parents=True, exist_ok=True)
             await self._runner.setup()
@@ -80,5 +87,5 @@ class Plugin:
 
 
 def _error(text: str) -> tuple[int, dict[str, object]]:
-    """Network drivers and IPAM drivers use different fields for the error."""
+    """Builds an error response, with the message in two fields, since network and IPAM drivers use different ones."""
     return 400, {"Err": text, "Error": text}

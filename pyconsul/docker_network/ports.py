@@ -1,7 +1,8 @@
-"""Connects containers to the bridge of a segment, by veth pairs. ``segment`` is the name of its namespace.
+"""Connects containers to an overlay network's bridge with veth pairs.
 
-The alias of the bridge's end lists the container's addresses, so they are known while the engine does not answer.
-All functions block, and raise LinkError.
+``segment`` is the name of the bridge's network namespace. The interface alias of a pair's bridge end lists the
+container's addresses, so that they are known even while Docker does not answer. All functions block, and raise
+LinkError.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from pyconsul.docker_network.links import add_link, failing, index, namespace, n
 BRIDGE = "br0"
 TUNNEL = "vxlan0"
 NTF_MASTER = 4
-"""The FDB entry is the bridge's, not the tunnel's."""
+"""The netlink flag that selects the bridge's forwarding database (FDB) instead of the tunnel's own."""
 
 
 def connect(segment: str, link: str, mac: str, addresses: list[str], mtu: int) -> None:
+    """Creates a container's veth pair if needed, attaches it to the bridge, and announces its addresses."""
     with failing(f"a container cannot be connected to the segment {segment}"), netlink_in(segment) as within:
         if not within.link_lookup(ifname=link):
             with IPRoute() as host:
@@ -30,7 +32,8 @@ def connect(segment: str, link: str, mac: str, addresses: list[str], mtu: int) -
                 add_link(host, "veth", ifname=link, address=mac, mtu=mtu, peer=other)
         bridge = index(within, BRIDGE)
         within.link("set", index=index(within, link), master=bridge, state="up", ifalias=" ".join(addresses))
-        delete_fdb_entry(within, lladdr=mac, flags=NTF_MASTER)  # it points to the address's former host
+        # A learned entry for this MAC address would still point to the host that had the address before.
+        delete_fdb_entry(within, lladdr=mac, flags=NTF_MASTER)
         with namespace(segment), socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sender:
             for device in (TUNNEL, BRIDGE):
                 sender.bind((device, 0))
@@ -47,7 +50,10 @@ def disconnect(segment: str, link: str) -> None:
 
 
 def attached(segment: str) -> set[str] | None:
-    """The addresses of all ports. None if one has no alias."""
+    """Returns the addresses of all containers on a network's bridge, read from the aliases of their veth interfaces.
+
+    Returns None if an interface has no alias, since the set would be incomplete.
+    """
     if segment not in netns.listnetns():
         return set()
     with failing(f"the ports of the segment {segment} cannot be read"), netlink_in(segment) as within:
@@ -57,7 +63,7 @@ def attached(segment: str) -> set[str] | None:
 
 
 def delete_fdb_entry(within: Any, **entry: object) -> None:
-    """Of the tunnel. It may have expired."""
+    """Deletes a forwarding database entry of the VXLAN device. An entry that has already expired is not an error."""
     try:
         within.fdb("del", ifindex=index(within, TUNNEL), **entry)
     except NetlinkError as error:

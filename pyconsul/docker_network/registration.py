@@ -1,4 +1,4 @@
-"""Keeps this host's record in the store, held by a session, unless another host has its name."""
+"""Keeps this host's record in the KV store, locked by a session, unless another host uses the same node name."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from pyconsul.errors import RetryError
 
 
 class HostRegistration:
-    """``is_owner``: whether the record was this host's when it was last read. ``is_rival_alive``: if not, whether the
-    host that has it answered.
+    """This host's claim on the record under its node name in the KV store.
+
+    ``is_owner`` says whether the record belonged to this host when it was last read. If it did not, ``is_rival_alive``
+    says whether the host that owns it answered pings.
     """
 
     def __init__(self, store: AgentStore, data_plane: DataPlane) -> None:
@@ -23,9 +25,10 @@ class HostRegistration:
         self.is_owner = self.is_rival_alive = False
 
     async def renew(self, host: Host) -> None:
-        """Takes over the previous process's session, so that a restart goes unnoticed.
+        """Renews or creates the plugin's session, and writes this host's record if it has changed.
 
-        Raises HostConflictError, and the errors of the store.
+        The session of the plugin's previous process is reused, so that other hosts do not notice a restart. Raises
+        HostConflictError if another host has the node name, and passes on the store's errors.
         """
         stored, holder = await self._store.read_host()
         if stored is not None and stored.address != host.address:
@@ -40,10 +43,16 @@ class HostRegistration:
         self.is_owner = True
 
     async def _check_abandoned(self, stored: str, holder: str, address: str) -> None:
-        """A clone has a copy of all files, so only the kernel's devices show that a session is this machine's own."""
+        """Checks that this host may take over a record that has its node name but another address, ``stored``.
+
+        Raises HostConflictError if a plugin that may have this name answers at that address, or if a session holds the
+        record and the address is not a former one of this machine. Former addresses come from the kernel's devices,
+        because a cloned machine has copies of all files.
+        """
         view = await self._store.read()
         await self._data_plane.set_peers(view.peers(address))
-        is_reassigned = not view.is_current(self._store.host)  # another host has registered with that address
+        # The stored address counts as reassigned if a host with another name has registered with it.
+        is_reassigned = not view.is_current(self._store.host)
         self.is_rival_alive = not is_reassigned and await self._data_plane.answers_now(stored)
         if self.is_rival_alive or (holder and stored not in self._data_plane.own_addresses):
             raise HostConflictError(self._store.host, address, stored)

@@ -1,4 +1,7 @@
-"""What the plugin has found wrong on its own host. It logs it, and tells ``status`` through its socket."""
+"""Collects the problems that the plugin finds on its own host.
+
+They are logged, and the ``status`` command fetches them through the plugin's socket.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ logger = logging.getLogger("docker-network")
 
 
 class Report(msgspec.Struct):
-    """``problems`` need an administrator, ``notes`` only inform."""
+    """The findings that ``status`` shows: ``problems`` need an administrator, and ``notes`` are only informational."""
 
     problems: list[str] = []
     notes: list[str] = []
@@ -36,10 +39,16 @@ class Findings:
         self._notes: set[str] = set()
         self._last_failure = ""
         self.refusals: Callable[[], Iterable[str]] = tuple
-        """Of declarations. Unlike conflicts, they count at once."""
+        """A callback that lists the network settings that users requested but did not get.
+
+        Unlike conflicts, these messages are reported without waiting for a second check.
+        """
 
     def problem(self, title: str, error: PyconsulError) -> None:
-        """Holds until ``clear``. It is logged when it begins or changes."""
+        """Records a problem until ``clear`` is called with its title.
+
+        It is logged when it begins or its error changes.
+        """
         if self._problems.get(title) != str(error):
             logger.warning(title, extra=pairs(error=error))
         self._problems[title] = str(error)
@@ -49,13 +58,13 @@ class Findings:
             logger.info("A problem has ended", extra=pairs(problem=title))
 
     def conflicts(self, texts: set[str]) -> None:
-        """Replaces the earlier ones."""
+        """Replaces the messages about address and network conflicts between hosts, and logs the new ones."""
         for text in texts - self._conflicts:
             logger.warning(text)
         self._conflicts = texts
 
     def sentences(self) -> list[str]:
-        """The conflicts and refusals, which concern the other hosts too."""
+        """Returns the messages that concern other hosts too: conflicts, and network settings that were not applied."""
         return [text[0].upper() + text[1:] for text in sorted({*self._conflicts, *self.refusals()})]
 
     def note(self, texts: Iterable[str]) -> None:
@@ -64,7 +73,10 @@ class Findings:
             self._notes.add(text)
 
     def call_ended(self, call: str, error: PyconsulError | None) -> None:
-        """A fault of this host that keeps containers from starting is a problem until the same call succeeds."""
+        """Records the outcome of a driver call from Docker.
+
+        A fault of this host that keeps containers from starting is reported as a problem until the same call succeeds.
+        """
         title = f"The engine's call {call} fails"
         if error is None:
             self.clear(title)
@@ -82,7 +94,10 @@ class Findings:
 
 
 async def ask_plugin(socket_path: str) -> Report:
-    """Empty from a plugin before 0.5.0. Raises OSError."""
+    """Fetches the running plugin's report through its Unix socket. Raises OSError if the connection fails.
+
+    A plugin before 0.5.0 gives an empty report.
+    """
     connector, timeout = aiohttp.UnixConnector(socket_path), aiohttp.ClientTimeout(TIMEOUT_SECONDS)
     try:
         async with (

@@ -1,7 +1,10 @@
-"""What the plugin saves for its next start. Both files may be old or missing, and errors are only logged. All block.
+"""Saves and loads the two cache files that the plugin keeps across restarts.
 
-``view.json`` is the last view of the store, so that names resolve without agent or quorum. It decides no allocation or
-reconciliation. ``addresses.json`` lists the dynamic addresses that this host prefers, if the store has them free.
+``view.json`` is the last view of the KV store, so that names resolve without an agent or a quorum. It is never used for
+allocation or reconciliation. ``addresses.json`` lists the dynamic addresses that this host prefers to reuse, if they
+are free.
+
+Either file may be stale or missing, and errors are only logged. All functions block.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ def save_view(folder: Path, view: View) -> None:
 
 
 def load_addresses(folder: Path) -> list[tuple[int, str]]:
-    """Each with its network's VNI."""
+    """Loads the container addresses that this host prefers to reuse, as (VNI, address) pairs."""
 
     def decode(data: bytes) -> list[tuple[int, str]]:
         return [(vni, str(ip_address(text))) for vni, text in msgspec.json.decode(data, type=list[tuple[int, str]])]

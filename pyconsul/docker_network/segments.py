@@ -1,4 +1,4 @@
-"""The kernel's part of each network, its segment: a namespace with a bridge, and a VXLAN device to the other hosts.
+"""Manages each overlay network's *segment*: a network namespace with a bridge and a VXLAN device to the other hosts.
 
 The namespace isolates the network from the host's firewall and addresses. The VXLAN device is created outside it, so
 its packets leave through the host's namespace or, if encrypted, only through WireGuard's.
@@ -36,19 +36,20 @@ from pyconsul.docker_network.wireguard import NAMESPACE, Wireguard
 T = TypeVar("T")
 NAME = "pyconsul-"
 BRIDGE_MAC = "02:42:00:00:00:01"
-"""The same on all hosts: traffic from a container to its bridge never leaves the host."""
+"""The bridges' MAC address. All hosts can share it, as traffic from a container to its bridge never leaves the host."""
 PORT = 4789
 FLOOD_MAC = "00:00:00:00:00:00"
 """The FDB entries of this address flood packets for unknown destinations to all hosts."""
 BRIDGE_FAMILY = 7
 HOST_DNS = "pyconsul.names"
-"""The namespace that has the service address for all clients outside our segments. It is reached by routing. The host
-itself must not have the address: its firewall may drop input, and its own name server may bind that port on all
-addresses.
+"""The network namespace that holds the plugin's DNS address for clients outside overlay networks.
+
+Clients reach it by routing. The host itself must not have the address: its firewall may drop input, and its own name
+server may bind the DNS port on all addresses.
 """
 HOST_DNS_LINK = "pyconsul-names"
 HOST_DNS_MAC = "02:42:00:00:00:02"
-"""Both ends of the veth pair have this address: without ARP, each sends to its own."""
+"""The MAC address of both ends of the veth pair to HOST_DNS. With ARP off, each end sends to its own MAC address."""
 NO_SUPPRESSION = (
     "This host's kernel cannot suppress ARP on bridge ports (Linux 4.15). Networks work, but it may log that br0 has "
     "received packets with its own address"
@@ -57,10 +58,12 @@ NO_NSID = "This host's kernel has no IDs of network namespaces (Linux 4.0), so i
 
 
 class Segments:
-    """``address``: this host's VXLAN endpoint; "" until that is known, which suffices for ``listen``. ``service``: the
-    address of each bridge, except in the segment HOSTS_VNI, where the bridge has the host's address.
+    """The manager of this host's segments: the namespace, bridge and VXLAN device of each overlay network.
 
-    All work runs in one dedicated thread, since pyroute2 blocks. Raises LinkError.
+    ``address`` is this host's VXLAN endpoint. It is "" until it is known, but ``listen`` works without it. ``service``
+    is the plugin's DNS address, which every bridge has, except that the bridge of HOSTS_VNI has the host's address.
+
+    All work runs in one dedicated thread, since pyroute2 blocks. Methods raise LinkError.
     """
 
     def __init__(self, address: str, service: str) -> None:
@@ -81,25 +84,26 @@ class Segments:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
 
     async def make(self, vni: int, peers: Iterable[str], is_encrypted: bool = False) -> int:
-        """Creates or repairs a segment. ``peers``: the other hosts. Call ``encrypt`` first for an encrypted one.
+        """Creates or repairs a network's namespace, bridge and tunnel, and returns the largest MTU for new containers.
 
-        Returns the largest MTU for new containers. The tunnel keeps its own, which the running ones need.
+        ``peers`` are the other hosts' addresses. For an encrypted network, call ``encrypt`` first. An existing tunnel
+        keeps its MTU, which the running containers rely on.
         """
         return await self._in_thread(self._make, vni, peers, is_encrypted)
 
     async def former_address(self) -> str:
-        """The VXLAN endpoint that the existing segments have; "" if there are none."""
+        """Returns the local address of the VXLAN tunnels that already exist, or "" if there are none."""
         return await self._in_thread(self._former_address)
 
     async def is_local(self, address: str) -> bool:
-        """Whether an interface of this host has the address."""
+        """Returns whether an interface of this host has the address."""
         return await self._in_thread(_is_local, address)
 
     async def interface_mtu(self) -> int:
         return await self._in_thread(self._interface_mtu)
 
     async def icmp_socket(self, is_encrypted: bool) -> socket.socket:
-        """A raw socket whose packets reach the other hosts through VXLAN, or else through WireGuard."""
+        """Opens a raw ICMP socket to the other hosts: through WireGuard if ``is_encrypted``, else VXLAN."""
         return await self._in_thread(_icmp_socket, NAMESPACE if is_encrypted else f"{NAME}{HOSTS_VNI}")
 
     async def set_peers(self, peers: Iterable[str]) -> None:
@@ -107,13 +111,14 @@ class Segments:
         await self._in_thread(self._set_peers, set(peers))
 
     async def encrypts(self) -> bool:
-        """Whether there has been an encrypted segment."""
+        """Returns whether the WireGuard namespace exists, which means that this host has had an encrypted network."""
         return await self._in_thread(self._wireguard.exists)
 
     async def encrypt(self, keys: Mapping[str, str] | None, is_key_new: bool = False) -> str:
-        """``keys``: the other hosts' public keys, by address; None leaves them unchanged.
+        """Sets up or updates the WireGuard device, and returns this host's public key.
 
-        Returns this host's public key. After a rotation, packets are lost until the peers know the new one.
+        ``keys`` maps the other hosts' addresses to their public keys; None leaves the peers unchanged. ``is_key_new``
+        rotates this host's key, after which packets are lost until the peers learn the new key.
         """
         return await self._in_thread(self._encrypt, keys, is_key_new)
 
@@ -121,8 +126,10 @@ class Segments:
         await self._in_thread(self._remove, vni)
 
     async def clear(self) -> None:
-        """Removes all segments on this host, but not HOST_DNS: containers query it until the engine restarts, and would
-        wait for seconds if nothing refused them.
+        """Removes the namespaces of all overlay networks, and the WireGuard namespace, from this host.
+
+        The DNS namespace, HOST_DNS, stays. Containers query it until Docker restarts, and would wait for seconds if
+        nothing refused their queries.
         """
         for vni in await self.present():
             await self.remove(vni)
@@ -132,25 +139,34 @@ class Segments:
         return {int(name.removeprefix(NAME)) for name in await self._in_thread(_names)}
 
     async def connect(self, vni: int, link: str, mac: str, addresses: list[str], mtu: int) -> None:
-        """``link`` is the container's end of a veth pair to the bridge; the engine moves it into the container."""
+        """Connects a container to a network's bridge with a veth pair.
+
+        ``link`` names the container's end of the pair, which Docker moves into the container.
+        """
         await self._in_thread(ports.connect, f"{NAME}{vni}", link, mac, addresses, mtu)
 
     async def disconnect(self, vni: int, link: str) -> None:
         await self._in_thread(ports.disconnect, f"{NAME}{vni}", link)
 
     async def attached(self, vni: int) -> set[str] | None:
-        """The addresses of the containers that are connected. None: an older version has connected one."""
+        """Returns the addresses of the containers on a network's bridge.
+
+        Returns None if they are not all known, because an older version of the plugin has connected a container.
+        """
         return await self._in_thread(ports.attached, f"{NAME}{vni}")
 
     async def routes(self, container: str) -> set[int]:
-        """The prefix lengths of a container's routes to the service address; ``container``: the path of its namespace.
+        """Returns the prefix lengths of a container's routes that cover the plugin's DNS address.
 
-        Empty before it has started.
+        ``container`` is the path of its network namespace. The set is empty before the container has started.
         """
         return await self._in_thread(self._routes, container)
 
     async def listen(self, vni: int | None, port: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> socket.socket:
-        """A socket at the service address in a segment. None: for the host, and its containers without a segment."""
+        """Returns a socket that is bound to the bridge's address in a network's namespace.
+
+        With a ``vni`` of None, the socket is in HOST_DNS, for the host and its containers outside overlay networks.
+        """
         return await self._in_thread(self._listen, vni, port, kind)
 
     def _encrypt(self, keys: Mapping[str, str] | None, is_key_new: bool) -> str:
@@ -166,7 +182,8 @@ class Segments:
         name, outside = f"{NAME}{vni}", NAMESPACE if is_encrypted else None
         with failing(f"the segment {vni} cannot be made"):
             if vni == HOSTS_VNI and name in netns.listnetns() and self._has_moved(name):
-                self._remove(vni)  # it holds nothing but the host's former address
+                # This segment has no containers, only the host's former address, so it is simply recreated.
+                self._remove(vni)
             if name not in netns.listnetns():
                 netns.create(name)
             with netlink_in(name) as within, netlink_in(outside) as host:
@@ -175,7 +192,8 @@ class Segments:
                 nsid = nsid_of(outside, within)
                 if nsid is None:
                     self.missing_features |= {NO_NSID}
-                    if is_encrypted:  # a plain tunnel could not be told from an encrypted one
+                    # Without namespace IDs, an unencrypted tunnel could not be told from an encrypted one.
+                    if is_encrypted:
                         raise LinkError(NO_NSID)
                 for tunnel in within.link_lookup(ifname=TUNNEL):
                     # Encryption was switched on or off, or the host's address has changed.
@@ -187,10 +205,11 @@ class Segments:
                     _set_peers(within, set(peers))
                 tunnel = index(within, TUNNEL)
                 within.link("set", index=tunnel, master=bridge, state="up")
-                if vni == HOSTS_VNI:  # it carries the probes of full size
+                # The hosts' own segment carries the full-size path probes, so it follows the interface's MTU.
+                if vni == HOSTS_VNI:
                     for each in (tunnel, bridge):
                         within.link("set", index=each, mtu=mtu)
-                # Only the local bridge answers ARP for the service address. Older kernels ignore the setting.
+                # Only the local bridge may answer ARP for the plugin's DNS address. Older kernels ignore this setting.
                 within.brport("set", index=tunnel, neigh_suppress=1)
                 (link,) = within.get_links(tunnel)
                 if not link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_DATA", "IFLA_BRPORT_NEIGH_SUPPRESS"):
@@ -220,7 +239,7 @@ class Segments:
             return mtu_of(host, self.address)
 
     def _has_moved(self, name: str) -> bool:
-        """Whether a segment's tunnel uses a former address of this host."""
+        """Returns whether the VXLAN tunnel in this namespace still uses a former address of this host."""
         with netlink_in(name) as within:
             return any(_underlay_of(within, tunnel)[1] != self.address for tunnel in within.link_lookup(ifname=TUNNEL))
 
@@ -237,7 +256,7 @@ class Segments:
                 if self._has_moved(name):
                     self._make(int(name.removeprefix(NAME)), peers, self._is_encrypted(name))
                 with netlink_in(name) as within:
-                    if within.link_lookup(ifname=TUNNEL):  # else it was never finished
+                    if within.link_lookup(ifname=TUNNEL):  # A segment whose setup was interrupted has no tunnel.
                         _set_peers(within, peers)
 
     def _service_in(self, vni: int) -> str:
@@ -247,7 +266,9 @@ class Segments:
         name = f"{NAME}{vni}"
         with failing(f"the segment {vni} cannot be removed"):
             if name in netns.listnetns():
-                with netlink_in(name) as within:  # the kernel would delete it later, and block the VNI meanwhile
+                # Delete the tunnel explicitly. The kernel would only delete it some time after the namespace, and the
+                # VNI would be blocked until then.
+                with netlink_in(name) as within:
                     for tunnel in within.link_lookup(ifname=TUNNEL):
                         within.link("del", index=tunnel)
                 netns.remove(name)
@@ -277,7 +298,7 @@ class Segments:
                 return _bound(self._service if vni is None else self._service_in(vni), port, kind)
 
     def _make_host_dns(self) -> None:
-        """Creates or repairs the namespace HOST_DNS."""
+        """Creates or repairs the namespace in which the plugin serves DNS to clients outside overlay networks."""
         if HOST_DNS not in netns.listnetns():
             netns.create(HOST_DNS)
         with netlink_in(HOST_DNS) as within, IPRoute() as host:
@@ -289,11 +310,11 @@ class Segments:
             within.addr("replace", index=index(within, HOST_DNS_LINK), address=self._service, prefixlen=32)
             within.route("replace", dst="0.0.0.0/0", oif=index(within, HOST_DNS_LINK), scope="link")
             host.route("replace", dst=f"{self._service}/32", oif=index(host, HOST_DNS_LINK), scope="link")
-            host.flush_addr(address=self._service)  # where earlier versions had it
+            host.flush_addr(address=self._service)  # Earlier versions gave the DNS address to the host itself.
 
 
 def mac_of(address: str) -> str:
-    """A MAC address derived from the IP address, and so just as unique."""
+    """Derives a MAC address from an IPv4 address, so that distinct IP addresses get distinct MAC addresses."""
     return ":".join(["02", "42", *(f"{byte:02x}" for byte in IPv4Address(address).packed)])
 
 
@@ -303,12 +324,12 @@ def _is_local(address: str) -> bool:
 
 
 def _names() -> list[str]:
-    """The names of the segments' namespaces."""
+    """Returns the names of the overlay networks' namespaces."""
     return [name for name in netns.listnetns() if name.startswith(NAME)]
 
 
 def _underlay_of(within: Any, tunnel: int) -> tuple[int | None, str]:
-    """The tunnel's underlay: the nsid of the namespace that its packets leave through, and their source address."""
+    """Returns the ID of the namespace through which a VXLAN tunnel's packets leave, and their source address."""
     (link,) = within.get_links(tunnel)
     settings = link.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA")
     return link.get_attr("IFLA_LINK_NETNSID"), settings.get_attr("IFLA_VXLAN_LOCAL")
@@ -325,7 +346,8 @@ def _set_peers(within: Any, peers: set[str]) -> None:
         within.fdb("append", ifindex=tunnel, lladdr=FLOOD_MAC, dst=peer)
     gone = flooded - peers
     for mac, peer in entries:
-        if peer in gone:  # also the learned ones, or packets would go to a host's former address for minutes
+        # Delete learned entries as well as flood entries, or packets would go to a host's former address for minutes.
+        if peer in gone:
             ports.delete_fdb_entry(within, lladdr=mac, dst=peer)
 
 
@@ -335,8 +357,10 @@ def _icmp_socket(name: str) -> socket.socket:
 
 
 def _disable_icmp_rate_limit() -> None:
-    """Disables the ICMP rate limit in this thread's namespace. While nothing listens, every container must get "port
-    unreachable" at once; by default the kernel sends one per second.
+    """Disables the ICMP rate limit in this thread's network namespace.
+
+    While the DNS server is down, every container must get "port unreachable" at once. By default, the kernel sends only
+    one per second.
     """
     Path("/proc/sys/net/ipv4/icmp_ratelimit").write_text("0")
 

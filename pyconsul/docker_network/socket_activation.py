@@ -1,7 +1,7 @@
-"""Tells whether connecting to the engine's socket would start a stopped engine.
+"""Detects whether connecting to Docker's socket would start a stopped engine through systemd's socket activation.
 
-After ``systemctl stop docker``, systemd still listens there. The engine runs if any other process holds the listening
-socket, whatever its name. A stopping engine closes it first.
+After ``systemctl stop docker``, systemd still listens on the socket. The engine counts as running if any other process,
+whatever its name, holds the listening socket. A stopping engine closes the socket first.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from pathlib import Path
 PROC = Path("/proc")
 LISTENING = b"00010000"
 DESCRIPTORS_MAX = 4096
-"""A listening socket is among the first of a process, and a proxy may have a million."""
+"""How many file descriptors are examined per process.
+
+A listening socket comes early, and a proxy may have a million.
+"""
 MANAGER = (b"systemd", b"(")
 """The process names of systemd, and of its children until they execute a service."""
 
@@ -24,10 +27,16 @@ class ActivatedSocket:
         self._path = path
         self._sockets: set[str] = set()
         self._others: set[str] = set()
-        """The processes that do not hold it. A descriptor is inherited at birth, so they need not be read again."""
+        """The PIDs that do not hold the socket.
+
+        They need no second look, as a process inherits the socket when it starts.
+        """
 
     def is_dormant(self) -> bool:
-        """Whether only systemd holds the socket. False if that cannot be seen, as without root. It blocks."""
+        """Returns whether only systemd holds the listening socket, which means that the Docker Engine is stopped.
+
+        Returns False if that cannot be determined, for example without root. The call blocks.
+        """
         sockets = self._listening()
         if not sockets:
             return False
@@ -45,7 +54,7 @@ class ActivatedSocket:
         return is_held
 
     def _listening(self) -> set[str]:
-        """The sockets at the path, as the links in /proc/PID/fd name them."""
+        """Returns the sockets that listen at the path, in the ``socket:[INODE]`` form of the links in /proc/PID/fd."""
         wanted = os.path.realpath(self._path)
         try:
             rows = [line.split(maxsplit=7) for line in (PROC / "net/unix").read_bytes().splitlines()]
@@ -58,10 +67,13 @@ class ActivatedSocket:
 
 
 def _name_if_holding(process: str, sockets: set[str]) -> bytes | None:
-    """None also if it has ended, or is another user's."""
+    """Returns the name of the process with this PID if it holds one of the sockets, and otherwise None.
+
+    The result is also None if the process has exited, or cannot be inspected because it belongs to another user.
+    """
     with suppress(OSError), os.scandir(PROC / process / "fd") as descriptors:
         for descriptor in islice(descriptors, DESCRIPTORS_MAX):
-            with suppress(FileNotFoundError):  # closed meanwhile
+            with suppress(FileNotFoundError):  # The process may have closed the descriptor meanwhile.
                 if os.readlink(descriptor) in sockets:  # noqa: PTH115 (no path)
                     return (PROC / process / "comm").read_bytes()
     return None

@@ -26,7 +26,10 @@ MISSING = "this host cannot encrypt: install wireguard-tools, and wireguard-go i
 
 
 class Wireguard:
-    """``address``: of this host. Raises LinkError, NetlinkError and OSError."""
+    """This host's WireGuard device and its network namespace.
+
+    ``address`` is the host's IP address. Methods raise LinkError, NetlinkError and OSError.
+    """
 
     def __init__(self, address: str) -> None:
         self._address = address
@@ -62,17 +65,20 @@ class Wireguard:
             return bool(within.link_lookup(ifname=LINK))
 
     def key(self) -> str:
-        """The public key."""
+        """Returns this host's WireGuard public key."""
         with namespace(NAMESPACE):
             return _wg("show", LINK, "public-key").strip()
 
     def renew_key(self, where: str | None = NAMESPACE) -> None:
-        """Peers must learn the new key at once. ``where``: the device's namespace; None: the host's."""
+        """Gives the WireGuard device a new private key. The peers must be told the new public key at once.
+
+        ``where`` is the namespace that the device is in, or None for the host's.
+        """
         with namespace(where):
             _wg("set", LINK, "private-key", "/dev/stdin", stdin=_wg("genkey"))
 
     def set_peers(self, keys: Mapping[str, str]) -> None:
-        """``keys``: the other hosts' public keys, by address."""
+        """Makes the device's peers match ``keys``, which maps the other hosts' addresses to their public keys."""
         with namespace(NAMESPACE):
             lines = [line.split() for line in _wg("show", LINK, "allowed-ips").splitlines()]
             known = {words[1].partition("/")[0]: words[0] for words in lines}
@@ -86,7 +92,7 @@ class Wireguard:
 
 
 def _make_device(host: IPRoute) -> None:
-    """Uses the kernel's WireGuard, or else a wireguard-go process that outlives this one."""
+    """Creates the WireGuard device in the kernel or, failing that, with a wireguard-go that outlives the plugin."""
     try:
         host.link("add", ifname=LINK, kind="wireguard")
         return

@@ -1,4 +1,4 @@
-"""The states of the addresses that this process has allocated for its engine."""
+"""Tracks the container addresses that this process has allocated, so that a fresh one is not mistaken for a leak."""
 
 from __future__ import annotations
 
@@ -7,20 +7,24 @@ from enum import Enum, auto
 from pyconsul.docker_network.overlay.changes import PluginRestartedError
 
 Address = tuple[int, str]
-"""With its network's VNI."""
+"""A container's address, as (VNI of the network, IP address)."""
 
 
 class AllocationState(Enum):
-    """All but the last are pending: the engine may not list their container yet, so they do not count as leaked."""
+    """The stage that an address has reached on its way from allocation to use by a container.
+
+    Every state but SETTLED is *pending*: Docker may not list the container yet, so the address does not count as
+    leaked.
+    """
 
     REQUESTED = auto()
-    """Chosen, but not yet committed."""
+    """The address is chosen, but not yet committed to the KV store."""
     ALLOCATED = auto()
-    """Committed, and without an interface."""
+    """The address is committed to the KV store, but no interface has it."""
     ATTACHED = auto()
-    """An interface has it."""
+    """A container's interface has the address."""
     SETTLED = auto()
-    """An interface has had it for so long that the engine lists its container."""
+    """An interface has had the address for long enough that Docker lists its container."""
 
 
 class Allocations:
@@ -40,15 +44,17 @@ class Allocations:
             self._states[address] = AllocationState.ALLOCATED
 
     def attach(self, address: Address) -> None:
-        """Call it just before an interface gets the address. Each allocation of this process serves one interface:
-        what an earlier process allocated may have been freed and allocated again.
+        """Marks an allocated address as attached. Call this just before an interface gets the address.
+
+        Each allocation serves one interface, and must have been made by this process; otherwise PluginRestartedError is
+        raised. An address that an earlier process allocated may have been freed and allocated again since.
         """
         if self._states.get(address) is not AllocationState.ALLOCATED:
             raise PluginRestartedError
         self._states[address] = AllocationState.ATTACHED
 
     def detach(self, address: Address) -> None:
-        """The interface is gone, or could not be made."""
+        """Records that the interface with this address was deleted, or could not be created."""
         if self._states.get(address) is AllocationState.ATTACHED:
             self._states[address] = AllocationState.ALLOCATED
         elif self._states.get(address) is AllocationState.SETTLED:
@@ -64,9 +70,10 @@ class Allocations:
         return set(filter(self.is_pending, self._states))
 
     def age(self) -> None:
-        """Call it every few minutes. An address allocated before the last call and still unused counts as leaked.
+        """Ends the grace period of the addresses that were already pending at the last call. Call it every few minutes.
 
-        An engine that gets no IPv6 address for a container does not release the IPv4 address.
+        Attached addresses become SETTLED. The others are forgotten, so that they count as leaked. Such a leak occurs
+        when Docker gets no IPv6 address for a container, because it then does not release the IPv4 address.
         """
         for address in self._old:
             if self.is_attached(address):
@@ -76,6 +83,6 @@ class Allocations:
         self._old = self.pending()
 
     def engine_started(self) -> None:
-        """Nothing of the previous engine is pending any more."""
+        """Ends the grace period of all pending addresses, since the Docker process that requested them is gone."""
         self._old = self.pending()
         self.age()

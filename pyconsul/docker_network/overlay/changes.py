@@ -1,7 +1,8 @@
-"""The operations on overlay networks, as changes of the stored values.
+"""Computes the KV writes for each operation on overlay networks, such as allocating a subnet or an address.
 
-Each function decides on one view. Its changes form a check-and-set transaction; on a conflict, the caller retries with
-a new view. No changes: the state is already as wanted. Raises Refused.
+Each function takes one ``View`` of the store, and returns writes that form a check-and-set transaction. On a conflict,
+the caller retries with a new view. An empty list means that nothing has to change. The functions raise Refused if an
+operation is not possible.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from pyconsul.errors import CallerError, RetryError
 
 SUBNET_BITS = 24
 NAMED_MAX = 5
-"""Containers in one message."""
+"""The maximum number of containers that one error message lists."""
 
 S = TypeVar("S", IPv4Network, IPv6Network)
 
@@ -35,11 +36,11 @@ class NameTakenError(Refused):
 
 
 class NotSharedError(Refused):
-    """The network is not shared yet, or not any more."""
+    """The network has not been published in the KV store yet, or has been removed from it."""
 
 
 class NetworkInUseError(Refused):
-    """There are containers in the network."""
+    """The network cannot be removed, because it has containers."""
 
     def __init__(self, network: Network, hosts: Iterable[str]) -> None:
         super().__init__(f"the network {network.name} stays: it has containers on {', '.join(sorted(hosts))}")
@@ -47,11 +48,11 @@ class NetworkInUseError(Refused):
 
 
 class AddressInUseError(Refused):
-    """The wanted address is allocated, or all are."""
+    """The requested IP address is taken, or the network has no free address left."""
 
 
 class HostConflictError(RetryError):
-    """The record with this host's name has another address."""
+    """This host's node name is registered in the KV store with a different IP address."""
 
     def __init__(self, host: str, address: str, stored: str) -> None:
         super().__init__(
@@ -62,14 +63,18 @@ class HostConflictError(RetryError):
 
 
 class PluginRestartedError(RetryError):
-    """The engine's call continues what an earlier process of the plugin has begun."""
+    """Docker's call is part of an operation that began before the plugin was restarted, and cannot be completed."""
 
     def __init__(self) -> None:
         super().__init__("the plugin of pyconsul was being restarted: try again")
 
 
 class Container(NamedTuple):
-    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: its address is not a fixed one."""
+    """A running container as a member of one network.
+
+    ``id`` is its short ID, and ``names`` are its DNS names in the network. ``is_dynamic`` is False if the user gave it
+    a fixed address.
+    """
 
     id: str
     names: list[str]
@@ -86,10 +91,10 @@ def network(view: View, vni: int) -> Network:
 def add_network(
     view: View, host: str, pool: IPv4Network, wanted: tuple[str, str], vni: int
 ) -> tuple[list[RepairWrite], Network]:
-    """Reserves a subnet for a network that has no name yet.
+    """Returns the writes that reserve a subnet for a new, still unnamed network, and that network.
 
-    ``wanted``: the subnet and the IP range for containers; if they are "", a free subnet of the pool is taken.
-    A subnet of zeros asks for a free one of its size.
+    ``wanted`` is the requested subnet and the IP range for containers. If the subnet is "", a free one is taken from
+    ``pool``. An all-zero subnet, such as ``0.0.0.0/26``, asks for a free subnet of that size.
     """
     taken = {one.addresses(): one for one in view.all.networks}
     wanted_subnet, ip_range = wanted
@@ -111,7 +116,10 @@ def add_network(
 
 
 def is_unspecified(subnet: str) -> bool:
-    """The engine writes addresses in their shortest form."""
+    """Returns whether a subnet's address is all zeros, as in ``0.0.0.0/24``.
+
+    Comparing the text is enough, because Docker writes addresses in their shortest form.
+    """
     return subnet.startswith(("0.0.0.0/", "::/"))
 
 
@@ -145,9 +153,9 @@ def set_gateway(view: View, vni: int, address: str) -> list[RepairWrite]:
 
 
 def subnet6(wanted: str, random: int) -> str:
-    """The ``wanted`` IPv6 subnet or, if that is "" or has only zeros, a random unique local one.
+    """Returns the ``wanted`` IPv6 subnet, or a random unique local subnet if ``wanted`` is "" or all zeros.
 
-    It is not reserved, because the engine reveals only later which IPv4 subnet belongs to the same network.
+    The subnet is not reserved yet, because Docker reveals only later which IPv4 subnet belongs to the same network.
     """
     subnet = _subnet(wanted or "::/0", IPv6Network)
     return str(pools.private_subnet6(random, subnet.prefixlen or 64) if is_unspecified(str(subnet)) else subnet)
@@ -170,10 +178,11 @@ def _taken6(networks: Iterable[Network]) -> dict[IPv6Network, Network]:
 
 
 def share_network(view: View, shared: Network, running: Mapping[str, ContainerEndpoint]) -> list[RepairWrite]:
-    """Publishes a network to all hosts. ``shared``: as its engine has it.
+    """Returns the writes that publish a network of this host's Docker Engine, ``shared``, to all hosts.
 
-    If the store has lost it, it is restored with the ``running`` endpoints. These outrank the networks that have its
-    name or its addresses, and no endpoints. Raises NameTakenError when another network has its name.
+    If the KV store has lost the network, it is restored with the ``running`` endpoints. A network with running
+    endpoints replaces stored networks that have the same name or overlapping subnets, provided that they have no
+    endpoints. Without running endpoints, a name that is taken raises NameTakenError. Other clashes raise Refused.
     """
     found = view.networks.get(shared.vni)
     if found is not None and found.name:
@@ -202,7 +211,10 @@ def _overlaps(one: Network, other: Network) -> bool:
 
 
 def _check_unused(view: View, rival: Network) -> None:
-    """A host frees the records of the containers that it does not have, but only when its plugin runs."""
+    """Checks that a clashing network has no endpoints, and otherwise raises Refused with a remedy.
+
+    The endpoints may be stale, since a host frees the records of its vanished containers only while its plugin runs.
+    """
     endpoints = view.addresses(rival.vni).values()
     if not endpoints:
         return
@@ -217,7 +229,7 @@ def _check_unused(view: View, rival: Network) -> None:
 
 
 def remove_network(view: View, vni: int) -> list[RepairWrite]:
-    """Raises NetworkInUseError while any host has a container in it."""
+    """Returns the writes that delete a network. Raises NetworkInUseError if any host has a container in it."""
     found = view.networks.get(vni)
     if found is None:
         return []
@@ -237,10 +249,11 @@ def add_endpoint(
     is_ipv6: bool = False,
     preferred: Iterable[str] = (),
 ) -> tuple[list[RepairWrite], str]:
-    """Allocates the ``wanted`` address, or a free one, for a container of the host.
+    """Returns the writes that allocate the ``wanted`` address, or a free one, to a container, and that address.
 
-    ``busy``: addresses that the host is allocating concurrently. ``preferred``: the free ones to try first. Raises
-    NotSharedError before the network has its name, and AddressInUseError.
+    ``busy`` holds the addresses that the host is allocating concurrently. The addresses in ``preferred`` are tried
+    first. Raises NotSharedError if the network has no name yet, and AddressInUseError if the address is taken or none
+    is free.
     """
     found = network(view, vni)
     if not found.name:
@@ -276,7 +289,10 @@ def _check_address(subnet: Subnet, address: str) -> None:
 
 
 def update_endpoints(view: View, vni: int, host: str, containers: Mapping[str, Container | None]) -> list[RepairWrite]:
-    """``containers`` of this host, by address; None frees the address. Endpoints of other hosts stay as they are."""
+    """Returns the writes that record a host's containers in a network. Other hosts' endpoints are left alone.
+
+    ``containers`` maps an address to its container, or to None to free the address.
+    """
     endpoints = view.endpoints.get(vni, Endpoints())
     after = dict(endpoints.by_address)
     for address, container in containers.items():
@@ -290,7 +306,10 @@ def update_endpoints(view: View, vni: int, host: str, containers: Mapping[str, C
 
 
 def forget_host(view: View, host: str) -> list[RepairWrite]:
-    """Removes a dead host, and frees its addresses and its unfinished networks. Refused for a live host."""
+    """Returns the writes that remove a dead host, and free its addresses and its half-created networks.
+
+    Raises Refused if the host is alive or unknown.
+    """
     if host not in view.hosts:
         raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts)) or 'none'}")
     if view.sessions[host] and not view.is_current(host):

@@ -19,7 +19,7 @@ def is_from_compose(network: Network) -> bool:
 
 
 def labels_of_copy(network: Network) -> dict[str, str]:
-    """The labels with which the plugin creates a shared network in its engine: all but CONFIG_HASH.
+    """Returns the labels for this host's copy of a shared network: all of its labels but CONFIG_HASH.
 
     With that label, Compose would react to a changed declaration by stopping the services and removing the network,
     which would only come back with the same settings. Without it, Compose uses the network as it is.

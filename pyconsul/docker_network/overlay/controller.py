@@ -43,7 +43,7 @@ REMOVAL_SECONDS = 3.0
 report normally comes within milliseconds, but never if the engine has died meanwhile.
 """
 POLL_SECONDS = 0.025
-"""How often the reconciliation looks for that report."""
+"""How often a waiting reconciliation checks whether the engine has reported a network's removal."""
 
 T = TypeVar("T")
 Decide = Callable[[View], tuple[list[RepairWrite], T]]
@@ -130,11 +130,11 @@ class Controller:
             self._declared.setdefault(vni, {}).update(declared)
 
     async def network(self, vni: int) -> Network:
-        """The network as the store has it. Raises NotSharedError if the store lacks it."""
+        """Reads the network with this VNI from the store. Raises NotSharedError if it is not there."""
         return changes.network(await self._read(), vni)
 
     async def find_network(self, subnet: str) -> int:
-        """The VNI of the network with this subnet."""
+        """Returns the VNI of the network with this subnet."""
         for network in (await self._read()).all.networks:
             if subnet in (network.subnet, network.subnet6):
                 return network.vni
@@ -190,7 +190,8 @@ class Controller:
             await self._create(in_use.network)
         finally:
             self._states.apply(NetworkEvent.REMOVAL_ENDED, vni)
-        await self._engine.reconnect(vni)  # only after REMOVAL_ENDED, since the next removal may begin meanwhile
+        # Reconnect the stopped containers only after REMOVAL_ENDED, since another removal may begin during this call.
+        await self._engine.reconnect(vni)
 
     # The engine's calls about the addresses of containers
 
@@ -213,25 +214,29 @@ class Controller:
             await self._free_stale_records(vni, wanted)
             endpoint = await allocate()
         except NotSharedError:
-            # Share it first: once it has a container, it cannot yield to another network of the same name.
+            # Publish the network before allocating in it: once it has a container, it can no longer be replaced by
+            # another network of the same name.
             shared = await self._engine.network(vni)
             if shared is None:
                 raise
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
             endpoint = await allocate()
         self.allocations.commit(endpoint)
-        if wanted:  # if the next container got a fixed address, the container that needs it could not start again
+        # A fixed address must not be preferred for reuse: if another container got it, its owner could not start again.
+        if wanted:
             self.dynamic.pop(endpoint, None)
         else:
             self.dynamic.setdefault(endpoint)
         return endpoint[1]
 
     async def _free_stale_records(self, vni: int, wanted: str) -> None:
-        """Frees this host's stored addresses that no interface has and no starting container is about to get: only the
-        ``wanted`` one, or all if that is "".
+        """Frees this host's stored addresses that no interface has and no starting container is about to get.
 
-        A release is lost while the store is unavailable. ``reconcile`` would free the address too late for the
-        containers that start with the engine, because the engine answers no request until they have started.
+        If ``wanted`` is not "", only that address is considered.
+
+        Such records remain when a release fails because the store is unavailable. ``reconcile`` would free them too
+        late for the containers that start with the engine, because the engine answers no request until they have
+        started.
         """
         while True:
             view = await self._read()
@@ -243,7 +248,7 @@ class Controller:
                 return
 
     def _not_pending(self, view: View, vni: int) -> list[str]:
-        """The network's stored addresses, except those that this host has just allocated for starting containers.
+        """Returns the network's stored addresses, except those that this host has just allocated for new containers.
 
         Call it before asking the engine or the kernel which addresses are in use. Otherwise a container that has
         started in between would be in neither answer, and its address would be freed.
@@ -262,12 +267,14 @@ class Controller:
     # Reconciliation
 
     async def reconcile(self) -> None:
-        """Shares networks that are new here or lost in the store, applies other hosts' creations and removals, frees
-        leaked addresses and reconnects stopped containers.
+        """Brings this host's Docker Engine and the KV store into agreement.
 
-        Call it after every change in the engine or the store, and periodically, but not twice at once. It raises
-        EngineError or RetryError, after doing all that it can. It writes a key only if that is unchanged since before
-        the engine was queried; otherwise the next call does it.
+        It publishes networks that are new here or that the store has lost, applies other hosts' creations and removals,
+        frees leaked addresses and reconnects stopped containers. A key is written only if it has not changed since
+        before the engine was queried; otherwise the write is left to the next call.
+
+        Call it after every change in the engine or the store, and periodically, but never concurrently. It raises
+        EngineError or RetryError only after attempting all steps.
         """
         self._states.apply_to_all(NetworkEvent.RECONCILIATION_BEGAN)
         view = await self._read()
@@ -296,7 +303,10 @@ class Controller:
             self.kept_subnets, self.conflicts = sorted(kept), conflicts
 
     def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
-        """Updates ``dynamic``, and returns a message for each local container whose address another host has too."""
+        """Returns a message for each local container whose address the store assigns to another host.
+
+        It also refreshes ``dynamic``, the addresses that this host prefers to reuse.
+        """
         for vni, address in self.dynamic.keys() - self.allocations.pending():
             owner = view.addresses(vni).get(address)
             if (vni not in local and vni not in view.networks) or (owner is not None and owner.host != self.host):
@@ -305,7 +315,7 @@ class Controller:
         for vni, (_, running) in local.items():
             for address, container in running.items():
                 if self.allocations.is_pending((vni, address)):
-                    continue  # what the allocation knows is newer
+                    continue  # A pending allocation is more recent than the engine's list of containers.
                 if container.is_dynamic:
                     self.dynamic.setdefault((vni, address))
                 owner = view.addresses(vni).get(address)
@@ -333,10 +343,13 @@ class Controller:
                 await self._store.commit(changes.share_network(view, network, endpoints))
             elif await self._engine.has_stopped_containers(network.vni):
                 view = await self._read()
-                if changes.share_network(view, network, {}):  # only to see whether it could be shared
+                # The writes are discarded: this call only tests whether the network could still be published.
+                if changes.share_network(view, network, {}):
                     kept.append(network.subnet)
             else:
-                await self.network(network.vni)  # raises, unless it was stored after the view was read
+                # This call raises, which leads to the removal below, unless the network was stored after `view` was
+                # read.
+                await self.network(network.vni)
         except Refused as reason:
             if running:
                 conflicts.add(f"the network {network.name} of {self.host} cannot be shared: {reason}")
@@ -345,14 +358,16 @@ class Controller:
                 await self._remove(network.vni, view.named(network.name))
 
     async def _remove(self, vni: int, namesake: Network | None) -> None:
-        """Removes an unshared network from the engine. ``namesake``, the shared network of its name, takes its place.
+        """Removes an unpublished network from the engine, and creates ``namesake`` in its place, if there is one.
 
-        If the user has declared other settings than the namesake has, ``refusals`` says so.
+        ``namesake`` is the shared network with the same name. If its settings differ from the ones that the user asked
+        for, a message is added to ``refusals``.
         """
         if namesake and (text := declarations.refusal(self._declared.get(vni, {}), namesake, self.host)):
             self.refusals[namesake.vni] = text
         await self._engine.remove(vni)
-        if namesake:  # at once, or Compose would find the name free, and create yet another network
+        # Create the replacement at once, or Compose would find the name free and create yet another network.
+        if namesake:
             await self._create_or_release(namesake.vni)
 
     async def _await_removal_reports(self, missing: Collection[int]) -> None:
@@ -368,7 +383,8 @@ class Controller:
 
     async def _create_or_release(self, vni: int) -> None:
         """Creates a shared network that the engine lacks, or frees a reservation that this host has abandoned."""
-        network = (await self._read()).networks.get(vni)  # it may have been removed meanwhile
+        # Read the store again, since the network may have been removed meanwhile.
+        network = (await self._read()).networks.get(vni)
         if network is None or self._states[vni] is not NetworkState.ABSENT:
             return
         if network.name:
@@ -388,7 +404,7 @@ class Controller:
             await self._store.commit(change)
 
     def _update_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> list[RepairWrite]:
-        """The transaction that records this host's ``containers``, which are given by address.
+        """Returns the transaction that records this host's ``containers``, which are given by address.
 
         None in place of a container frees the address, unless the engine has just requested it.
         """
@@ -437,7 +453,7 @@ class Controller:
         return view
 
     async def _change(self, decide: Decide[T]) -> T:
-        """Commits the transaction of ``decide``, which decides again whenever a concurrent write came first."""
+        """Commits the transaction that ``decide`` computes, retrying with a fresh view after a conflict."""
         while True:
             transaction, result = decide(await self._read())
             if not transaction or await self._store.commit(transaction):

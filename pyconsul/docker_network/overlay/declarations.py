@@ -1,4 +1,7 @@
-"""Tells users that a shared network keeps its settings while a container runs in it, whatever they declare for it."""
+"""Compares the settings that a user requests for a network with those of the existing shared network.
+
+A shared network keeps its settings while a container runs in it. The messages here explain that rule to users.
+"""
 
 from __future__ import annotations
 
@@ -20,19 +23,22 @@ COMPOSE_RULE = (
 )
 
 Declared = dict[str, str]
-"""The values that a user has given for a network, by setting. What was left to the pool or to the host is missing."""
+"""The values that a user has given for a network, by setting.
+
+Values from the pool or the host's defaults are omitted.
+"""
 
 
 def rule_for(network: Network) -> str:
-    """The sentences that say that the network keeps its settings, and how to change them."""
+    """Returns the message that explains that a network in use keeps its settings, and how to change them."""
     return COMPOSE_RULE if is_from_compose(network) else RULE
 
 
 def of_driver_call(declared: Network, chosen: Mapping[str, str]) -> Declared:
-    """The settings that the engine's call ``CreateNetwork`` reveals.
+    """Returns the user's settings that Docker's ``CreateNetwork`` call carries: IPv6, internal, MTU and encryption.
 
-    Encryption counts only if it is among the options that the user has ``chosen``, since a host's ``-encrypt`` may
-    have decided about it otherwise.
+    Encryption is included only if it is among the ``chosen`` options, since it may otherwise come from the host's
+    ``-encrypt`` flag.
     """
     names = (IPV6, INTERNAL, MTU, *([ENCRYPTED] if ENCRYPTED in chosen else []))
     values = _settings(declared)
@@ -40,7 +46,7 @@ def of_driver_call(declared: Network, chosen: Mapping[str, str]) -> Declared:
 
 
 def refusal(declared: Declared, shared: Network, host: str) -> str:
-    """The message that says how a declaration differs from the shared network of its name; "" if it does not."""
+    """Returns a message on how the requested settings differ from the shared network's, or "" if they match."""
     stored = _settings(shared)
     differing = [name for name, value in declared.items() if not _fits(name, value, stored[name])]
     if not differing:

@@ -1,4 +1,4 @@
-"""Diagnoses problems between the hosts."""
+"""Diagnoses connectivity and version problems among the overlay's hosts, from the records that they publish."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from pyconsul.docker_network.overlay.view import View
 
 
 def find_problems(view: View) -> list[str]:
-    """Messages with remedies. For a host without a session, nothing else is reported."""
+    """Returns a message, with a remedy, for each problem that the hosts' records show.
+
+    For a host that has lost its session, only that loss is reported, and not its conflicts or broken paths.
+    """
     problems: list[str] = []
     for name in view.hosts:
         if successors := [other for other in view.hosts if view.is_former_name(name, other)]:

@@ -1,4 +1,4 @@
-"""What the controller needs of the store, the engine, the kernel and the event loop."""
+"""The interfaces through which the controller reaches the KV store, the Docker Engine, the kernel and timers."""
 
 from __future__ import annotations
 
@@ -12,9 +12,12 @@ from pyconsul.docker_network.overlay.view import View
 from pyconsul.errors import PyconsulError
 
 Sleep = Callable[[float], Awaitable[None]]
-"""Waits for so many seconds."""
+"""An async function that waits for the given number of seconds."""
 Attached = Callable[[int], Awaitable[Collection[str] | None]]
-"""The addresses that this host's interfaces in a network have, by the kernel and not the engine. None: not known."""
+"""A function that asks the kernel, not Docker, which addresses this host's containers have in the network with a VNI.
+
+It returns None if the addresses cannot be determined.
+"""
 
 
 class EngineError(PyconsulError):
@@ -26,7 +29,7 @@ class EngineUnreachableError(EngineError):
 
 
 class LocalNetwork(NamedTuple):
-    """A shared network as this host's engine has it. ``endpoints``: the running containers, by address."""
+    """An overlay network in this host's Docker Engine. ``endpoints`` holds its running containers, by address."""
 
     network: Network
     endpoints: dict[str, Container]
@@ -34,21 +37,30 @@ class LocalNetwork(NamedTuple):
 
 class OverlayStore(Protocol):
     async def read(self) -> View:
-        """A linearizable read. Also raises RetryError if it lacks this host's record, as when ACLs filter it."""
+        """Returns all overlay state, from a linearizable read.
+
+        Raises RetryError if the store is unavailable, or if the result lacks this host's record, as when ACLs filter
+        it.
+        """
 
     async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
-        """False: a key has changed, and nothing was written. Raises RetryError if the outcome is unknown."""
+        """Applies a check-and-set transaction. Returns False, having written nothing, if one of its keys has changed.
+
+        Raises RetryError if the outcome is unknown.
+        """
 
 
 class Engine(Protocol):
-    """Raises EngineError."""
+    """The Docker Engine operations that the controller uses. They raise EngineError on failure."""
 
     async def networks(self, view: View) -> list[LocalNetwork]:
-        """``view``: to identify networks that this host has no record of."""
+        """Lists the engine's overlay networks. ``view`` helps to identify networks that this host has no record of."""
 
     async def network(self, vni: int) -> Network | None:
-        """From this host's records, once it has a name. An engine that is starting its containers does not reply
-        yet.
+        """Returns the local network with this VNI, or None if it or its name is unknown.
+
+        Once the name is known, the result comes from this host's own records, because an engine that is still starting
+        its containers does not answer requests.
         """
 
     async def make(self, network: Network) -> None: ...
@@ -58,4 +70,7 @@ class Engine(Protocol):
     async def has_stopped_containers(self, vni: int) -> bool: ...
 
     async def reconnect(self, vni: int) -> None:
-        """Connects the stopped containers of a removed network with the same name, which could not start otherwise."""
+        """Connects stopped containers to this network if they refer to a removed network of the same name.
+
+        Such containers could not start otherwise.
+        """

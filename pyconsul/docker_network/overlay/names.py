@@ -11,7 +11,11 @@ from pyconsul.docker_network.overlay.view import View
 
 
 class Holder(NamedTuple):
-    """The container that has an address as of the store's ``index``, by the checksums of its names."""
+    """A notice of which container holds an address, sent to hosts that cannot read the KV store.
+
+    The container is identified by the ``checksums`` of its DNS names. ``modify_index`` is the index of the network's
+    endpoints key that the notice is based on.
+    """
 
     vni: int
     address: str
@@ -20,16 +24,24 @@ class Holder(NamedTuple):
 
 
 def in_lookup_order(networks: Iterable[Network], priority: Callable[[Network], int]) -> list[Network]:
-    """A container's networks, as Docker asks them for a name. ``priority``: its ``gw-priority`` in one."""
+    """Sorts a container's networks in the order in which Docker searches them for a name.
+
+    ``priority`` returns the container's ``gw-priority`` in a network.
+    """
     return sorted(networks, key=lambda network: (-priority(network), network.internal, network.name))
 
 
 class Directory:
-    """Answers for the container that has the address ``client`` in network ``vni``, from all of its networks.
+    """The lookup table for container names and addresses on all hosts.
 
-    ``answers_pings``: whether the host at an address does. ``view``: the last known state, which may be old.
-    ``sandboxes``: of this host's containers, by VNI and address. They tell which endpoints belong to one container
-    before it starts; the store does so only afterwards. ``priorities``: by network and container.
+    Each lookup is made on behalf of the container with the address ``client`` in the network ``vni``, and searches all
+    of that container's networks.
+
+    - ``answers_pings`` tells whether the host at an address responds to pings.
+    - ``view`` is the last known state of the KV store, which may be stale.
+    - ``sandboxes`` maps (VNI, address) to the sandbox of a local container. It shows which endpoints belong to one
+      container before that container starts; the store shows this only afterwards.
+    - ``priorities`` maps (network name, container ID) to the container's ``gw-priority``.
     """
 
     def __init__(self, answers_pings: Callable[[str], bool]) -> None:
@@ -41,7 +53,7 @@ class Directory:
         self._holders: dict[tuple[int, str], list[int]] = {}
 
     def holders(self, host: str) -> list[Holder]:
-        """The containers of a host, for those hosts that cannot read the store."""
+        """Returns which container holds each of a host's addresses, for sending to hosts that cannot read the store."""
         return [
             Holder(vni, address, self.view.index_of_endpoints(vni), list(map(_checksum, one.names)))
             for vni, endpoints in self.view.endpoints.items()
@@ -50,7 +62,10 @@ class Directory:
         ]
 
     def correct(self, holders: Iterable[Holder]) -> None:
-        """Until the next view, an address loses the names that a newer holder does not have. It gains none."""
+        """Suppresses the stale names of addresses that, according to newer notices from their hosts, have been reused.
+
+        The notices can only remove names, never add any. They apply until ``view`` is replaced.
+        """
         if self._corrected is not self.view:
             self._corrected, self._holders = self.view, {}
         for vni, address, modify_index, checksums in holders:
@@ -58,7 +73,10 @@ class Directory:
                 self._holders[vni, address] = checksums
 
     def find_addresses(self, vni: int, client: str, name: str) -> list[str] | None:
-        """From the first network that has the name; None if none has. It may end with a dot and a network's name."""
+        """Resolves a container name in the first of the client's networks that has it. Returns None if none does.
+
+        The name may be qualified as ``NAME.NETWORK``.
+        """
         wanted, networks = name.lower(), self._networks_of(vni, client)
         qualified = sorted(networks, key=lambda network: len(network.name))
         candidates = [(wanted, network.vni) for network in networks]
@@ -70,8 +88,9 @@ class Directory:
         return None
 
     def is_undecided(self, vni: int, client: str, name: str) -> bool:
-        """Whether the name has other containers in each of two networks, and the client is too new for its priorities
-        to be known.
+        """Returns whether the answer depends on network priorities that are not known yet, because the client is new.
+
+        The priorities matter if the name refers to different containers in two of the client's networks.
         """
         if (own := self.view.addresses(vni).get(client)) and own.container:
             return False
@@ -82,7 +101,7 @@ class Directory:
         return len(holders - {frozenset()}) > 1
 
     def find_name(self, vni: int, client: str, address: str) -> str | None:
-        """A reverse lookup: ``CONTAINER.NETWORK``. None: unknown address."""
+        """Looks up an address in reverse, and returns ``CONTAINER.NETWORK``, or None if the address is unknown."""
         for network in self._networks_of(vni, client):
             endpoint = self.view.addresses(network.vni).get(address)
             if endpoint is not None and endpoint.names:
@@ -92,7 +111,10 @@ class Directory:
         return None
 
     def may_resolve_external(self, vni: int, client: str) -> bool:
-        """A container with only internal networks may not: it could leak data through DNS."""
+        """Returns whether the client's queries may be forwarded to external DNS servers.
+
+        They may not if the container has only internal networks, since it could leak data through DNS.
+        """
         return any(network.name and not network.internal for network in self._networks_of(vni, client))
 
     def _holds(self, vni: int, address: str, endpoint: ContainerEndpoint, name: str) -> bool:

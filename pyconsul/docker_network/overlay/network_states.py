@@ -26,10 +26,14 @@ class NetworkState(Enum):
     REMOVING = auto()
     """The engine has reported the removal. The plugin is deleting the network from the store, or bringing it back."""
     JUST_CREATED = auto()
-    """The plugin has created the network after the latest reconciliation began. That one's list may still lack it."""
+    """The plugin created the network after the latest reconciliation began.
+
+    The list that this reconciliation got from the engine may still lack the network.
+    """
     JUST_REMOVED = auto()
-    """A removal has left the engine without the network after the latest reconciliation began. That one's list may
-    still have it.
+    """The network was removed from the engine after the latest reconciliation began.
+
+    The list that this reconciliation got from the engine may still include the network.
     """
 
 

@@ -9,35 +9,35 @@ from pyconsul.formats import FORMAT_6
 
 ENCRYPTED = "encrypted"
 MTU = "com.docker.network.driver.mtu"
-"""The MTU of the path between the hosts. That of containers is smaller by the ``overhead``."""
+"""The option that gives the MTU of the path between the hosts. The containers' MTU is smaller by ``overhead``."""
 VXLAN_OVERHEAD = 50
 WIREGUARD_OVERHEAD = 80
-"""In the worst case, over IPv6."""
+"""The bytes that WireGuard adds to a packet in the worst case, which is over IPv6."""
 MTU_MIN, MTU_MIN_IPV6, MTU_MAX = 68, 1280, 65535
 
 
 def is_encrypted(network: Network) -> bool:
-    """``-o encrypted`` comes with an empty value."""
+    """Returns whether the network is encrypted. A bare ``-o encrypted`` has an empty value, which counts as true."""
     return network.options.get(ENCRYPTED, "false").lower() != "false"
 
 
 def overhead(network: Network) -> int:
-    """The bytes that encapsulation adds to each packet of a container."""
+    """Returns the number of bytes that encapsulation adds to each packet of a container."""
     return VXLAN_OVERHEAD + (WIREGUARD_OVERHEAD if is_encrypted(network) else 0)
 
 
 def chosen_mtu(network: Network) -> str:
-    """The value of the MTU option; "" if it is missing or 0, which leaves the MTU to each host's interface."""
+    """Returns the MTU option's value, or "" if it is missing or 0, in which case each host's interface sets the MTU."""
     return network.options.get(MTU, "").lstrip("0")
 
 
 def path_mtu(network: Network) -> int:
-    """The largest packet that the network may send between hosts, if their interfaces allow it."""
+    """Returns the size of the largest packet that the network may send between hosts, if their interfaces allow it."""
     return int(network.options.get(MTU, "0")) or MTU_MAX
 
 
 def check_options(network: Network) -> None:
-    """Raises Refused."""
+    """Validates a network's driver options. Raises Refused for an unknown option or an invalid MTU."""
     unknown = set(network.options) - {ENCRYPTED, MTU}
     if unknown:
         raise Refused(f"pyconsul networks have no option {', '.join(sorted(unknown))}, only {ENCRYPTED} and {MTU}")
@@ -48,7 +48,7 @@ def check_options(network: Network) -> None:
 
 
 def hosts_that_refuse(view: View, network: Network) -> list[str]:
-    """The live hosts whose plugin is too old for the network's options."""
+    """Returns the live hosts whose plugin is too old to support the network's options."""
     if MTU not in network.options:
         return []
     return sorted(name for name, host in view.hosts.items() if host.format < FORMAT_6 and view.is_alive(name))

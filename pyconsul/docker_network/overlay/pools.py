@@ -12,7 +12,7 @@ RANDOM_BITS = 56
 
 
 def free_subnet(pool: IPv4Network, bits: int, taken: Collection[IPv4Network]) -> IPv4Network | None:
-    """The pool's first subnet with a prefix of ``bits`` that overlaps none of the taken ones."""
+    """Returns the pool's first subnet with the prefix length ``bits`` that overlaps no taken subnet, or None."""
     size, start = 1 << 32 - bits, int(pool.network_address)
     for one in sorted(taken):
         if int(one.network_address) < start + size:
@@ -21,13 +21,14 @@ def free_subnet(pool: IPv4Network, bits: int, taken: Collection[IPv4Network]) ->
 
 
 def private_subnet6(random: int, bits: int) -> IPv6Network:
-    """A unique local subnet (fd00::/8) with up to RANDOM_BITS random bits."""
+    """Returns a unique local IPv6 subnet (in fd00::/8) whose prefix has up to RANDOM_BITS random bits."""
     return IPv6Network((0xFD << 120 | random << 64, max(bits, 8)), strict=False)
 
 
 def free_address(ip_range: Subnet, taken: Iterable[str], last: str) -> str | None:
-    """The first free address after ``last``. A freed one comes last, so that it stays available to the host that
-    has released it.
+    """Returns the first free address after ``last``, wrapping around at the end of the range, or None.
+
+    A freed address is thus reused as late as possible, and stays available to the host that released it.
     """
     used = {int(ip_address(address)) for address in taken}
     first, end = int(ip_range.network_address), int(ip_range.broadcast_address) + 1
@@ -37,8 +38,10 @@ def free_address(ip_range: Subnet, taken: Iterable[str], last: str) -> str | Non
 
 
 def free_vni(random: int, taken: Collection[int]) -> int:
-    """Random, to avoid the VNI of a removed network, whose packets may still arrive, or of one that the store has
-    lost.
+    """Picks an unused VXLAN network identifier at random.
+
+    A random choice avoids reusing the VNI of a removed network, whose packets may still arrive, or of a network that
+    the KV store has lost.
     """
     count = LAST_VNI - FIRST_VNI + 1
     return next(vni for step in range(count) if (vni := FIRST_VNI + (random + step) % count) not in taken)

@@ -12,14 +12,17 @@ HOSTS_VNI = 0x6FFFFF
 """The VNI of the network that connects only the hosts themselves."""
 FIRST_VNI = 0x700000
 LAST_VNI = 0xFFFFFF
-"""Far from the VNIs that Docker's own overlay networks count up from (256 and 4097)."""
+"""The end of the plugin's VNI range, which is far from where Docker's own overlay VNIs start (256 and 4097)."""
 
 
 class Network(msgspec.Struct, frozen=True, omit_defaults=True):
-    """``vni``: its VXLAN network identifier, and its key everywhere else. ``maker``: the host that created it.
+    """The stored record of an overlay network.
 
-    ``part``: the IP range from which containers get addresses by default; "": the whole subnet. ``subnet6``,
-    ``gateway6``: "" without IPv6. ``name`` is "" from the reservation of its subnet until its engine reports the name.
+    - ``vni`` is its VXLAN network identifier, by which the plugin refers to it everywhere.
+    - ``maker`` is the host that created it.
+    - ``part`` is the IP range from which containers get addresses by default, or "" for the whole subnet.
+    - ``name`` is "" from the reservation of the subnet until the Docker Engine reports the name.
+    - ``subnet6`` and ``gateway6`` are "" without IPv6.
     """
 
     vni: int
@@ -38,7 +41,7 @@ class Network(msgspec.Struct, frozen=True, omit_defaults=True):
         return IPv4Network(self.subnet)
 
     def range(self, is_ipv6: bool) -> tuple[Subnet, str, Subnet]:
-        """The subnet, the gateway and the IP range of one address family."""
+        """Returns the subnet, the gateway and the containers' IP range, for IPv4 or IPv6."""
         if is_ipv6:
             return IPv6Network(self.subnet6), self.gateway6, IPv6Network(self.subnet6)
         return self.addresses(), self.gateway, ip_network(self.part or self.subnet)
@@ -51,9 +54,10 @@ class Networks(msgspec.Struct, frozen=True):
 
 
 class ContainerEndpoint(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An address of a container in a network. ``names``: its DNS names there, in lower case, its own first.
+    """The stored record of which host and container hold an address in a network.
 
-    Plugins before format 6 sort them.
+    ``names`` are the container's DNS names in the network, in lower case, with the container's own name first. Plugins
+    before format 6 sort the names instead.
     """
 
     host: str
@@ -62,19 +66,22 @@ class ContainerEndpoint(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Endpoints(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One network's endpoints, by address. ``last``, ``last6``: the address of each family that was allocated last."""
+    """One network's endpoints, by address. ``last`` and ``last6`` are the last allocated IPv4 and IPv6 addresses."""
 
     last: str = ""
     by_address: dict[str, ContainerEndpoint] = {}
     last6: str = ""
 
     def containers(self) -> int:
-        """Counts the IPv4 addresses: each container has exactly one."""
+        """Returns the number of containers in the network, each of which has exactly one IPv4 address."""
         return sum(":" not in address for address in self.by_address)
 
 
 class BrokenPath(msgspec.Struct, frozen=True, order=True):
-    """The host at ``address`` answers pings, but not packets of ``size`` bytes on the wire; 0: of no size."""
+    """A path to another host that carries pings, but loses packets of ``size`` bytes on the wire.
+
+    A ``size`` of 0 means that even the smallest probes are lost.
+    """
 
     address: str
     is_encrypted: bool
@@ -82,12 +89,15 @@ class BrokenPath(msgspec.Struct, frozen=True, order=True):
 
 
 class Host(msgspec.Struct, frozen=True):
-    """``address``: its VXLAN endpoint. ``key``: its public WireGuard key. ``reaches``: the hosts that answer its
-    pings. ``kept_subnets``: of the removed networks that it keeps for stopped containers. ``conflicts``: its
-    messages for ``status`` on other hosts, since format 7.
+    """The record that a host's plugin publishes about itself.
 
-    Only the host itself writes its record. So no older plugin drops a field of it, except after a downgrade of this
-    host, which resets ``format`` (formats.py) as it should.
+    - ``address`` is the host's VXLAN endpoint, and ``key`` is its public WireGuard key.
+    - ``reaches`` names the hosts that answer its pings.
+    - ``kept_subnets`` are the subnets of the removed networks that it keeps for stopped containers.
+    - ``conflicts`` holds its messages for ``status`` on other hosts, since format 7.
+
+    Only the host itself writes its record, so an older plugin on another host cannot drop fields. A downgrade of this
+    host does drop them, and correctly resets ``format`` (formats.py).
     """
 
     address: str

@@ -1,4 +1,4 @@
-"""Everything that is stored at one moment, and how changes of it become a transaction.
+"""Parses a snapshot of the overlay networks' KV keys, and builds check-and-set writes against it.
 
 PREFIX/networks         all networks
 PREFIX/endpoints/VNI    a network's endpoints, by address
@@ -29,7 +29,10 @@ T = TypeVar("T")
 
 
 class View:
-    """Ignores keys outside PREFIX. Raises DecodeError for corrupt values, which need manual repair."""
+    """A parsed snapshot of the overlay's KV keys, which also builds check-and-set writes against that snapshot.
+
+    Keys outside PREFIX are ignored. A corrupt value raises DecodeError, and needs manual repair.
+    """
 
     def __init__(self, entries: Iterable[KVEntry]) -> None:
         self._entries = {entry.key.decode("utf-8", "replace"): entry for entry in entries}
@@ -44,7 +47,7 @@ class View:
             key.removeprefix(HOSTS): self._read(key, Host) for key in self._entries if key.startswith(HOSTS)
         }
         self.sessions = {name: self._entries[HOSTS + name].session for name in self.hosts}
-        """The sessions of the hosts; "" for those that are down, or whose agent is."""
+        """The session ID of each host, by name. It is "" if the host or its agent is down."""
         by_age = sorted(
             self.hosts, key=lambda name: (bool(self.sessions[name]), self._entries[HOSTS + name].modify_index)
         )
@@ -54,17 +57,19 @@ class View:
         return list(self._entries.values())
 
     def is_current(self, name: str) -> bool:
-        """Of several hosts with the same address, that with a session is, or else the one that had it last. The others
-        are its former names, or hosts that it has replaced.
+        """Returns whether the named host is the current owner of its IP address.
+
+        If several host records have the same address, the owner is the one with a session, or else the one modified
+        last. The other records are the owner's former names, or hosts that it has replaced.
         """
         return name in self.hosts and self._current[self.hosts[name].address] == name
 
     def is_former_name(self, name: str, of: str) -> bool:
-        """Whether the host ``of`` has taken the place of ``name``, at its address."""
+        """Returns whether the host ``of`` has taken over the IP address of the host ``name``."""
         return name != of and name in self.hosts and self._current[self.hosts[name].address] == of
 
     def is_alive(self, name: str) -> bool:
-        """Whether a host has a session, or answers the pings of one that has."""
+        """Returns whether a host has a session, or answers the pings of another host that has a session."""
         return bool(self.sessions[name]) or (
             self.is_current(name)
             and any(name in host.reaches for peer, host in self.hosts.items() if self.sessions[peer])
@@ -80,11 +85,11 @@ class View:
         return next((network for network in self.all.networks if network.name == name), None)
 
     def peers(self, address: str) -> dict[str, str]:
-        """The other hosts' public keys, by address; ``address`` is this host's."""
+        """Returns the WireGuard public keys of all hosts by address, except for this host's own ``address``."""
         return {other: self.hosts[name].key for other, name in self._current.items() if other != address}
 
     def has(self, transaction: Iterable[RepairWrite]) -> bool:
-        """Whether all keys have the values that the transaction would leave."""
+        """Returns whether all of the transaction's keys already have the values that it would write."""
         values = {key: entry.value for key, entry in self._entries.items()}
         return all(values.get(change.key) == change.after for change in transaction)
 
@@ -92,14 +97,17 @@ class View:
         return self._change(NETWORKS, Networks(list(networks)))
 
     def with_endpoints(self, vni: int, endpoints: Endpoints | None) -> RepairWrite:
-        """None deletes the key, so that no endpoint can be added any more."""
+        """Returns the write that replaces a network's endpoints.
+
+        With None, the write deletes the key, so that no endpoint can be added any more.
+        """
         return self._change(f"{ENDPOINTS}{vni}", endpoints)
 
     def without_host(self, name: str) -> RepairWrite:
         return self._change(f"{HOSTS}{name}", None)
 
     def _change(self, key: str, after: object) -> RepairWrite:
-        """A check-and-set on the key's current index."""
+        """Returns a check-and-set write against the key's index in this view. An ``after`` of None deletes the key."""
         before = self._entries.get(key)
         value = None if after is None else msgspec.json.encode(after)
         if before is None:
