@@ -1,6 +1,6 @@
-"""Where the metrics differ from those of Consul 1.16.1, and why. The reference page lists both tables.
+"""Lists the metrics that differ from those of Consul 1.16.1 or are absent, with reasons, for the reference page.
 
-A key has names, separated by spaces; ``*`` stands for any text.
+Each key of the two tables holds metric names, separated by spaces, in which ``*`` is a wildcard.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from pyconsul.telemetry.naming import Naming
 QUANTILES = (0.5, 0.9, 0.99)
 PROMETHEUS_KINDS = {GAUGE: "gauge", COUNTER: "counter", SAMPLE: "summary"}
 _NEVER_EXPIRING = ((), (NETWORK,))
-"""The labels of series that Prometheus sees however long they are idle."""
+"""The label sets whose series stay in the Prometheus output, however long they have been idle."""
 _UNSAFE = str.maketrans(". -=/", "_____")
 _ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
@@ -22,7 +22,7 @@ _ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 def as_objects(interval: Interval, naming: Naming) -> dict[str, Any]:
-    """An interval as ``/v1/agent/metrics`` returns it."""
+    """Converts an interval's metrics to the JSON structure that ``/v1/agent/metrics`` returns."""
 
     def visible(rows: Sequence[tuple[Metric, Labels, Any]]) -> Iterator[tuple[dict[str, Any], Any]]:
         named = [(naming.name_with_host(metric), labels, metric, value) for metric, labels, value in rows]
@@ -40,7 +40,7 @@ def as_objects(interval: Interval, naming: Naming) -> dict[str, Any]:
 
 
 def _timestamp(seconds: float) -> str:
-    """The start of the interval around this time."""
+    """Formats a Unix time, rounded down to the start of its metrics interval."""
     return f"{datetime.fromtimestamp(seconds // INTERVAL_SECONDS * INTERVAL_SECONDS, UTC):%Y-%m-%d %H:%M:%S} +0000 UTC"
 
 
@@ -56,11 +56,14 @@ def _numbers(summary: Summary) -> dict[str, float]:
     }
 
 
-# The dump
+# The dump on SIGUSR1
 
 
 def as_dump(interval: Interval, naming: Naming) -> Iterator[str]:
-    """The lines that Consul writes on SIGUSR1. ``LastUpdated`` is the end of the interval."""
+    """Yields an interval's metrics as the lines that Consul writes on SIGUSR1.
+
+    ``LastUpdated`` is the interval's end.
+    """
     shown, end = as_objects(interval, naming), _timestamp(interval.start + INTERVAL_SECONDS)
     for kind in ("Gauges", "Counters", "Samples"):
         for row in shown[kind]:
@@ -78,9 +81,9 @@ def as_dump(interval: Interval, naming: Naming) -> Iterator[str]:
 
 
 def as_prometheus(metrics: Metrics) -> str:
-    """Totals since the start, gauges, and quantiles of the last minute.
+    """Renders the metrics in Prometheus' text format: totals since startup, gauges, and the last minute's quantiles.
 
-    A gauge without a value is left out: NaN would spoil every sum over the agents.
+    A gauge without a value is left out, because NaN would spoil every sum over the agents.
     """
     naming, idle_max = metrics.naming, metrics.retention_seconds / INTERVAL_SECONDS
     gauges = {**_gauges_of(metrics.last), **metrics.gauges}
@@ -99,7 +102,8 @@ def as_prometheus(metrics: Metrics) -> str:
 
     for metric in series:
         if metric.kind == COUNTER and metric.labels not in _NEVER_EXPIRING:
-            line(metric, (), 0)  # as in Consul, so that a sum has a value before the first event
+            # Like Consul, export an unlabelled series of 0, so that sum() has a value before the first event.
+            line(metric, (), 0)
     for (metric, labels), value in gauges.items():
         if metric in series:
             line(metric, labels, value)
@@ -136,9 +140,10 @@ def _with_header(naming: Naming, metric: Metric, lines: list[str]) -> str:
 
 
 def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
-    """Lines for statsd and statsite. They have no labels, so label values are appended to the name.
+    """Yields an interval's metrics as lines for statsd and statsite.
 
-    A metric that has gained a label is also sent under the name that it had up to 0.3.0.
+    That protocol has no labels, so label values are appended to the name. A metric that has gained a label is also sent
+    under the name that it had up to 0.3.0.
     """
 
     def names(metric: Metric, labels: Labels) -> Iterator[str]:
@@ -161,7 +166,7 @@ def _flat_name(name: str, labels: Iterable[str]) -> str:
 
 
 def as_dogstatsd(interval: Interval, naming: Naming, tags: Sequence[str]) -> Iterator[str]:
-    """Lines for Datadog's agent: labels are tags."""
+    """Yields an interval's metrics as DogStatsD lines, with their labels as tags."""
 
     def line(metric: Metric, labels: Labels, value: float, kind: str) -> str:
         pairs = [f"{key}:{text}" for key, text in zip(metric.labels, labels, strict=True)]
@@ -180,7 +185,7 @@ def as_dogstatsd(interval: Interval, naming: Naming, tags: Sequence[str]) -> Ite
 
 
 def _sampled_values(summary: Summary) -> Iterator[tuple[float, str]]:
-    """The retained values, each with the sample rate by which the receiver scales its count."""
+    """Yields each retained value with its statsd sample rate suffix, by which the receiver scales the count."""
     weight = summary.count / sum(times for _, times in summary.kept)
     for value, times in summary.kept:
         events = times * weight

@@ -1,7 +1,8 @@
-"""A heavy-hitters sketch: the heaviest of any number of keys, by several measures at once, in bounded memory.
+"""A heavy-hitters sketch, which finds the top keys of an unbounded set by several measures, in bounded memory.
 
-It is the Space-Saving algorithm, with evictions in batches. A row lacks what was added before its last eviction, which
-is at most ``1 / KEPT`` of each measure's total. A key with more than that share has a row.
+It uses the Space-Saving algorithm, with evictions in batches. A key's row of counters misses whatever was counted
+before the key was last evicted, which is at most ``1 / KEPT`` of each measure's total. A key with more than that share
+always has a row.
 """
 
 from __future__ import annotations
@@ -17,16 +18,19 @@ KEPT = 100
 
 
 class HeavyHitters(Generic[R]):
-    """Mutable rows by key. Each of ``measures`` gives a weight of a row."""
+    """A bounded table with a mutable row of counters per key, which evicts the lightest rows when it is full.
+
+    Each function in ``measures`` returns one weight of a row.
+    """
 
     def __init__(self, measures: Sequence[Callable[[R], float]]) -> None:
         self.rows: dict[Hashable, R] = {}
-        """Add to the weights of a row in place, and use ``insert`` for a new one."""
+        """The tracked rows, by key. Callers update an existing row in place, and add a new one with ``insert``."""
         self._measures = measures
         self._evicted = [0.0] * len(measures)
-        """By measure, the most that a key without a row can have."""
+        """For each measure, an upper bound on the weight of any key that has no row."""
         self._missed: dict[Hashable, list[float]] = {}
-        """``_evicted`` when the row was inserted."""
+        """For each key, the most weight that its row may have missed: the value of ``_evicted`` at its insertion."""
 
     def insert(self, key: Hashable, row: R) -> None:
         if len(self.rows) >= 2 * KEPT * len(self._measures):
@@ -45,7 +49,7 @@ class HeavyHitters(Generic[R]):
         self._missed = {key: self._missed[key] for key in kept}
 
     def heaviest(self, count: int) -> list[R]:
-        """The ``count`` heaviest rows of each measure, each row once, sorted by the first measure."""
+        """Returns the ``count`` heaviest rows by each measure, without duplicates, sorted by the first measure."""
         rows = self.rows.values()
         found = {id(row): row for each in self._measures for row in nlargest(count, rows, key=each) if each(row) > 0}
         return sorted(found.values(), key=self._measures[0], reverse=True)

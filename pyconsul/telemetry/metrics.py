@@ -18,20 +18,20 @@ from pyconsul.telemetry.naming import Naming
 
 INTERVAL_SECONDS = 10
 RECENT_INTERVALS = 6
-"""Quantiles are those of the last minute."""
+"""The number of past intervals that quantiles cover, which makes one minute."""
 RETAINED_MAX = 128
 """The most values that a sample retains per interval, for its quantiles."""
 UNSAMPLED_MAX = 1000
 """``SampledTimer`` times every event up to this many per interval."""
 SAMPLE_EVERY = 64
-"""After that, it times one event in this many, weighted accordingly."""
+"""Beyond ``UNSAMPLED_MAX`` events, ``SampledTimer`` times one event in this many, and weights it accordingly."""
 
 Labels = tuple[str, ...]
 """The values of a metric's labels, in their order."""
 
 
 class Count:
-    """A counter of events since the start: add to ``total``."""
+    """A counter of events since startup. Callers increment ``total`` directly."""
 
     __slots__ = ("before", "idle", "total")
 
@@ -48,7 +48,7 @@ WeightedValue = tuple[float, int]
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """The statistics of an interval. ``kept``: an evenly spaced subset of its values."""
+    """The statistics of a sampled metric over one interval. ``kept`` is an evenly spaced subset of the values."""
 
     count: int
     sum: float
@@ -83,14 +83,14 @@ class Sample:
     def __init__(self) -> None:
         self.count = 0
         self.sum = 0.0
-        """Both since the start, up to the last interval."""
+        """The sum of the values of all completed intervals. ``count`` is the number of these values."""
         self.idle = 0
         self.recent: deque[list[WeightedValue]] = deque(maxlen=RECENT_INTERVALS)
         self._begin()
 
     def _begin(self) -> None:
         self.times = 0
-        """Events of the current interval."""
+        """The number of events in the current interval."""
         self._sum = self._squares = 0.0
         self._min, self._max = math.inf, -math.inf
         self._retained: list[WeightedValue] = []
@@ -110,7 +110,10 @@ class Sample:
             self._retain((value, times))
 
     def _retain(self, value: WeightedValue) -> None:
-        """Retains one in ``_step`` values. At the limit, drops every second one and doubles the step."""
+        """Stores a value for the quantiles.
+
+        When the buffer is full, drops every second value and halves the sampling rate.
+        """
         self._retained.append(value)
         if len(self._retained) == RETAINED_MAX:
             del self._retained[::2]
@@ -118,7 +121,7 @@ class Sample:
         self._skip = self._step
 
     def summary(self) -> Summary | None:
-        """The statistics of the current interval; None without events."""
+        """Returns the statistics of the current interval, or None if it has no events."""
         if not self.times:
             return None
         spread = self._squares - self._sum * self._sum / self.times
@@ -138,7 +141,7 @@ class Sample:
         return self.count + self.times, self.sum + self._sum
 
     def quantiles(self, shares: Iterable[float]) -> list[float]:
-        """These quantiles of the last minute's values; NaN without events."""
+        """Returns the requested quantiles (0 to 1) of the last minute's values, or NaN for each if there are none."""
         values = sorted(value for kept in (*self.recent, self._retained) for value in kept)
         total = sum(times for _, times in values)
         return [_quantile(values, share * total) for share in shares]
@@ -164,12 +167,12 @@ class SampledTimer:
         self._pending = 0
 
     def due(self) -> bool:
-        """Counts an event. Returns whether its time has to be added."""
+        """Counts an event, and returns whether the caller should time it and call ``add``."""
         self._pending += 1
         return self._sample.times < UNSAMPLED_MAX or self._pending >= SAMPLE_EVERY
 
     def add(self, began: float) -> None:
-        """Records the time since ``began``, a value of ``now`` in seconds."""
+        """Records an event's duration. ``began`` is its start in seconds, read from the timer's clock."""
         self._sample.add((self._now() - began) * 1000, self._pending)
         self._pending = 0
 
@@ -184,9 +187,10 @@ class Interval(NamedTuple):
 
 
 class Metrics:
-    """All metrics of one agent, and their naming.
+    """The registry of one agent's counters, samples and gauges.
 
-    ``retention_seconds``: how long Prometheus sees metrics with labels after their last event; 0: it is off.
+    ``retention_seconds`` is how long a labelled series stays in the Prometheus output after its last event. 0 disables
+    the Prometheus format.
     """
 
     def __init__(self, naming: Naming | None = None, retention_seconds: float = 0.0) -> None:
@@ -198,7 +202,7 @@ class Metrics:
         self.last: Interval | None = None
         """The last interval that is complete."""
         self.watchers: set[Callable[[], None]] = set()
-        """Called at the end of each interval."""
+        """Callbacks that are called at the end of each interval."""
         for metric in ALL:
             if metric.kind == COUNTER and not metric.labels:
                 self.count(metric)
@@ -206,14 +210,14 @@ class Metrics:
                 self.sample(metric)
 
     def count(self, metric: Metric, *labels: str) -> Count:
-        """The counter of a metric with these labels. Keep the result, to avoid a lookup per event."""
+        """Returns the counter of a metric with these labels. Keep the result, to avoid a lookup per event."""
         found = self.counts.get((metric, labels))
         if found is None:
             found = self.counts[metric, labels] = Count()
         return found
 
     def sample(self, metric: Metric, *labels: str) -> Sample:
-        """Like ``count``, for times and other values."""
+        """Returns the ``Sample`` of a metric with these labels. Keep the result, to avoid a lookup per event."""
         found = self.samples.get((metric, labels))
         if found is None:
             found = self.samples[metric, labels] = Sample()
@@ -224,7 +228,7 @@ class Metrics:
         self.gauges[metric, labels] = value
 
     def interval(self, now: float) -> Interval:
-        """The current interval so far. ``now``: seconds since 1970."""
+        """Returns the metrics of the current, unfinished interval. ``now`` is the Unix time."""
         return Interval(
             now,
             [(*key, value) for key, value in self.gauges.items()],

@@ -2,7 +2,7 @@
 
 The reference page (docs/reference/metrics.md) is generated from this table. Labels take values from fixed sets only, so
 that clients cannot exhaust memory through their cardinality.
-A metric with a name of Consul has its meaning, unit, kind and labels, except as differences.py says.
+A metric that Consul also has keeps Consul's meaning, unit, kind and labels, unless differences.py lists it.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ NETWORK = "network"
 
 
 class Metric(msgspec.Struct, frozen=True, eq=False):
-    """``of_process``: a standard process metric, exported to Prometheus only and without the prefix.
+    """The declaration of a metric: its name, kind, help text and label names.
 
-    ``has_new_label``: up to 0.3.0 it lacked its last label, and so had a shorter name for statsd.
+    ``of_process`` marks a standard process metric, which is exported to Prometheus only, and without the prefix.
+    ``has_new_label`` marks a metric that lacked its last label up to 0.3.0, and so had a shorter name in statsd.
     """
 
     name: str
@@ -58,7 +59,7 @@ def _in_state(name: str, what: str, labels: str = "") -> Metric:
 
 
 def _renamed(name: str, help_text: str, labels: str = "datacenter") -> tuple[Metric, Metric]:
-    """The metric, and the same under its old name, which older dashboards query."""
+    """Declares a gauge twice: under ``name``, and under the old name ``consul.NAME``, which older dashboards query."""
     return _gauge(name, help_text, labels), _gauge(
         f"consul.{name}", f"{help_text} This is the old name of `{name}`.", labels
     )
@@ -245,7 +246,7 @@ HEALTH_STALENESS = _gauge(
     "only.",
 )
 
-# The room for the state
+# Capacity: disk space, memory and quota
 CAPACITY_WARNING = _gauge(
     "server.capacity.warning",
     "1 while this server has a capacity warning of this kind, otherwise 0: `disk`, `memory` or `quota` is nearly used "

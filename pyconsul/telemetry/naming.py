@@ -1,4 +1,4 @@
-"""Which metrics are exported, and under which names: ``telemetry`` in the configuration."""
+"""Applies the ``telemetry`` settings that decide which metrics are exported, and under which names."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from pyconsul.telemetry.names import GAUGE, Metric
 
 
 class Naming:
-    """``host``: the hostname in the names of gauges; empty for none.
+    """The configured name prefix and export filter for metrics.
 
-    ``rules``: ``prefix_filter``, where ``+prefix`` allows and ``-prefix`` blocks. The longest match wins; without one,
-    ``keep`` (``filter_default``) decides.
+    ``host`` is the hostname to include in the names of gauges, if any. ``rules`` is ``prefix_filter``, in which
+    ``+prefix`` allows metrics and ``-prefix`` blocks them. The longest matching rule wins. If none matches, ``keep``
+    (``filter_default``) decides.
     """
 
     def __init__(self, prefix: str = "consul", host: str = "", rules: Sequence[str] = (), keep: bool = True) -> None:
@@ -21,7 +22,7 @@ class Naming:
         self._keep = keep
 
     def name(self, metric: Metric) -> str:
-        """The dotted name, without the hostname."""
+        """Returns a metric's exported dotted name, without the hostname."""
         return metric.name if metric.of_process else self._prefix + metric.name
 
     def name_with_host(self, metric: Metric) -> str:

@@ -1,4 +1,4 @@
-"""All metrics in Markdown, for docs/reference/metrics.md (packaging/reference.py)."""
+"""Generates the Markdown reference of all metrics, which packaging/reference.py puts into docs/reference/metrics.md."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _TOPICS = {
 
 
 def reference() -> str:
-    """The tables of all metrics, and the sections on how they differ from Consul's."""
+    """Returns Markdown with the tables of all metrics, and the sections on how they differ from Consul's."""
     metrics = sorted(ALL, key=lambda metric: (metric.of_process, metric.name.lower()))
     lines = []
     for topic in _TOPICS:
