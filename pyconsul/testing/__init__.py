@@ -1,4 +1,4 @@
-"""Runs pyconsul in tests, ours and those of other projects: ``server`` in memory, ``cluster`` as processes.
+"""Test servers for pyconsul's own tests and for other projects: ``server`` runs in memory, ``cluster`` as processes.
 
 ``plugin.py`` is the pytest plugin. pytest loads this package in every run, so it imports nothing until it is used.
 """

@@ -1,4 +1,4 @@
-"""The configuration of an agent, for tests of its parts."""
+"""Builds agent configurations for tests that run only parts of an agent."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ Settings = RuntimeConfig | HttpSettings
 
 
 def agent_config(**keys: object) -> RuntimeConfig:
-    """The runtime configuration of an agent whose configuration file has these keys."""
+    """Returns the runtime configuration of an agent whose configuration file has these keys."""
     return read(["-bind=127.0.0.1", "-data-dir=unused", "-node=local", "-hcl", json.dumps(keys)])
 
 
 def config_of(settings: Settings | None) -> RuntimeConfig:
-    """The runtime configuration that corresponds to ``settings``; None: the default one."""
+    """Converts a test's settings to a ``RuntimeConfig``. None gives the default configuration."""
     if isinstance(settings, RuntimeConfig):
         return settings
     config = agent_config()
@@ -56,7 +56,7 @@ def config_of(settings: Settings | None) -> RuntimeConfig:
 
 
 def apply_settings(app: App, settings: Settings) -> None:
-    """Like ``App.configure``, and also sets those limits of HttpSettings that have no configuration key."""
+    """Applies settings to the HTTP application, including the HttpSettings limits that have no configuration key."""
     if isinstance(settings, HttpSettings):
         app.api.other_body_max = settings.other_body_max
     App.configure(app, config_of(settings))

@@ -1,4 +1,4 @@
-"""Which TCP connections a process has, read from Linux's /proc: for tests that wait until a child is connected."""
+"""Reads a process's TCP connections from Linux's /proc, for tests that wait until a child process has connected."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ SOCKET = "socket:["
 
 
 def connected_to(pid: int, port: int) -> set[str]:
-    """IPv4 addresses whose ``port`` the process has a connection to. Raises OSError when the process is gone."""
+    """Returns the remote IPv4 addresses of a process's established TCP connections to ``port``.
+
+    Raises OSError if the process is gone.
+    """
     inodes = _sockets(pid)
     found = set()
     for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]:
@@ -21,12 +24,12 @@ def connected_to(pid: int, port: int) -> set[str]:
 
 
 def _sockets(pid: int) -> set[str]:
-    """Inode numbers of the open sockets."""
+    """Returns the inode numbers of a process's open sockets."""
     inodes = set()
     for link in Path(f"/proc/{pid}/fd").iterdir():
         try:
             target = str(link.readlink())
-        except FileNotFoundError:  # closed since the folder was listed
+        except FileNotFoundError:  # The descriptor was closed after the directory was listed.
             continue
         if target.startswith(SOCKET):
             inodes.add(target[len(SOCKET) : -1])

@@ -1,7 +1,7 @@
-"""``pyconsul agent`` with simulated network partitions, for ``pyconsul.testing.cluster``.
+"""Runs ``pyconsul agent`` with simulated network partitions, for ``pyconsul.testing.cluster``.
 
-The first argument names a file with the unreachable addresses. It is read for each message, so that a partition takes
-effect at once. HTTP clients can always reach the agent. It exits when its standard input closes.
+The first argument names a file with the unreachable addresses. The file is read for each message, so that a partition
+takes effect at once. HTTP clients can always reach the agent. The agent exits when its standard input closes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def receive(self: FrameConnection, data: bytes) -> None:
 
 
 def ended(connection: FrameConnection) -> bool:
-    """Closes a connection to a partitioned address when it is next used."""
+    """Closes the connection if a partition separates this agent from its peer, and returns whether it is closed."""
     if is_cut(connection.peer.rpartition(":")[0]):
         connection.close("cut")
     return connection.closed

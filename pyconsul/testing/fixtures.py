@@ -1,7 +1,7 @@
-"""Fixtures for pytest: clusters of agent processes, for a ``conftest.py`` to import by name.
+"""Fixtures for pytest that provide clusters of agent processes, for a ``conftest.py`` to import by name.
 
-Those called shared have module scope; tests must leave them as they found them. While one runs,
-``CONSUL_HTTP_ADDR`` names its first server, and the variables for tokens and TLS are unset.
+The ``shared_*`` fixtures have module scope, so tests must leave their clusters as they found them. While a fixture is
+active, ``CONSUL_HTTP_ADDR`` points to its first server, and the environment variables for tokens and TLS are unset.
 """
 
 from __future__ import annotations

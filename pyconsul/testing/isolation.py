@@ -16,11 +16,11 @@ VARIABLES = (
 )  # fmt: skip
 
 _running: dict[str, str] = {}
-"""The address of each fixture that is in ``serving``."""
+"""The server address of each active fixture, by fixture name, with the newest last."""
 _ended: list[str] = []
-"""The addresses of those that have ended during this test."""
+"""The server addresses of the fixtures that were torn down during the current test."""
 _users: dict[str, str] = {}
-"""The variables before the first of them."""
+"""The user's own values of ``VARIABLES``, saved before the first fixture replaced them."""
 
 
 def users_variables() -> dict[str, str]:
@@ -28,7 +28,7 @@ def users_variables() -> dict[str, str]:
 
 
 def replace(patch: pytest.MonkeyPatch, values: Mapping[str, str]) -> None:
-    """Sets these variables, and unsets the others."""
+    """Sets the Consul client environment variables in ``values``, and unsets the rest of ``VARIABLES``."""
     for name in VARIABLES:
         if name in values:
             patch.setenv(name, values[name])
@@ -37,13 +37,19 @@ def replace(patch: pytest.MonkeyPatch, values: Mapping[str, str]) -> None:
 
 
 def _name_the_newest() -> None:
-    """Nothing is undone in reverse: fixtures of different scopes do not end in that order."""
+    """Points the environment at the newest active fixture's server, or restores the user's variables if none is active.
+
+    Undoing each change would not work, because fixtures of different scopes do not end in reverse order.
+    """
     replace(pytest.MonkeyPatch(), {ADDRESS: list(_running.values())[-1]} if _running else _users)
 
 
 @contextmanager
 def serving(fixture: str, address: str) -> Iterator[None]:
-    """Isolates for the whole life of a fixture, which includes the teardown of the fixtures that are built on it."""
+    """Points the Consul environment variables at a fixture's server during a ``with`` block.
+
+    The block should span the fixture's whole life, so that it covers the teardown of dependent fixtures too.
+    """
     global _users
     _users = users_variables()
     _running[fixture] = address
@@ -58,12 +64,16 @@ def serving(fixture: str, address: str) -> Iterator[None]:
 
 @contextmanager
 def for_test(fixtures: Sequence[str]) -> Iterator[None]:
-    """Of several running servers, names the one that a test uses. An address that its own fixtures have set stays."""
+    """Points ``CONSUL_HTTP_ADDR`` at the server of the fixture that a test uses, in case several servers are running.
+
+    An address that the test's own fixtures have set is left alone.
+    """
     _ended.clear()
     used = [_running[name] for name in fixtures if name in _running]
     with pytest.MonkeyPatch.context() as patch:
         if used and os.environ.get(ADDRESS) in {_users.get(ADDRESS), *_running.values()} - set(used):
             replace(patch, {ADDRESS: used[0]})
         yield
-    if os.environ.get(ADDRESS) in _ended:  # the test's ``monkeypatch`` has put it back
+    # The test's `monkeypatch` may have restored the address of a server that has stopped since.
+    if os.environ.get(ADDRESS) in _ended:
         _name_the_newest()

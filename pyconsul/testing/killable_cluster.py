@@ -1,4 +1,4 @@
-"""``cluster()``: three servers as processes, for tests of what a program does when some of them are lost.
+"""Provides ``cluster()``, which runs three server processes, to test how a program copes with losing some.
 
 with pyconsul.testing.cluster() as consul:
     consul.client.kv["greeting"] = "hello"
@@ -30,7 +30,7 @@ PROGRAM = (sys.executable, "-m", "pyconsul.testing.cut_agent")
 class TestedServer:
     """One server process of a test cluster. ``name`` is its node name, and ``url`` the URL of its HTTP API."""
 
-    __test__ = False  # not a class of tests
+    __test__ = False  # Keeps pytest from collecting this class as a test.
 
     def __init__(self, process: AgentProcess, cut_file: Path) -> None:
         self._process = process
@@ -84,7 +84,7 @@ class TestedServer:
         self._process.resume()
 
     def _leader(self) -> str:
-        """The address of the leader that it knows; empty if there is none, or no response."""
+        """Asks this server for the leader's IP address. Returns "" if it knows no leader or does not respond."""
         with suppress(OSError, HTTPException):
             response = self._process.request("GET", "/v1/status/leader", timeout_s=ANSWER_S)
             return str(response.json()).rpartition(":")[0] if response.status == 200 else ""
@@ -106,14 +106,15 @@ class TestCluster:
     On macOS, an OSError tells how to add its loopback addresses.
     """
 
-    __test__ = False  # not a class of tests
+    __test__ = False  # Keeps pytest from collecting this class as a test.
 
     def __init__(self, folder: Path, size: int = 3) -> None:
         if sys.platform == "win32":
             raise RuntimeError("clusters for tests need Linux or macOS")
         self._cluster = Cluster(folder, size, block=AddressBlock(size))
         self.servers = [TestedServer(agent, folder / f"{agent.name}.cut") for agent in self._cluster.agents]
-        self._pipe = os.pipe()  # the servers exit when it closes, however the tests end
+        # This pipe is the servers' stdin. They exit when it closes, even if the test process is killed.
+        self._pipe = os.pipe()
         for agent in self._cluster.agents:
             agent.stdin = self._pipe[0]
         self.address = self.url = ""
@@ -206,7 +207,7 @@ def cluster(size: int = 3, within: Path | None = None) -> Iterator[TestCluster]:
     two. ``within`` is the parent directory for the data, by default the system's temporary directory; choose one that
     is cleaned up even if the process is killed.
 
-    Raises RuntimeError on systems other than Linux.
+    Raises RuntimeError on Windows.
     """
     owner, cleanup = Owner(), ExitStack()
     try:

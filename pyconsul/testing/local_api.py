@@ -1,4 +1,4 @@
-"""The HTTP API over an in-memory store, called without a connection."""
+"""Lets tests call the HTTP API of an in-memory server directly, without a socket."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from pyconsul.testing.local_backend import LocalBackend
 
 
 async def response_of(answer: Answer | Coroutine[Any, Any, Answer]) -> Response:
-    """Waits for it if necessary."""
+    """Resolves what an HTTP handler returned to a ``Response``, waiting if the result is still pending."""
     return await blocking.response_of(await answer if isinstance(answer, Coroutine) else answer)
 
 
 class LocalApi:
-    """Needs a running event loop."""
+    """An in-memory HTTP API that tests call without a socket. It must be created in a running event loop."""
 
     def __init__(self, settings: Settings | None = None) -> None:
         self.backend = LocalBackend()
@@ -38,14 +38,17 @@ class LocalApi:
             apply_settings(self.app, settings)
 
     async def respond(self, method: str, target: str, body: bytes = b"", token: str = "") -> Response:
-        """The response as it would be written: ``head`` has all header lines."""
+        """Handles one request, and returns the response with all header lines rendered into ``head``."""
         headers = {b"x-consul-token": token.encode("utf-8", "surrogateescape")} if token else {}
         request = Request(method.encode(), target.encode(), headers, body, len(body))
         response = await response_of(self.app.handle(request))
         return replace(response, head=response.render_head(), info=NO_INFO)
 
     async def ask(self, method: str, target: str, body: Any = None, status: int = 200, token: str = "") -> Any:
-        """Sends and returns JSON; a plain text is returned as it is. Raises AssertionError for another status."""
+        """Sends a request with a JSON body, and returns the parsed JSON response, or its text if it is not JSON.
+
+        Raises AssertionError if the response's status is not ``status``.
+        """
         answer = await self.respond(method, target, b"" if body is None else json.encode(body), token)
         text = answer.body.decode()
         if answer.status != status:

@@ -1,4 +1,4 @@
-"""A single server in memory under the HTTP API: no Raft, no disk, no gossip.
+"""An in-memory backend for the HTTP API, which acts as a single server without Raft, disk or gossip.
 
 Commands are applied in the next iteration of the event loop, in the order of submission; sessions expire by their TTL
 and lock-delays hold as on a real server. For tests of the API and of clients:
@@ -89,10 +89,13 @@ LEADERLESS = ReadMeta(known_leader=False, last_contact_ms=0, forwarded=False)
 
 
 class LocalConsensus:
-    """The leader, unless a test says otherwise. ``timers`` and ``lock_delays`` are those of a real leader."""
+    """An in-memory stand-in for Raft, which acts as the leader unless a test clears ``is_leader``.
+
+    ``timers`` and ``lock_delays`` use the same code for session TTLs and lock-delays as a real leader.
+    """
 
     is_leader = True
-    """False: there is no leader at all."""
+    """Whether this server is the leader. False simulates a cluster without any leader."""
     health: HealthApi = AlwaysHealthy()
 
     def __init__(self, clock: Clock, node_name: str, node_id: str, address: str) -> None:
@@ -129,7 +132,10 @@ class LocalConsensus:
         return meta
 
     def precondition(self, secret: str) -> None:
-        """Only a follower writes optimistically. ``only_if`` below is the released name of the precondition."""
+        """Returns None, since only a follower attaches a precondition to its writes.
+
+        ``submit`` and ``renew_session`` call their precondition parameter ``only_if``, because released versions do.
+        """
 
     def submit(
         self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"", only_if: object = None
@@ -159,7 +165,7 @@ class LocalConsensus:
         return session
 
     async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
-        """Only a server has a disk for it."""
+        """Does nothing, since the in-memory server needs no disk space for a snapshot restore."""
 
     async def session_times(self) -> dict[str, float]:
         return self.timers.remaining(self._clock.monotonic())
@@ -175,7 +181,7 @@ class LocalConsensus:
         return [RaftPeer(self._node_id, self._node_name, self._address, True, "3", True, index)], 0
 
     def apply(self, command: Command[R], by: bytes = b"") -> R | PyconsulError:
-        """Applies at once, with the checks of a leader."""
+        """Applies a command to the state machine at once, and enforces lock-delays as a real leader does."""
         now_s = self._clock.monotonic()
         refused = command.refusal(lambda key: self.lock_delays.delayed(key, now_s))
         if refused is not None:
@@ -216,7 +222,7 @@ class LocalConsensus:
 
 
 class LocalOperators:
-    """The operator's view of a cluster of one."""
+    """The backend of the operator API (autopilot, Raft peers, verification) for a single in-memory server."""
 
     def __init__(self, consensus: LocalConsensus, node_name: str, node_id: str, address: str) -> None:
         self._consensus = consensus
@@ -253,7 +259,7 @@ class LocalOperators:
         raise CallerError("cannot find peer", 500)
 
     async def verify(self) -> Verification:
-        """A single server is its own majority."""
+        """Reports a successful state verification, since a single server always agrees with itself."""
         verdict = ServerVerdict(self._node_id, self._node_name, AGREES)
         at_ns = int(SystemClock().wall() * SECOND)
         self._verification = Verification(self._consensus.machine.applied_index, at_ns, [verdict])
@@ -264,7 +270,10 @@ class LocalOperators:
 
 
 class LocalAgent:
-    """An agent without peers. ``deliver`` takes the user events that it fires (name, payload, Lamport time)."""
+    """A stand-in for an agent that is the only member of its gossip pool.
+
+    The callback ``deliver`` receives the name, payload and Lamport time of each user event that the agent fires.
+    """
 
     def __init__(self, member: MemberInfo, datacenter: str, node_id: str) -> None:
         self.member = member
@@ -321,14 +330,14 @@ class LocalAgent:
             raise CallerError(f"agent: No node found with name '{node}'", 500)
 
     async def reload(self) -> None:
-        """There is no configuration to be read again."""
+        """Does nothing, since the in-memory agent has no configuration files."""
 
     def fire_event(self, name: str, payload: bytes) -> None:
         self._lamport_time += 1
         self._loop.call_soon(self.deliver, name, payload, self._lamport_time)
 
     async def keyring(self, operation: str, key: str, relay_factor: int, local_only: bool) -> list[KeyringResponse]:
-        """Nothing is encrypted here."""
+        """Answers every keyring operation with the error that gossip encryption is not enabled."""
         if operation == "list":
             why = "Keyring is empty (encryption not enabled)"
         else:
@@ -368,10 +377,12 @@ SERVER_META = {
 
 
 class LocalBackend:
-    """See the module. The catalog begins with this node, its serfHealth and its service ``consul``.
+    """A single in-memory server behind the HTTP API, without Raft, disk or gossip.
 
-    ``management_secret``: ACLs are enabled, with this initial management token; empty: enabled, not bootstrapped yet;
-    None: disabled.
+    The catalog initially holds this node, its serfHealth check and its ``consul`` service.
+
+    A ``management_secret`` enables ACLs, with that secret as the initial management token. An empty string enables ACLs
+    without bootstrapping them, and None disables them.
     """
 
     def __init__(
@@ -436,13 +447,13 @@ class LocalBackend:
         return [self.datacenter]
 
     async def time_has_passed(self) -> None:
-        """Call it after moving the clock: runs the timers that are overdue."""
+        """Runs the overdue timers of sessions and checks. Call it after moving the clock forward."""
         self.consensus.expire()
         await self.local.catch_up()
 
 
 async def tokens_of(backend: LocalBackend, management_secret: str, *, default: bool = False) -> TokenResolver:
-    """Initializes ACLs as a new leader does. ``default``: whether the default policy is to allow."""
+    """Initializes ACLs as a new leader does, and returns a token resolver. ``default`` is True for default-allow."""
     clock = SystemClock()
     await AclDuties(backend.consensus, clock, logging.getLogger("agent.acl"), management_secret).begin()
     return TokenResolver(lambda: backend.consensus.store, clock, backend.datacenter, default=default)
@@ -462,7 +473,7 @@ class LocalServer(HttpServer):
         return self.api.events
 
     def configure(self, settings: Settings) -> None:
-        """Applies other settings, also to open connections."""
+        """Applies new settings to the server, including its open connections."""
         apply_settings(self.app, settings)
         self.configured()
 
@@ -470,7 +481,7 @@ class LocalServer(HttpServer):
 async def local_server(
     settings: Settings | None = None, backend: LocalBackend | None = None, serve: Callable[[Api], App] = App
 ) -> LocalServer:
-    """An HTTP server over a local backend, not listening yet; ``close`` ends it."""
+    """Creates an HTTP server for an in-memory backend. Call its ``start`` to listen, and its ``close`` to stop it."""
     backend = backend or LocalBackend()
     api = Api(backend, config_of(settings), EventBuffer(), SystemClock(), system_random())
     api.subscribe = Publisher(api).subscribe
@@ -487,7 +498,7 @@ async def local_server(
 
 
 def _settings_of(text: str) -> Settings:
-    """Keys of a configuration file, unless one is there that only HttpSettings has."""
+    """Parses the JSON of ``--settings`` as configuration keys, or as HttpSettings if a key exists only there."""
     keys = json.loads(text)
     if any(name in HttpSettings.__struct_fields__ and CONFIG.find(name) is None for name in keys):
         return msgspec.convert(keys, HttpSettings)

@@ -21,7 +21,10 @@ DEADLINE_S = 30.0
 
 
 class Running(NamedTuple):
-    """``address``: ``host:port``. Everything else may be touched on ``loop`` only."""
+    """A handle to an in-memory server that runs in another thread.
+
+    ``address`` is its ``host:port``. ``backend`` and ``http`` may only be used on the server's event loop, ``loop``.
+    """
 
     address: str
     loop: asyncio.AbstractEventLoop
@@ -40,11 +43,12 @@ def _finish_failed_close(context: dict[str, Any]) -> bool:
         return False
     transport, error = callback.__self__, context["exception"]
     sock = getattr(transport, "_sock", None)
-    if sock is None or error.__context__ is not None:  # the protocol's ``connection_lost`` has raised
+    # A missing socket or a chained exception means that the protocol's `connection_lost` itself has raised.
+    if sock is None or error.__context__ is not None:
         return False
     sock.close()
     transport.set_protocol(asyncio.Protocol())  # the real protocol's ``connection_lost`` has run already
-    callback(None)  # it skips ``shutdown`` for a closed socket
+    callback(None)  # Rerun asyncio's cleanup, which skips `shutdown` for a closed socket.
     return True
 
 
@@ -56,13 +60,14 @@ def running_in_thread(
     serve: Callable[[Api], App] = App,
     on_failure: Callable[[BaseException], None] = lambda error: None,
 ) -> Iterator[Running]:
-    """A server that ends with the block. ``make``, ``serve`` and ``prepare`` are called on its event loop before it
-    listens.
+    """Runs an in-memory server in a background thread during a ``with`` block.
 
-    After an exception in a callback of the event loop, such as the one that applies writes, the state may be wrong.
-    The server then logs it, calls ``on_failure`` and closes its port.
+    ``make``, ``serve`` and ``prepare`` are called on the server's event loop before it listens.
 
-    Raises what kept it from starting, and TimeoutError when that takes too long.
+    After an exception in a callback of the event loop, such as the one that applies writes, the state may be wrong. The
+    server then logs the exception, calls ``on_failure`` and closes its port.
+
+    An exception during startup is raised to the caller. Raises TimeoutError if startup takes too long.
     """
     started: Future[tuple[Running, Callable[[], None]]] = Future()
 
@@ -91,7 +96,7 @@ def running_in_thread(
         await ended.wait()
         await http.close(grace_s=0)
         await backend.local.stop()
-        await stop.wait()  # the block may use the event loop until it ends
+        await stop.wait()  # Keep the event loop running, since the caller may use it until its `with` block ends.
 
     thread = threading.Thread(target=run_own_loop, args=(run_server, started), daemon=True)
     thread.start()
@@ -110,6 +115,6 @@ def running_in_thread(
 def running_local_server(
     settings: Settings | None = None, make: Callable[[], LocalBackend] = LocalBackend
 ) -> Iterator[str]:
-    """``host:port`` of a server that ends with the block."""
+    """Runs an in-memory server in a background thread during a ``with`` block, and yields its ``host:port``."""
     with running_in_thread(settings, make) as running:
         yield running.address

@@ -1,4 +1,4 @@
-"""``server()``: an empty in-memory Consul for one test, with a movable clock and fault injection.
+"""Provides ``server()``, an empty in-memory Consul for one test, with a movable clock and fault injection.
 
 with pyconsul.testing.server() as consul:
     consul.client.kv["greeting"] = "hello"
@@ -48,10 +48,10 @@ class MovableClock(SystemClock):
 
 
 class FaultyApp(App):
-    """Records requests, and injects latency and failures."""
+    """An HTTP application that records requests, and can inject latency and failures."""
 
     turns = App.time_slices
-    """The name that earlier releases had for it."""
+    """An alias of ``time_slices``, which had this name in earlier releases."""
 
     def __init__(self, api: Api) -> None:
         super().__init__(api)
@@ -80,7 +80,7 @@ class TestServer:
     API at ``url`` or ``address`` (``host:port``). ``failure`` is the unexpected exception that made it stop, or None.
     """
 
-    __test__ = False  # not a class of tests
+    __test__ = False  # Keeps pytest from collecting this class as a test.
 
     def __init__(self, running: Running, clock: MovableClock, app: FaultyApp) -> None:
         self._running = running

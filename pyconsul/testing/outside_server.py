@@ -1,4 +1,4 @@
-"""An external Consul, for the same tests as the in-memory server: ``pytest --consul=env``."""
+"""Runs tests that were written for the in-memory server against an external Consul, as with ``pytest --consul=env``."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ from pyconsul.testing.memory_server import TestServer
 
 
 class OutsideServer(TestServer):
-    """Skips tests that move its clock, inject faults or inspect its requests."""
+    """A ``TestServer`` for an external Consul.
+
+    Tests that move its clock, inject faults or read ``asked`` are skipped.
+    """
 
     def __init__(self, address: str) -> None:
         self.address = address
         self.url = address if "://" in address else f"http://{address}"
 
     def __getattr__(self, name: str) -> Any:
-        """Called for what this server lacks."""
+        """Skips the current test if it needs an attribute that only the in-memory server has."""
         if name in ("_app", "_clock", "_running"):
             pytest.skip("only the server in memory can do this: run it without --consul")
         raise AttributeError(name)
@@ -28,7 +31,10 @@ class OutsideServer(TestServer):
 
 @contextmanager
 def emptied(address: str) -> Iterator[TestServer]:
-    """Leaves the store as empty as it was. Fails the test, and deletes nothing, if it holds anything at first."""
+    """Provides an external server to a test, and afterwards deletes all keys and the test's sessions and services.
+
+    If the KV store is not empty at the start, the test fails and nothing is deleted.
+    """
     found = OutsideServer(address)
     with found.client as client:
         keys = client.kv.keys()
@@ -38,7 +44,8 @@ def emptied(address: str) -> Iterator[TestServer]:
         try:
             yield found
         finally:
-            client.kv.delete_all("")  # first, so that no lock-delay is left for the next test
+            # Delete the keys before the sessions, so that no lock-delay is left for the next test.
+            client.kv.delete_all("")
             for session in _sessions(client) - sessions:
                 client.request("PUT", f"/v1/session/destroy/{session}")
             for service in _services(client) - services:

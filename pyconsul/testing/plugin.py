@@ -1,7 +1,7 @@
-"""Fixtures for pytest that come with the package: a Consul for each test, in memory or as a cluster of processes.
+"""The pytest plugin, whose fixtures give each test a Consul, in memory or as a cluster of processes.
 
-While one of them is in use, ``CONSUL_HTTP_ADDR`` names it, so that any client finds it, and the variables for
-tokens and TLS are unset.
+While a fixture is in use, ``CONSUL_HTTP_ADDR`` points to its server, so that any client finds it, and the environment
+variables for tokens and TLS are unset.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Agents as child processes on addresses of their own, for tests that need the real thing.
+"""Runs real agents as child processes, each on its own loopback address, for tests.
 
     with Cluster(folder, size=3) as cluster:
         cluster.start()
@@ -6,8 +6,9 @@
         cluster.leader().kill9()
 
 Each cluster takes a free block 127.A.B.0/24 of loopback, so every agent has Consul's default ports on an address of its
-own and clusters of parallel test runs do not meet. Data and logs are in ``folder``; the ends of the logs are written to
-stdout when the cluster is closed (pytest shows that for failed tests). All waiting has a deadline and says what for.
+own and clusters of parallel test runs do not collide. Data and logs are in ``folder``. The ends of the logs are written
+to stdout when the cluster is closed, which pytest shows for failed tests. Every wait has a deadline, and its error
+says what was expected.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ POLL_EVERY_S = 0.02
 POLL_EVERY_S_MAX = 0.1
 _PAUSE_PER_CPU_SECOND = 4
 _COSTLY_POLL_EVERY_S_MAX = 0.5
-"""A costly probe, such as a command, is repeated less often: it competes for the CPU with what it waits for."""
+"""The longest pause after a CPU-heavy probe, such as a CLI command, which competes with the process that it polls."""
 RESERVATION_PORT = 8299
 BLOCK_SIZE = 254
 HTTP_PORT = 8500
@@ -62,10 +63,10 @@ class WaitedTooLong(AssertionError):
 
 
 def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADLINE_S) -> T:
-    """Calls ``probe`` until it returns something true, and returns that. The pauses grow as the wait goes on.
+    """Calls ``probe`` until it returns a truthy value, and returns that value. The pauses grow as the wait goes on.
 
-    A probe may raise OSError, http.client.HTTPException or AssertionError for "not yet", and JSONDecodeError, as for
-    the body of an error response. Raises WaitedTooLong.
+    OSError, http.client.HTTPException, AssertionError and JSONDecodeError (as from the body of an error response) count
+    as "not yet". Raises WaitedTooLong at the deadline.
     """
     began = CLOCK.monotonic()
     last: object = None
@@ -86,16 +87,16 @@ def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADL
 
 
 def _cpu_seconds() -> float:
-    """Of this thread, and of the child processes that have ended."""
+    """Returns the CPU time used by this thread and by the child processes that have ended."""
     times = os.times()
     return thread_time() + times.children_user + times.children_system
 
 
 class AddressBlock:
-    """A block 127.A.B.1–254 that no other test run uses, held by a bound socket until ``release``.
+    """A block of loopback addresses, 127.A.B.1–254, that a bound socket reserves for one test run until ``release``.
 
-    Where loopback addresses have to be added, it is the first free one of 127.0.1, 127.0.2, …, and OSError tells how to
-    add those of its first ``size`` addresses that are missing.
+    On systems where loopback addresses must be added by hand, the block is the first free one of 127.0.1, 127.0.2 and
+    so on. If any of its first ``size`` addresses is missing, an OSError explains how to add them.
     """
 
     def __init__(self, size: int = BLOCK_SIZE) -> None:
@@ -148,7 +149,7 @@ def request(
     port: int = HTTP_PORT,
     token: str = "",
 ) -> Response:
-    """One HTTP request on a connection of its own. Raises OSError or http.client.HTTPException."""
+    """Sends one HTTP request on a new connection. Raises OSError or http.client.HTTPException."""
     connection = http.client.HTTPConnection(address, port, timeout=timeout_s)
     try:
         connection.request(method, path, body=body or None, headers={"X-Consul-Token": token} if token else {})
@@ -160,9 +161,9 @@ def request(
 
 
 class AgentProcess:
-    """One ``pyconsul agent``; may be stopped and started again on its data any number of times.
+    """A ``pyconsul agent`` child process, which can be stopped and restarted with its data any number of times.
 
-    ``arguments`` follow the word ``agent``; ``prefix`` precedes the program (for instance ``ip netns exec NAME``).
+    ``arguments`` follow the word ``agent``. ``prefix`` precedes the program, as in ``ip netns exec NAME``.
     """
 
     _popen = subprocess.Popen[bytes]
@@ -180,7 +181,7 @@ class AgentProcess:
         self.arguments = list(arguments)
         self.command = [*prefix, *program, "agent"]
         self.token = ""
-        """Sent with each request that has none of its own."""
+        """The default ACL token for the requests that tests send to this agent."""
         self.stdin = subprocess.DEVNULL
         self.log_path = folder / f"{name}.log"
         self.process: subprocess.Popen[bytes] | None = None
@@ -204,11 +205,11 @@ class AgentProcess:
         return self.process.pid
 
     def log(self) -> str:
-        """Everything that the agent has printed, over all its starts."""
+        """Returns everything that the agent has printed, across all of its restarts."""
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
     def start(self, wait: bool = True) -> None:
-        """Starts the process; with ``wait`` returns when it answers HTTP requests."""
+        """Starts the process and, if ``wait`` is true, waits until it answers HTTP requests."""
         assert not self.running, f"{self.name} is running"
         with self.log_path.open("ab") as log:
             self.process = self._popen([*self.command, *self.arguments], stdin=self.stdin, stdout=log, stderr=log)
@@ -219,7 +220,8 @@ class AgentProcess:
         def serves() -> bool:
             if not self.running:
                 raise RuntimeError(f"{self.name} ended with {self.exit_code()}:\n{self.log()[-3000:]}")
-            return self.request("GET", "/v1/agent/version").status in (200, 404)  # early versions do not have it
+            # A 404 counts too, because early versions lack this endpoint.
+            return self.request("GET", "/v1/agent/version").status in (200, 404)
 
         wait_for(f"{self.name} answers HTTP requests", serves)
 
@@ -227,7 +229,7 @@ class AgentProcess:
         return self.process.poll() if self.process is not None else None
 
     def wait_exit(self, deadline_s: float = DEADLINE_S) -> int:
-        """The exit code, once the process has ended by itself or by a signal (then negative)."""
+        """Waits for the process to end, and returns its exit code, which is negative if a signal killed it."""
         assert self.process is not None, f"{self.name} was never started"
         try:
             return self.process.wait(deadline_s)
@@ -238,29 +240,29 @@ class AgentProcess:
         os.kill(self.pid, number)
 
     def kill9(self) -> None:
-        """SIGKILL; waits for the exit."""
+        """Sends SIGKILL, and waits for the process to exit."""
         self.signal(signal.SIGKILL)
         self.wait_exit()
 
     def terminate(self) -> int:
-        """SIGTERM; returns the exit code."""
+        """Sends SIGTERM, waits for the process to exit, and returns its exit code."""
         self.signal(signal.SIGTERM)
         return self.wait_exit()
 
     def interrupt(self) -> int:
-        """SIGINT; returns the exit code."""
+        """Sends SIGINT, waits for the process to exit, and returns its exit code."""
         self.signal(signal.SIGINT)
         return self.wait_exit()
 
     def pause(self) -> None:
-        """SIGSTOP: the process is suspended but keeps its connections."""
+        """Suspends the process with SIGSTOP. Its connections stay open."""
         self.signal(signal.SIGSTOP)
 
     def resume(self) -> None:
         self.signal(signal.SIGCONT)
 
     def restart(self) -> None:
-        """SIGTERM, then a new start on the same data."""
+        """Stops the agent with SIGTERM, and starts it again with the same data."""
         self.terminate()
         self.start()
 
@@ -270,12 +272,12 @@ class AgentProcess:
         return request(self.address, method, path, body, timeout_s, token=self.token if token is None else token)
 
     def kv_put(self, key: str, value: bytes) -> None:
-        """Raises AssertionError with the response unless it is ``true``."""
+        """Writes a KV key through this agent. Raises AssertionError, showing the response, if the write fails."""
         response = self.request("PUT", f"/v1/kv/{key}", value)
         assert (response.status, response.body.strip()) == (200, b"true"), f"PUT {key} at {self.name}: {response}"
 
     def kv_get(self, key: str, consistency: str = "") -> bytes | None:
-        """The value; None when there is no such key. Raises AssertionError for any other response."""
+        """Reads a KV key's value, or returns None if it does not exist. Raises AssertionError for an error response."""
         response = self.request("GET", f"/v1/kv/{key}?raw" + (f"&{consistency}" if consistency else ""))
         if response.status == 404:
             return None
@@ -283,7 +285,7 @@ class AgentProcess:
         return response.body
 
     def leader_address(self) -> str:
-        """host:port of the leader's RPC as this agent knows it, empty when it knows none."""
+        """Returns the leader's RPC address (``host:port``) according to this agent, or "" if it knows no leader."""
         response = self.request("GET", "/v1/status/leader")
         return str(response.json()) if response.status == 200 else ""
 
@@ -291,34 +293,36 @@ class AgentProcess:
         return wait_for(f"{self.name} knows a leader", self.leader_address)
 
     def members(self) -> dict[str, int]:
-        """Status number by name: 1 alive, 2 leaving, 3 left, 4 failed."""
+        """Returns the status of each gossip member by name: 1 is alive, 2 leaving, 3 left and 4 failed."""
         response = self.request("GET", "/v1/agent/members")
         assert response.status == 200, f"members at {self.name}: {response}"
         return {member["Name"]: member["Status"] for member in response.json()}
 
     def voters(self) -> set[str]:
-        """Names of the Raft voters."""
+        """Returns the node names of the Raft voters."""
         response = self.request("GET", "/v1/operator/raft/configuration")
         assert response.status == 200, f"raft configuration at {self.name}: {response}"
         return {server["Node"] for server in response.json()["Servers"] if server["Voter"]}
 
     def catalog(self) -> set[str]:
-        """Names of the registered nodes."""
+        """Returns the names of the nodes in the catalog."""
         response = self.request("GET", "/v1/catalog/nodes")
         assert response.status == 200, f"catalog at {self.name}: {response}"
         return {node["Node"] for node in response.json()}
 
     def healthy_nodes(self) -> set[str]:
-        """Names of the nodes that the leader has registered as alive. Only these can have sessions."""
+        """Returns the names of the nodes whose serfHealth check is passing. Only these nodes can have sessions."""
         response = self.request("GET", "/v1/health/state/passing")
         assert response.status == 200, f"checks at {self.name}: {response}"
         return {check["Node"] for check in response.json() if check["CheckID"] == SERF_CHECK_ID}
 
     def synced_nodes(self) -> set[str]:
-        """Names of the nodes whose own agents have sent their metadata to the catalog."""
+        """Returns the names of the nodes whose own agents have synced their metadata to the catalog."""
         response = self.request("GET", "/v1/catalog/nodes")
         assert response.status == 200, f"catalog at {self.name}: {response}"
-        own = {"consul-network-segment", "consul-version"}  # a leader registers one: ours the first, Consul's the other
+        # Only the node's own agent sets both keys. A pyconsul leader sets just the first, and a Consul leader just the
+        # second.
+        own = {"consul-network-segment", "consul-version"}
         return {node["Node"] for node in response.json() if own <= set(node["Meta"] or ())}
 
     def close(self) -> None:
@@ -333,12 +337,15 @@ class AgentProcess:
         lines = self.log().splitlines()
         sys.stdout.write(f"\n--- {self.name} {self.address}, {len(lines)} lines in {self.log_path}\n")
         blocks = sorted((line for line in lines if BLOCKED in line), key=blocked_ms)
-        sys.stdout.write("\n".join(lines[-LOG_TAIL_LINES:] + blocks[-1:]) + "\n")  # the longest: tests/conftest.py
+        # Print the log's tail, and then the line about the longest event loop stall, which tests/conftest.py looks for.
+        sys.stdout.write("\n".join(lines[-LOG_TAIL_LINES:] + blocks[-1:]) + "\n")
 
 
 class Cluster:
-    """Servers ``docker1``, ``docker2``, … on addresses .1, .2, … of one block. ``extra``: further flags for all.
-    ``token``: sent with the requests of tests."""
+    """A cluster of server processes named ``docker1``, ``docker2``, … at the addresses .1, .2, … of a loopback block.
+
+    ``extra`` holds additional flags for all agents. ``token`` is the ACL token that the tests' requests carry.
+    """
 
     def __init__(
         self,
@@ -356,22 +363,23 @@ class Cluster:
         self.expect = size if expect is None else expect
         self.agents = [self.new_agent(number) for number in range(1, size + 1)]
         self.clients: list[AgentProcess] = []
-        """Made by ``new_client``."""
+        """The client agents that ``new_client`` has created."""
         self._more: list[AgentProcess] = []
 
     def new_agent(self, number: int, extra: Sequence[str] = ()) -> AgentProcess:
-        """An agent that is not started and not in ``agents``; pass it to ``add`` to have it cleaned up."""
+        """Creates a server without starting it or adding it to ``agents``. Pass it to ``add`` to have it cleaned up."""
         name, address = f"docker{number}", self.block.address(number)
         agent = AgentProcess(name, address, self.folder, [])
         agent.token = self.token
         agent.arguments = ["-server", "-bootstrap-expect", str(self.expect), "-data-dir", str(agent.data_dir)]
         agent.arguments += ["-node", name, "-bind", address, "-client", address, *self.extra, *extra]
-        if self.token and number > 1:  # nobody knows the token before there is a leader
+        # With ACLs, join by flag: a join over HTTP needs the token, which is not valid until there is a leader.
+        if self.token and number > 1:
             agent.arguments += ["-retry-join", self.block.address(1)]
         return agent
 
     def new_client(self, number: int, extra: Sequence[str] = (), name: str = "") -> AgentProcess:
-        """Like ``new_agent``, but a client agent, which joins the first server; it is cleaned up."""
+        """Creates a client agent that joins the first server once it is started. The cluster cleans it up."""
         name, address = name or f"client{number}", self.block.address(number)
         agent = AgentProcess(name, address, self.folder, [])
         agent.token = self.token
@@ -401,7 +409,7 @@ class Cluster:
         self.block.release()
 
     def start(self) -> None:
-        """Starts and joins all; returns when they have a leader, all vote and all are in the catalog."""
+        """Starts and joins all servers, and waits until they have a leader, are voters and are in the catalog."""
         for agent in self.agents:
             agent.start(wait=False)
         for agent in self.agents:
@@ -412,7 +420,10 @@ class Cluster:
         self.wait_until_whole()
 
     def wait_until_whole(self) -> None:
-        """Every running agent knows a leader and sees all running ones alive and registered, and the servers vote."""
+        """Waits until all running agents know a leader, see each other as alive and are in the catalog.
+
+        It also waits until all running servers are voters.
+        """
         running = [agent for agent in self.agents + self._more if agent.running]
         names = {agent.name for agent in running}
         for agent in running:
@@ -424,7 +435,7 @@ class Cluster:
         wait_for(f"{sorted(names)} are in the catalog", lambda: first.healthy_nodes() >= names)
 
     def leader(self) -> AgentProcess:
-        """The running agent that all running ones name as leader."""
+        """Waits until all running servers agree on a running leader, and returns that leader."""
 
         def agreed() -> AgentProcess | None:
             running = [agent for agent in self.agents if agent.running]
@@ -444,7 +455,10 @@ class Cluster:
 
 @contextlib.contextmanager
 def closing_agents(agents: Sequence[AgentProcess]) -> Iterator[None]:
-    """Kills them at the end of the block. Unless the block raised, no log may hold a traceback."""
+    """Kills the agents and prints the ends of their logs when the ``with`` block ends.
+
+    Unless the block raised, it also asserts that no log shows a traceback or a long stall of the event loop.
+    """
     try:
         yield
     finally:
@@ -465,9 +479,10 @@ def assert_never_blocked(agents: Sequence[AgentProcess]) -> None:
 
 
 def is_too_long(ms: float) -> bool:
-    """Whether a stall of an event loop took more CPU time than a fixed workload takes on this machine now.
+    """Returns whether an event loop stall was longer than both BLOCKED_MS_MAX and a reference workload run here.
 
-    On a slow or busy machine, the same work takes several times as long.
+    The workload's CPU time scales the threshold, since the same work takes several times as long on a slow or busy
+    machine.
     """
     if ms <= BLOCKED_MS_MAX:
         return False
@@ -477,7 +492,7 @@ def is_too_long(ms: float) -> bool:
 
 
 def blocked_ms(line: str) -> int:
-    """The milliseconds in a log line about a blocked event loop, in text or JSON."""
+    """Extracts the duration in milliseconds from a text or JSON log line about a blocked event loop."""
     if line.startswith("{"):
         return int(json.loads(line)["ms"])
     return int(line.partition(" ms=")[2].partition(" ")[0])
@@ -485,7 +500,10 @@ def blocked_ms(line: str) -> int:
 
 @contextlib.contextmanager
 def whole_cluster(folder: Path, size: int = 3, extra: Sequence[str] = (), token: str = "") -> Iterator[Cluster]:
-    """A cluster that is started and joined. Unless the block raised, no log may hold a traceback."""
+    """Runs a started and fully joined cluster during a ``with`` block.
+
+    Unless the block raised, it asserts afterwards that no agent has logged a traceback.
+    """
     with Cluster(folder, size, extra, token=token) as cluster:
         cluster.start()
         yield cluster
@@ -493,7 +511,7 @@ def whole_cluster(folder: Path, size: int = 3, extra: Sequence[str] = (), token:
 
 
 def sees(agent: AgentProcess, names: set[str]) -> bool:
-    """Whether ``agent`` sees all of these as alive."""
+    """Returns whether ``agent`` sees all the named gossip members as alive."""
     return {name for name, status in agent.members().items() if status == ALIVE} >= names
 
 
