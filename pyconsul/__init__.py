@@ -135,5 +135,5 @@ __getattr__ = lazy_exports(
 
 
 def __dir__() -> list[str]:
-    """The public names, also those that are not imported yet."""
+    """Lists the package's public names, including the lazy exports that are not imported yet."""
     return sorted({*__all__, "testing", *(name for name in globals() if name.startswith("__"))})

@@ -1,4 +1,4 @@
-"""``python -m pyconsul``: the command line."""
+"""Runs the command line interface for ``python -m pyconsul``."""
 
 from __future__ import annotations
 

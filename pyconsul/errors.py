@@ -1,15 +1,15 @@
-"""The exception tree, by who is wrong. Imports nothing of ours.
+"""pyconsul's exception hierarchy, grouped by who is at fault. This module imports nothing else from pyconsul.
 
-The class of an error is its kind. For errors that arrive as text alone, there are peer_errors.py and
+Errors are told apart by their class. Errors that arrive only as text are classified by peer_errors.py and
 client/http/error_texts.py.
 
 PyconsulError
 ├── CallerError            the caller is wrong; carries an HTTP status
-│   ├── InvalidError       a part of a definition
+│   ├── InvalidError       a part of a service, check or config entry is invalid
 │   ├── NotFoundError, AclNotFoundError, PermissionDeniedError, ConnectDisabledError, UnsupportedError
 │   ├── NoPathError, NoServersError, RemoteNoLeaderError, RateLimitError, LeaderRateLimitError
 │   └── ConfigError        a flag, a configuration key, the environment
-├── PeerError              bytes or claims of a peer are wrong
+├── PeerError              a peer has violated the protocol
 │   └── DecodeError
 │       └── OverBudgetError
 ├── RetryError             temporary; retry, on this server or another
@@ -18,16 +18,16 @@ PyconsulError
 │   ├── NotAppliedError
 │   ├── LeadershipLostError
 │   ├── OverloadedError
-│   ├── NotYetError        a server is too old for it
+│   ├── NotYetError        a server is too old to read the write
 │   └── RpcError           the leader could not be reached or went away
 ├── ApplyError             a command was rejected by the state machine, or by the quota
-├── StorageError           the disk
+├── StorageError           a disk operation failed
 │   ├── CorruptionError
 │   ├── DiskFullError
 │   └── LockedError
-├── SupersededError        a recovery by hand has left this server's cluster out
+├── SupersededError        an operator has recovered the cluster without this server
 └── InvariantError         a bug: an invariant was violated
-    └── LogConflictError   no bug, as a rule: a recovery by hand has left servers with different committed entries
+    └── LogConflictError   usually not a bug: a manual recovery has left servers with different committed entries
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ if TYPE_CHECKING:
 
 
 class PyconsulError(Exception):
-    """Root of all errors that pyconsul raises on purpose.
+    """The base class of all errors that pyconsul raises on purpose.
 
-    ``forwarded``: the error came from another server; the HTTP layer then adds Consul's ``rpc error`` prefix.
+    ``forwarded`` is True if the error came from another server. The HTTP layer then adds Consul's ``rpc error`` prefix.
     """
 
     forwarded: bool = False
@@ -57,7 +57,11 @@ class CallerError(PyconsulError):
 
 
 class InvalidError(CallerError):
-    """A part of a definition is invalid. Consul words the ``heading`` differently for files and for sidecars."""
+    """A part of a service definition, a check definition or a config entry is invalid.
+
+    The message is ``heading: reason``. The parts are kept separate, because Consul uses different headings for
+    configuration files and for sidecars.
+    """
 
     heading = ""
 
@@ -71,11 +75,11 @@ class NotFoundError(CallerError):
 
 
 class AclNotFoundError(CallerError):
-    """The token is unknown, or an ACL record that was named at a remote server."""
+    """The request's ACL token is unknown, or a remote server did not find the requested ACL record."""
 
 
 class PermissionDeniedError(CallerError):
-    """A denial that does not name the missing permission. For DNS, such a name does not exist."""
+    """An ACL denial that does not name the missing permission. DNS treats the denied name as nonexistent."""
 
     def __init__(self, text: str = "Permission denied", status: int = 403) -> None:
         super().__init__(text, status)
@@ -104,11 +108,14 @@ class NoServersError(CallerError):
 
 
 class RemoteNoLeaderError(CallerError):
-    """A remote server has done nothing, for want of a leader or of a current state. This server is fine."""
+    """A remote server did not execute a request, because it has no leader or its state is not current.
+
+    This says nothing about the health of the local server.
+    """
 
 
 class RateLimitError(CallerError):
-    """A server has done nothing, because of ``limits.request_limits``. Another one may take the request."""
+    """A server rejected a request without executing it, due to ``limits.request_limits``. Another may accept it."""
 
     def __init__(
         self, text: str = "rate limit exceeded, try again later or against a different server", status: int = 429
@@ -128,9 +135,10 @@ class LeaderRateLimitError(CallerError):
 
 
 class ConfigError(CallerError):
-    """A flag, a configuration file or the environment is wrong; the text names it and the remedy.
+    """A flag, a configuration file or the environment is wrong. The message names the problem and how to fix it.
 
-    ``remedy``: is appended to the text, and exempt from redaction. Pass each value in it through ``redact`` first.
+    ``remedy`` is appended to the message, and is exempt from the redaction of secrets. So pass any value that it
+    includes through ``redact`` first.
     """
 
     def __init__(self, text: str, status: int = 400, *, remedy: str = "") -> None:
@@ -139,7 +147,7 @@ class ConfigError(CallerError):
 
     @property
     def problem(self) -> str:
-        """The text before the remedy. It may repeat input."""
+        """The message without the remedy. This part may quote the user's input."""
         return str(self).removesuffix(self.remedy)
 
 
@@ -148,15 +156,15 @@ class PeerError(PyconsulError):
 
 
 class DecodeError(PeerError):
-    """Bytes that are not what they should be. Every decoder raises this and nothing else."""
+    """Input is malformed and cannot be decoded. Every decoder raises this error and no other."""
 
 
 class OverBudgetError(DecodeError):
-    """Input that would cost more work or memory than one message may: rejected, and never forwarded."""
+    """Decoding a message would take more work or memory than allowed. The message is rejected, and never forwarded."""
 
 
 class RetryError(PyconsulError):
-    """The request is fine and was not, or may not have been, carried out: try again."""
+    """A temporary failure: a valid request was not carried out, or its outcome is unknown. It can be retried."""
 
 
 class NoLeaderError(RetryError):
@@ -174,9 +182,10 @@ class NotLeaderError(RetryError):
 
 
 class NotAppliedError(RetryError):
-    """An optimistic write was not applied and never will be: its precondition has failed, or it has reached no leader.
+    """A write that a follower authorized optimistically, from its own state, was not applied and never will be.
 
-    The follower catches up, authorizes it again and repeats it. After no other error may it do so.
+    Either the write's precondition failed, or the write reached no leader. The follower then catches up, authorizes the
+    write again and resubmits it. This is the only error after which it may do so.
     """
 
     def __init__(self, text: str = "the write was authorized by an outdated state") -> None:
@@ -195,13 +204,13 @@ class OverloadedError(RetryError):
 
 
 class NotYetError(RetryError):
-    """Some server is too old to read this write. The text names it and its version. Nothing was done."""
+    """A write was rejected because a server is too old to read it. The message names that server and its version."""
 
 
 class RpcError(RetryError):
     """The server could not be reached, or the connection broke before it replied.
 
-    ``sent``: the request may have reached it (then a write must not be retried blindly).
+    ``sent`` is True if the request may have reached the server, in which case a write must not be retried blindly.
     """
 
     def __init__(self, text: str, sent: bool) -> None:
@@ -222,7 +231,7 @@ class CorruptionError(StorageError):
 
 
 class DiskFullError(StorageError):
-    """No space left, or no more files may be open; nothing was lost, writing can be tried again."""
+    """The disk is full, or the limit on open files is reached. Nothing was lost, and the write can be retried."""
 
 
 class LockedError(StorageError):
@@ -230,7 +239,10 @@ class LockedError(StorageError):
 
 
 class SupersededError(PyconsulError):
-    """This server has given way to a cluster that was recovered without it. The text names cause and remedies."""
+    """This server has stood down, because an operator recovered the cluster without it.
+
+    The message names the cause and the remedies.
+    """
 
 
 class InvariantError(PyconsulError):
@@ -242,13 +254,14 @@ class LogConflictError(InvariantError):
 
 
 def detached(error: E) -> E:
-    """A copy without traceback and cause. Use it to keep a caught error, and to raise a kept one.
+    """Returns a copy of an exception without its traceback and cause.
 
-    An error that the frames of its own traceback refer to is a reference cycle (agent/process/gc_tuning.py).
+    Use it to store a caught exception, and to raise a stored one. An exception that the frames of its own traceback
+    refer to forms a reference cycle (see agent/process/gc_tuning.py).
     """
-    if isinstance(error, OSError | UnicodeError):  # their fields are not in ``vars``
+    if isinstance(error, OSError | UnicodeError):  # These types keep their fields outside of `vars`.
         new: E = type(error)(*error.__reduce__()[1])
     else:
-        new = type(error).__new__(type(error), *error.args)  # its ``__init__`` may take other arguments
+        new = type(error).__new__(type(error), *error.args)  # Skip `__init__`, whose parameters may differ from `args`.
     vars(new).update(vars(error))
     return new

@@ -20,45 +20,52 @@ from collections.abc import Mapping
 from pyconsul.version import VERSION
 
 FORMAT_1 = 1
-"""0.1.0 as of commit e6af4c5."""
+"""The format of version 0.1.0 as of commit e6af4c5."""
 
 FORMAT_2 = 2
-"""0.1.0 as of commit cd6912d."""
+"""The format of version 0.1.0 as of commit cd6912d."""
 
 FORMAT_3 = 3
-"""0.2.0."""
+"""The format of release 0.2.0."""
 
 FORMAT_4 = 4
-"""0.3.0. Older servers ignore the settings and the cache requests that client agents send from this format on."""
+"""The format of release 0.3.0. Client agents send their settings and cache requests, which older servers ignore."""
 
 FORMAT_5 = 5
-# 0.4.0. Besides the features in docs/design/formats.md, it has these changes:
-# - Changes of a key are not coalesced across a clock that was set back.
-# - A token or role that has the same link twice can be changed.
-# - Autopilot's state has each server's health, and the format of the data.
+# The format of release 0.4.0. Besides the features in docs/design/formats.md, it has these changes:
+# - The key history does not coalesce a key's changes if the clock was set back between them.
+# - An ACL token or role that has the same link twice can be updated.
+# - Autopilot's state includes each server's health, and the data format.
 # - Gossip tags advertise that an agent cannot sync, and some of its settings (server/tags.py).
-# Older versions ignore the new files in raft/ and checks/owners/, and are not asked to verify or to measure their load.
+# Older versions ignore the new files in raft/ and checks/owners/. They are not asked to verify their state or to
+# measure their load.
 
 FORMAT_6 = 6
-"""0.5.0. Servers tell each other of a dispute; older versions ignore its files in raft/. Docker plugins know the MTU
-option.
+"""The format of release 0.5.0.
+
+Servers notify each other of a dispute, in which their states differ without a majority. Older versions ignore a
+dispute's files in raft/. Docker plugins support the MTU option.
 """
 
 FORMAT_7 = 7
-"""0.6.0. Servers tell each other their lineage (server/lineage.py), and their leader the size of a restore. Older
+"""The format of release 0.6.0.
+
+Servers exchange their lineage (server/lineage.py), and announce the size of a snapshot restore to the leader. Older
 versions ignore the file last-run.json.
 """
 
 FORMAT_8 = 8
-"""0.7.0. A leader tells its followers of a recovery that has left them out (server/recovery_watch.py). Older versions
-ignore the file raft/superseded.
+"""The format of release 0.7.0.
+
+A leader tells its followers if the cluster was recovered without them (server/recovery_watch.py). Older versions ignore
+the file raft/superseded.
 """
 
 FORMAT = 8
-"""What this version writes, and the newest that it reads."""
+"""The format that this version writes, and the newest that it can read."""
 
 LOG_FORMAT = FORMAT_5
-"""The newest format that has changed the log or snapshots. Leaders take the data no further."""
+"""The newest format that changed the Raft log or snapshots. Leaders never upgrade the stored data beyond it."""
 
 RELEASES = {
     FORMAT_1: "0.1.0",
@@ -73,18 +80,21 @@ RELEASES = {
 """The first release with each format."""
 
 FORMAT_TAG = "format"
-"""Gossip tag."""
+"""The gossip tag in which an agent advertises its format number."""
 
 RELEASE_TAG = "pyconsul"
-"""Gossip tag: pyconsul's own version. For people only; what a member can read follows from its format."""
+"""The gossip tag with an agent's pyconsul version. It is only for display; compatibility depends on the format."""
 
 
 def own_tags() -> dict[str, str]:
-    """The version tags that every agent advertises by gossip."""
+    """Returns the version tags that every agent advertises by gossip."""
     return {FORMAT_TAG: str(FORMAT), RELEASE_TAG: VERSION}
 
 
 def format_of(tags: Mapping[str, str]) -> int | None:
-    """The format that a member with these gossip tags reads and writes. None: ``FORMAT_1`` or ``FORMAT_2``."""
+    """Returns the format number that a member advertises in its gossip tags.
+
+    Returns None if there is no such tag, which means ``FORMAT_1`` or ``FORMAT_2``.
+    """
     stated = tags.get(FORMAT_TAG, "")
     return int(stated) if stated.isascii() and stated.isdigit() else None

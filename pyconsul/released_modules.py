@@ -1,8 +1,10 @@
-"""Keeps module names of earlier releases importable, where programs need them: for the client library, its exceptions,
-and the types of arguments in ``pyconsul.testing``.
+"""Keeps the module names of earlier releases importable after their code has moved.
 
-``ReleasedModules`` is the last finder in ``sys.meta_path``, so it is asked only for modules that have no file.
-Type checkers know nothing of it, so each entry of ``MOVED`` also has a stub, such as ``client/errors.pyi``.
+This covers what programs may depend on: the client library, its exceptions, and the argument types of
+``pyconsul.testing``.
+
+``ReleasedModules`` is the last finder in ``sys.meta_path``, so it is asked only for modules that have no file. Type
+checkers cannot see it, so each entry of ``MOVED`` also has a stub, such as ``client/errors.pyi``.
 """
 
 from __future__ import annotations
@@ -33,11 +35,11 @@ MOVED: dict[str, tuple[str, ...]] = {
     "records": (),
     **{f"records.{name}": (f"model.{name}",) for name in ("acl", "autopilot", "catalog", "kv", "session", "txn")},
 }
-"""Each released module with those that have its names today, all below ``pyconsul``. A package has none."""
+"""Maps each old module to the modules that define its names today, relative to ``pyconsul``. Packages map to ()."""
 
 
 class ReleasedModules:
-    """A finder and loader, in the terms of ``importlib``."""
+    """An ``importlib`` finder and loader that builds each old module from the modules that replaced it."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         package, _, rest = name.partition(".")
@@ -45,11 +47,12 @@ class ReleasedModules:
             return None
         from importlib.machinery import ModuleSpec
 
-        # importlib.abc.Loader, which the annotation wants, takes longer to import than a command takes to run.
+        # The annotation asks for a subclass of importlib.abc.Loader, but importing that takes longer than running a CLI
+        # command.
         return ModuleSpec(name, self, is_package=not MOVED[rest])  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
-        """The default module will do."""
+        """Returns None, which tells ``importlib`` to create a default module object."""
 
     def exec_module(self, module: ModuleType) -> None:
         from importlib import import_module

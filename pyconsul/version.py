@@ -13,4 +13,4 @@ BUILD_DATE = "1970-01-01T00:00:01Z"
 
 BUILD_MARK = ":pyconsul"
 BUILD_TAG = f"{CONSUL_API_VERSION}{BUILD_MARK}"
-"""Gossip tag ``build``. Consul's tools show only the part before the colon."""
+"""The value of the gossip tag ``build``. Consul's tools show only the part before the colon."""
