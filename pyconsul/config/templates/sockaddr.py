@@ -168,7 +168,7 @@ def _select(wanted: bool, selector: str, value: str, given: IfAddrs) -> IfAddrs:
 def _tests(selector: str, value: str) -> list[Test]:
     match selector:
         case "name" | "port" | "address":
-            # Most are plain names, for which RE2 need not be loaded.
+            # Most patterns are plain names, which a substring test can match without loading the RE2 library.
             search = (lambda text: value in text) if re.escape(value) == value else Pattern(value).search
             return [lambda each: search(each.attribute("string" if selector == "address" else selector))]
         case "flag" | "flags":
