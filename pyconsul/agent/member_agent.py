@@ -300,7 +300,7 @@ class MemberAgent(AgentOperations):
             gossip_config(self.config, tags, self.node_id, self._data_dir, self._logger, wan=False),
             self._clock, self._random, self._lan_event, self._part_logger, self.metrics,
         )  # fmt: skip
-        self.local.sync.cluster_size = lambda: len(self.lan.members())
+        self.local.sync.schedule.cluster_size = lambda: len(self.lan.members())
         self.local.sync.rivals = self.lan.rivals
         self.local.sync.holds_name = self.lan.holds_name
         self.local.sync.is_leaving = lambda: self.lan.is_leaving

@@ -28,6 +28,7 @@ from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_
 from pyconsul.local.node_owner import has_other_id, may_be_misaddressed, other_owner
 from pyconsul.local.state import LocalState, maintenance_id
 from pyconsul.local.sync_plan import SyncPlan, Turns
+from pyconsul.local.sync_schedule import SyncSchedule
 from pyconsul.local.sync_status import Subject, SyncStatus
 from pyconsul.model.catalog import Check, Node
 from pyconsul.peer_errors import is_unanswered
@@ -37,27 +38,10 @@ from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
-from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.time_slices import in_steps
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_BLOCKED
 
-SYNC_INTERVAL_SECONDS = 60.0
-SCALE_THRESHOLD = 128
-"""Above this cluster size, the sync interval and the stagger after a new server appears are scaled up."""
-
-STAGGER_SECONDS = 3.0
-RETRY, EARLY_RETRY = RetryPolicy(30.0, jitter=0.5), RetryPolicy(STAGGER_SECONDS, jitter=0.5)
-OUTAGE_RETRY = RetryPolicy(0.5, STAGGER_SECONDS, jitter=0.5)
-"""While the catalog may be wrong because a server or the leader was lost. Servers that are only busy get ``RETRY``."""
-DOUBT_SECONDS = 60.0
-"""A write without a reply may still be applied, after newer ones. For this long, full syncs look out for that."""
-PAUSE_SECONDS_PER_WRITE, PAUSE_FROM_WRITES = 0.0002, 50
-"""After a long plan has failed, the next one waits. Otherwise each change in an outage would plan all earlier ones."""
-NODE_SECONDS = 60.0
-"""How long after the start the catalog may lack this node because the leader has not registered it yet. After that, it
-is taken to be hidden from the agent's token.
-"""
 READING = ("catalog", "")
 """The subject of a read that is refused."""
 
@@ -86,9 +70,8 @@ class AntiEntropy:
         logger: logging.Logger,
         wake: asyncio.Event,
     ) -> None:
-        self.due_at = 0.0
+        self.schedule = SyncSchedule(clock, random)
         self.sleeps_until = math.inf
-        self.cluster_size: Callable[[], int] = lambda: 1
         self.rivals: Callable[[], Sequence[str]] = tuple
         self.read: Callable[[], Awaitable[ConsensusApi]] = self._read_default
         self.write: Callable[[Register | Deregister, str], Awaitable[bool]] = self._write_without_token
@@ -106,7 +89,6 @@ class AntiEntropy:
         self._consensus = consensus
         self._node = node
         self._clock = clock
-        self._random = random
         self._logger = logger
         self._wake = wake
         self._syncing = asyncio.Lock()
@@ -114,38 +96,24 @@ class AntiEntropy:
         """Whether a sync was requested since the running one has made its plan."""
         self._turns: Turns | None = None
         """For ``SyncPlan``, from a refusal by a rate limit until a sync is complete."""
-        self._outages = 0
-        """How many syncs in a row have failed for lack of a server or of the leader."""
-        self._doubt_until = self._paused_until = -math.inf
-        self._is_postponed = False
-        """Whether a partial sync was requested before ``_paused_until``."""
         self._registrations = 0
         """How many registrations the catalog has accepted. After each of them, it had the node."""
         self._node_logged = False
-        self._node_until = clock.monotonic() + NODE_SECONDS
 
     def schedule_full_sync(self) -> None:
         """Schedules a full sync after a short random stagger, for example because a new server has appeared."""
-        self.due_at = min(
-            self.due_at, self._clock.monotonic() + self._random.uniform(0, STAGGER_SECONDS * self._scale_factor())
-        )
+        self.schedule.sync_soon()
         self._wake.set()
-
-    def next_deadline(self) -> float:
-        """When a full sync is due, or ``sync_changes`` has to be called again."""
-        return min(self.due_at, self._paused_until) if self._is_postponed and self._state.has_changes else self.due_at
 
     async def sync_full_if_due(self) -> bool:
         """Runs a full sync if it is due. Returns False if it is not."""
         now = self._clock.monotonic()
-        if now < self.due_at:
+        if not self.schedule.begin_full_sync(now):
             return False
-        # Set first: a change that fails in the meantime moves it earlier.
-        self.due_at = now + self._interval_seconds()
-        if not await self.sync_full():
-            self.due_at = self._clock.monotonic() + self._retry_seconds()
-        elif now < self._doubt_until:
-            self.due_at = min(self.due_at, now + self._scale_factor() * EARLY_RETRY.delay(random=self._random))
+        if await self.sync_full():
+            self.schedule.repeat_if_in_doubt(now)
+        else:
+            self.schedule.retry_full_sync(self._retry_seconds())
         return True
 
     async def sync_changes(self) -> bool:
@@ -154,7 +122,7 @@ class AntiEntropy:
             return await self._sync_changes()
         finally:  # also if the caller has hung up
             deadline = self._state.next_deadline()
-            due = self.due_at if deadline is None else min(self.due_at, deadline)
+            due = self.schedule.due_at if deadline is None else min(self.schedule.due_at, deadline)
             if self._state.has_changes or due < self.sleeps_until:
                 self._wake.set()
 
@@ -163,8 +131,7 @@ class AntiEntropy:
             await self._follow_aliases()
         self._has_later_changes = True
         async with self._syncing:
-            self._is_postponed = self._clock.monotonic() < self._paused_until
-            if self._is_postponed:
+            if not self.schedule.begin_partial_sync():
                 return False
             try:
                 is_done = await self._write_changes()
@@ -177,7 +144,7 @@ class AntiEntropy:
             self._turns = None
             self.status.completed(in_full=False)
         else:
-            self.due_at = min(self.due_at, self._clock.monotonic() + self._retry_seconds())
+            self.schedule.sync_within(self._retry_seconds())
         return is_done
 
     async def sync_full(self) -> bool:
@@ -194,11 +161,11 @@ class AntiEntropy:
             was_listed = self._is_listed(reader.store.catalog)
             is_all = await self._compare(reader.store.catalog)
             self.status.compared()
-            self._paused_until = -math.inf
+            self.schedule.end_pause()
         if not await self.sync_changes():
             return False
         self.status.completed(in_full=True)
-        self._outages = 0
+        self.schedule.end_outage()
         if not is_all and not self.status.is_failing:
             self.schedule_full_sync()
         if not self._node_logged:
@@ -264,8 +231,7 @@ class AntiEntropy:
         try:
             return await self._follow_plan(plan)
         except PyconsulError:
-            if len(plan.commands) >= PAUSE_FROM_WRITES:
-                self._paused_until = self._clock.monotonic() + len(plan.commands) * PAUSE_SECONDS_PER_WRITE
+            self.schedule.plan_failed(len(plan.commands))
             raise
 
     async def _follow_plan(self, plan: SyncPlan) -> bool:
@@ -371,7 +337,7 @@ class AntiEntropy:
                 plan.accepted(command)
             elif not (isinstance(error, ApplyError) or _is_denied(error)):
                 if is_unanswered(error):
-                    self._doubt_until = self._clock.monotonic() + DOUBT_SECONDS
+                    self.schedule.write_unanswered()
                 raise
             elif subject[0] == "node" and (self._takes_over or isinstance(error, ApplyError)):
                 self._lose_node(str(error))
@@ -414,11 +380,11 @@ class AntiEntropy:
         self.status.refused(subject, f"the servers refuse the {action} of {kind} {id_}: {error}")
 
     def _failed(self, text: str, error: PyconsulError) -> None:
-        is_starting = not self._node_logged and self._clock.monotonic() < self._node_until
+        is_starting = not self._node_logged and self.schedule.is_starting
         is_joining = is_starting and isinstance(error, NoServersError)  # a failed join has its own warning
         self._logger.log(logging.DEBUG if is_joining else logging.ERROR, text, extra=pairs(error=error))
         is_outage = isinstance(error, NoLeaderError | LeadershipLostError | RpcError) or is_unanswered(error)
-        self._outages = self._outages + 1 if is_outage else 0
+        self.schedule.sync_failed(is_outage)
         self.status.failed(str(error), self._clock.monotonic())
 
     async def _follow_aliases(self) -> None:
@@ -440,7 +406,7 @@ class AntiEntropy:
         if was_listed:
             self._node_logged = True
             self._logger.info("Synced node info")
-        elif self._is_listed(catalog) or (not must_exist and self._clock.monotonic() < self._node_until):
+        elif self._is_listed(catalog) or (not must_exist and self.schedule.is_starting):
             self.schedule_full_sync()
 
     def _log(self, command: Register | Deregister) -> None:
@@ -457,19 +423,9 @@ class AntiEntropy:
         if command.service is not None and not (command.checks and command.service.id == command.checks[0].service_id):
             self._logger.info("Synced service", extra=pairs(service=command.service.id))
 
-    def _interval_seconds(self) -> float:
-        return self._scale_factor() * SYNC_INTERVAL_SECONDS * (1 + self._random.random())
-
-    def _scale_factor(self) -> int:
-        return math.ceil(math.log2(max(1, self.cluster_size() / SCALE_THRESHOLD))) + 1
-
     def _retry_seconds(self) -> float:
-        may_differ = self._state.has_changes or not self._is_owner or self._clock.monotonic() < self._doubt_until
-        if self._outages and may_differ and not self.status.conflict:
-            return self._scale_factor() * OUTAGE_RETRY.delay(self._outages, self._random)
-        # After a start with another ID or address, the leader is about to register the node anew.
-        is_early = self.status.conflict and self._clock.monotonic() < self._node_until
-        return (EARLY_RETRY if is_early else RETRY).delay(random=self._random)
+        may_differ = self._state.has_changes or not self._is_owner
+        return self.schedule.retry_seconds(may_differ=may_differ, has_conflict=bool(self.status.conflict))
 
 
 def _is_denied(error: PyconsulError) -> bool:

@@ -260,7 +260,7 @@ class LocalServices:
 
     def start(self) -> None:
         """Starts the timers and anti-entropy."""
-        self.sync.due_at = self._clock.monotonic()
+        self.sync.schedule.due_at = self._clock.monotonic()
         self._awaits_results = True
         self._task = self._tasks.supervise("anti-entropy", self._run, self._logger)
         if self._files is not None:
@@ -535,7 +535,8 @@ class LocalServices:
                 await self.catch_up()
             self._wake.clear()
             deadline = self.state.next_deadline()
-            due = min(self.sync.next_deadline(), self._reap_at, math.inf if deadline is None else deadline)
+            sync_at = self.sync.schedule.next_deadline(self.state.has_changes)
+            due = min(sync_at, self._reap_at, math.inf if deadline is None else deadline)
             self.sync.sleeps_until = due
             pause = max(0.01, due - self._clock.monotonic())
             with contextlib.suppress(TimeoutError):

@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from pyconsul.errors import ApplyError, CallerError, NoServersError
-from pyconsul.local.anti_entropy import NODE_SECONDS
 from pyconsul.local.catalog_diff import given_secret, mark_differences, mark_synced
 from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.sync_schedule import NODE_SECONDS
 from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
 from pyconsul.server.rpc_methods import error_of, failure_of
 from pyconsul.state.fsm.commands import Command, Deregister, Register

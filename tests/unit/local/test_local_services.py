@@ -319,11 +319,11 @@ async def test_agents_of_large_clusters_compare_less_often() -> None:
     pauses = []
     for size in (1, 128, 129, 5000):
         here = local(Replicated())
-        here.sync.cluster_size = lambda size=size: size  # type: ignore[misc]
-        here.sync.due_at = SystemClock().monotonic()
-        before = here.sync.due_at
+        here.sync.schedule.cluster_size = lambda size=size: size  # type: ignore[misc]
+        here.sync.schedule.due_at = SystemClock().monotonic()
+        before = here.sync.schedule.due_at
         assert await here.sync.sync_full_if_due()
-        pauses.append((here.sync.due_at - before) // 60)
+        pauses.append((here.sync.schedule.due_at - before) // 60)
     assert pauses == sorted(pauses) and pauses[0] == pauses[1] == 1 and pauses[3] >= 7
 
 

@@ -9,10 +9,10 @@ import msgspec
 import pytest
 
 from pyconsul.errors import NoLeaderError, PermissionDeniedError
-from pyconsul.local.anti_entropy import NODE_SECONDS, STAGGER_SECONDS
 from pyconsul.local.catalog_diff import mark_differences, mark_synced
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
+from pyconsul.local.sync_schedule import NODE_SECONDS, STAGGER_SECONDS
 from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.apply import StateMachine

@@ -9,9 +9,9 @@ from unittest import mock
 import pytest
 
 from pyconsul.errors import LeaderRateLimitError, LeadershipLostError, NoLeaderError, OverloadedError, RpcError
-from pyconsul.local.anti_entropy import DOUBT_SECONDS, STAGGER_SECONDS
 from pyconsul.local.services import LocalServices
 from pyconsul.local.sync_plan import SyncPlan
+from pyconsul.local.sync_schedule import DOUBT_SECONDS, STAGGER_SECONDS
 from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.server.rpc_methods import error_of, failure_of, rpc_error
 from tests.unit.local.harness import Replicated, local, passing, service, ttl
