@@ -301,8 +301,8 @@ class MemberAgent(AgentOperations):
             self._clock, self._random, self._lan_event, self._part_logger, self.metrics,
         )  # fmt: skip
         self.local.sync.schedule.cluster_size = lambda: len(self.lan.members())
-        self.local.sync.rivals = self.lan.rivals
-        self.local.sync.holds_name = self.lan.holds_name
+        self.local.sync.ownership.rivals = self.lan.rivals
+        self.local.sync.ownership.holds_name = self.lan.holds_name
         self.local.sync.is_leaving = lambda: self.lan.is_leaving
         self.local.sync.status.on_refused = partial(self._tell_refusals, tags)
 
@@ -348,7 +348,7 @@ class MemberAgent(AgentOperations):
         self._join_tasks.cancel()  # a join would undo the leave
         self._part_logger.info(f"{self._ROLE} starting leave")
         async with self._until_failure():
-            if self.local.sync.is_left_out:
+            if self.local.sync.ownership.is_left_out:
                 self._logger.warning("Not announcing the leave: the node name belongs to another agent")
             else:
                 warnings = await self._leave_cluster()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Container, Sequence
+from collections.abc import Awaitable, Callable, Container
 
 import msgspec
 
@@ -25,7 +25,7 @@ from pyconsul.errors import (
     RpcError,
 )
 from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_synced, subject_of
-from pyconsul.local.node_owner import has_other_id, may_be_misaddressed, other_owner
+from pyconsul.local.node_owner import NodeOwnership
 from pyconsul.local.state import LocalState, maintenance_id
 from pyconsul.local.sync_plan import SyncPlan, Turns
 from pyconsul.local.sync_schedule import SyncSchedule
@@ -72,19 +72,24 @@ class AntiEntropy:
     ) -> None:
         self.schedule = SyncSchedule(clock, random)
         self.sleeps_until = math.inf
-        self.rivals: Callable[[], Sequence[str]] = tuple
+        """When the background task that waits for ``wake`` will wake up by itself."""
         self.read: Callable[[], Awaitable[ConsensusApi]] = self._read_default
+        """Reads in the default consistency mode, and returns the object whose ``store`` has the result."""
         self.write: Callable[[Register | Deregister, str], Awaitable[bool]] = self._write_without_token
+        """Writes a command to the catalog with the given ACL token, or with the command's usual one if it is empty."""
         self.may_write: Callable[[str, str], Awaitable[bool]] | None = None
-        self.holds_name: Callable[[], Awaitable[bool]] | None = None
+        """Tells whether an ACL token may write the service of this name. None if writes need no token."""
         self.is_leaving: Callable[[], bool] = lambda: False
+        """Tells whether the agent has announced its leave. A write would then revive the node that the leader
+        removes.
+        """
         self.editing = asyncio.Lock()
+        """Held while the local state is changed or compared, which may take several steps. It is never held during a
+        request to the servers, or while waiting for a write to the disk.
+        """
         self.metrics = Metrics()
         self.status = SyncStatus()
-        self._is_owner = False
-        self._takes_over = False
-        """The catalog's node has the ID of a former agent."""
-        self._known_rivals: set[str] = set()
+        self.ownership = NodeOwnership(self.status, logger)
         self._state = state
         self._consensus = consensus
         self._node = node
@@ -92,6 +97,7 @@ class AntiEntropy:
         self._logger = logger
         self._wake = wake
         self._syncing = asyncio.Lock()
+        """Held while a sync decides the node's owner, compares or writes. It is always acquired before ``editing``."""
         self._has_later_changes = False
         """Whether a sync was requested since the running one has made its plan."""
         self._turns: Turns | None = None
@@ -99,6 +105,7 @@ class AntiEntropy:
         self._registrations = 0
         """How many registrations the catalog has accepted. After each of them, it had the node."""
         self._node_logged = False
+        """Whether "Synced node info" was logged, because the catalog has had the node. It is never reset."""
 
     def schedule_full_sync(self) -> None:
         """Schedules a full sync after a short random stagger, for example because a new server has appeared."""
@@ -184,7 +191,7 @@ class AntiEntropy:
         is_pending = service_id in state.dirty_services or any(
             check.record.check_id in state.dirty_checks for check in state.checks_of(service_id)
         )
-        failure = status.last_failure if is_pending or not self._is_owner else ""
+        failure = status.last_failure if is_pending or not self.ownership.is_owner else ""
         return status.conflict or self.refusal_of(service_id) or failure
 
     def refusal_of(self, service_id: str) -> str:
@@ -201,25 +208,17 @@ class AntiEntropy:
             self._state.dirty_checks.update(check.record.check_id for check in self._state.checks_of(service_id))
         await self.sync_changes()
 
-    @property
-    def is_left_out(self) -> bool:
-        """Whether what this agent gossips under its node name may be taken for the word of the name's owner."""
-        return not self._is_owner and bool(self.status.conflict or self.rivals())
-
     async def _write_changes(self) -> bool:
         """Returns False if the node is another agent's. Raises PyconsulError."""
         while self._state.has_changes and not self.is_leaving():
-            if self._is_settled():
+            if self.ownership.is_settled():
                 if await self._write_plan():
                     break
-                if not self._is_owner:
+                if not self.ownership.is_owner:
                     return False
             elif not await self._ask_for_owner():
                 return False
         return True
-
-    def _is_settled(self) -> bool:
-        return self._is_owner and self._known_rivals.issuperset(self.rivals())
 
     async def _write_plan(self) -> bool:
         """Writes the changes that are marked now. Returns False if it has stopped early. Raises PyconsulError."""
@@ -239,7 +238,7 @@ class AntiEntropy:
             if self._has_later_changes and number >= plan.writes_min:
                 return False
             command = await self._authorized(planned)
-            if self.is_leaving() or not self._is_settled() or plan.is_outdated(command):
+            if self.is_leaving() or not self.ownership.is_settled() or plan.is_outdated(command):
                 return False
             if not plan.skip(command) and not await self._write(command, plan):
                 return False
@@ -303,24 +302,10 @@ class AntiEntropy:
 
     async def _decide_owner(self, catalog: Catalog) -> bool:
         """Returns whether the node is this agent's. If it still has a former ID, it is written before all else."""
-        node, rivals = self._node(), self.rivals()
-        other = other_owner(node, catalog, rivals, self._is_owner)
-        if other and self.holds_name and may_be_misaddressed(node, catalog, rivals) and await self.holds_name():
-            other = ""
-        self._known_rivals = set(rivals)
-        self._takes_over = has_other_id(catalog.node(node.node), node)
-        if other:
-            whose = f"the agent at {other}" + (", which has another node ID" if self._takes_over else "")
-            self._lose_node(f"the node name {node.node} of {node.address} belongs to {whose}")
+        if not await self.ownership.decide(self._node(), catalog):
             return False
-        self._state.dirty_node |= self._takes_over
-        self._is_owner, self.status.conflict = True, ""
+        self._state.dirty_node |= self.ownership.takes_over
         return True
-
-    def _lose_node(self, why: str) -> None:
-        if why != self.status.conflict:
-            self._logger.error("Syncing node info failed, so no service or check is synced", extra=pairs(error=why))
-        self._is_owner, self.status.conflict = False, why
 
     async def _write(self, command: Register | Deregister, plan: SyncPlan, operator_secret: str = "") -> bool:
         """Writes one change to the catalog, with the operator's token if one is given, and records the outcome.
@@ -339,8 +324,8 @@ class AntiEntropy:
                 if is_unanswered(error):
                     self.schedule.write_unanswered()
                 raise
-            elif subject[0] == "node" and (self._takes_over or isinstance(error, ApplyError)):
-                self._lose_node(str(error))
+            elif subject[0] == "node" and (self.ownership.takes_over or isinstance(error, ApplyError)):
+                self.ownership.lose(str(error))
                 return False
             else:
                 self._refused(command, error)
@@ -348,7 +333,8 @@ class AntiEntropy:
                     await self._write_as_operator(command, plan)
         else:
             self._registrations += isinstance(command, Register)
-            self._takes_over &= subject[0] != "node"
+            if subject[0] == "node":
+                self.ownership.node_written()
             self.status.accepted(subject)
             plan.accepted(command)
             self._log(command)
@@ -424,7 +410,7 @@ class AntiEntropy:
             self._logger.info("Synced service", extra=pairs(service=command.service.id))
 
     def _retry_seconds(self) -> float:
-        may_differ = self._state.has_changes or not self._is_owner
+        may_differ = self._state.has_changes or not self.ownership.is_owner
         return self.schedule.retry_seconds(may_differ=may_differ, has_conflict=bool(self.status.conflict))
 
 

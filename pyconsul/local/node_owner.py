@@ -14,11 +14,73 @@ Whether the agent writes depends on the catalog's node:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import logging
+from collections.abc import Awaitable, Callable, Sequence
 
 from pyconsul.codec.ip import parse_ip
+from pyconsul.local.sync_status import SyncStatus
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID, Node
 from pyconsul.state.catalog import Catalog
+from pyconsul.system.log import pairs
+
+
+class NodeOwnership:
+    """The agent's latest decision on whether it owns the catalog's node of its name, and so may sync.
+
+    There are three states:
+
+    - Undecided, only at the start: ``is_owner`` is False, and ``status.conflict`` is empty.
+    - Owner: ``is_owner`` is True, and ``status.conflict`` is empty.
+    - Conflict: ``is_owner`` is False, and ``status.conflict`` says why.
+    """
+
+    def __init__(self, status: SyncStatus, logger: logging.Logger) -> None:
+        self.rivals: Callable[[], Sequence[str]] = tuple
+        """Returns host:port of each other agent that claims this node name in gossip."""
+        self.holds_name: Callable[[], Awaitable[bool]] | None = None
+        """Asks whether the servers' gossip lists this agent's address for its node name. None without gossip."""
+        self.is_owner = False
+        """Whether the agent owns the node. Only ``decide`` and ``lose`` set it, always with ``status.conflict``."""
+        self.takes_over = False
+        """Whether the catalog's node had another ID at the last decision, and this agent has not written it since."""
+        self._known_rivals: set[str] = set()
+        """The result of ``rivals`` on which the last decision was based."""
+        self._status = status
+        self._logger = logger
+
+    @property
+    def is_left_out(self) -> bool:
+        """Whether another agent may own the node name, so that this agent's gossip could be taken for the owner's."""
+        return not self.is_owner and bool(self._status.conflict or self.rivals())
+
+    def is_settled(self) -> bool:
+        """Returns whether this agent owns the node, and no new agent has claimed its name since that was decided."""
+        return self.is_owner and self._known_rivals.issuperset(self.rivals())
+
+    async def decide(self, node: Node, catalog: Catalog) -> bool:
+        """Decides from the catalog and gossip whether this agent owns the node, and returns the decision."""
+        rivals = self.rivals()
+        other = other_owner(node, catalog, rivals, self.is_owner)
+        if other and self.holds_name and may_be_misaddressed(node, catalog, rivals) and await self.holds_name():
+            other = ""
+        self._known_rivals = set(rivals)
+        self.takes_over = has_other_id(catalog.node(node.node), node)
+        if other:
+            whose = f"the agent at {other}" + (", which has another node ID" if self.takes_over else "")
+            self.lose(f"the node name {node.node} of {node.address} belongs to {whose}")
+            return False
+        self.is_owner, self._status.conflict = True, ""
+        return True
+
+    def lose(self, why: str) -> None:
+        """Records that this agent does not own the node, and logs the reason if it has changed."""
+        if why != self._status.conflict:
+            self._logger.error("Syncing node info failed, so no service or check is synced", extra=pairs(error=why))
+        self.is_owner, self._status.conflict = False, why
+
+    def node_written(self) -> None:
+        """Records that the catalog has accepted this agent's node record, and so has its node ID."""
+        self.takes_over = False
 
 
 def other_owner(node: Node, catalog: Catalog, rivals: Sequence[str], was_owner: bool) -> str:

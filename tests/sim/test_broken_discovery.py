@@ -12,7 +12,7 @@ import pytest
 from pyconsul.api.cache.agent_cache import AgentCache
 from pyconsul.dns import search
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.local import anti_entropy
+from pyconsul.local import node_owner
 from pyconsul.local.check_runner import CheckRunner
 from pyconsul.local.last_run import Downtime, LastRun
 from pyconsul.local.services import LocalServices
@@ -53,7 +53,7 @@ def the_result_of_a_check_waits_for_the_disk(patch: Patch) -> None:
 
 @bug(NOT_SYNCED, "other-address:client")
 def another_address_in_the_catalog_is_taken_for_a_rival(patch: Patch) -> None:
-    patch.setattr(anti_entropy, "may_be_misaddressed", lambda node, catalog, rivals: False)
+    patch.setattr(node_owner, "may_be_misaddressed", lambda node, catalog, rivals: False)
 
 
 @bug(NOT_SYNCED, "mute:follower")

@@ -45,7 +45,8 @@ class SimAgent(ServerAgent):
         self.ended = asyncio.Event()
         self.exit_code = 0
         self.wan = self._wan = None
-        self.local: Any = SimpleNamespace(sync=SimpleNamespace(schedule_full_sync=lambda: None, is_left_out=False))
+        ownership = SimpleNamespace(is_left_out=False)
+        self.local: Any = SimpleNamespace(sync=SimpleNamespace(schedule_full_sync=lambda: None, ownership=ownership))
         self._server = server
         self._logger = self._part_logger = logger
         self._tasks = Tasks(cluster.runtime.failures.append)

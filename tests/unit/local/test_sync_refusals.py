@@ -57,10 +57,11 @@ async def sync_in_every_way(here: LocalServices) -> None:
 async def test_a_newcomer_leaves_the_live_node_alone(holder: dict[str, str], rivals: list[str]) -> None:
     replicated = held_by(**holder)
     here = local(replicated)
-    here.sync.rivals = lambda: rivals
-    here.sync.holds_name = mock.AsyncMock(return_value=bool(rivals or holder.get("id")))  # a split pool may say so
+    here.sync.ownership.rivals = lambda: rivals
+    # In a split pool, the servers may list this agent for the name although another agent owns it.
+    here.sync.ownership.holds_name = mock.AsyncMock(return_value=bool(rivals or holder.get("id")))
     await sync_in_every_way(here)
-    assert replicated.written == [] and here.sync.is_left_out and here.sync.status.is_failing
+    assert replicated.written == [] and here.sync.ownership.is_left_out and here.sync.status.is_failing
     assert NODE.address in here.sync.problem() and (rivals or [holder["address"]])[0] in here.sync.problem()
 
 
@@ -68,9 +69,9 @@ async def test_a_newcomer_leaves_the_live_node_alone(holder: dict[str, str], riv
 async def test_another_address_is_no_rival_while_the_servers_know_the_agent(rivals: list[str]) -> None:
     replicated = held_by(id="", address="here.example.test")
     here = local(replicated)
-    here.sync.rivals, here.sync.holds_name = lambda: rivals, mock.AsyncMock(return_value=True)
+    here.sync.ownership.rivals, here.sync.ownership.holds_name = lambda: rivals, mock.AsyncMock(return_value=True)
     await here.register_service(service(), [])
-    assert await here.sync.sync_full() and set(replicated.services()) == {"web"} and not here.sync.is_left_out
+    assert await here.sync.sync_full() and set(replicated.services()) == {"web"} and not here.sync.ownership.is_left_out
 
 
 async def test_an_agent_that_has_announced_its_leave_does_not_revive_its_node() -> None:
@@ -92,7 +93,7 @@ async def test_gossip_decides_where_the_token_sees_no_node() -> None:
     replicated.apply(Deregister("here"))
     replicated.written.clear()
     here = local(replicated)
-    here.sync.rivals = lambda: ["10.0.0.2:8301"]
+    here.sync.ownership.rivals = lambda: ["10.0.0.2:8301"]
     await sync_in_every_way(here)
     assert replicated.written == []
 
@@ -119,7 +120,7 @@ async def test_the_node_of_a_failed_agent_is_taken_over_first() -> None:
     replicated.written.clear()
     assert await here.sync.sync_full()
     assert replicated.written[0] == Register(NODE) and set(replicated.services()) == {"web"}
-    assert not here.sync.status.is_failing and not here.sync.is_left_out
+    assert not here.sync.status.is_failing and not here.sync.ownership.is_left_out
 
 
 @pytest.mark.parametrize("rival", ["10.0.0.2:8301", "10.0.0.1:9301"])
@@ -127,9 +128,9 @@ async def test_the_owner_goes_on_beside_a_rival(rival: str) -> None:
     replicated = Replicated()
     here = local(replicated)
     assert await here.sync.sync_full()
-    here.sync.rivals = lambda: [rival]
+    here.sync.ownership.rivals = lambda: [rival]
     await here.register_service(service(), [])
-    assert set(replicated.services()) == {"web"} and not here.sync.is_left_out
+    assert set(replicated.services()) == {"web"} and not here.sync.ownership.is_left_out
 
 
 async def test_an_agent_that_has_lost_its_name_stops_at_once() -> None:
@@ -137,7 +138,7 @@ async def test_an_agent_that_has_lost_its_name_stops_at_once() -> None:
     here = local(replicated)
     assert await here.sync.sync_full()
     replicated.machine = held_by(id=OTHER_ID, address="10.0.0.2").machine
-    here.sync.rivals = lambda: ["10.0.0.2:8301"]
+    here.sync.ownership.rivals = lambda: ["10.0.0.2:8301"]
     await sync_in_every_way(here)
     assert replicated.written == []
 
