@@ -13,20 +13,19 @@ import math
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from functools import partial
 
-import msgspec
-
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, DiskFullError, PyconsulError, StorageError
 from pyconsul.local.anti_entropy import AntiEntropy
 from pyconsul.local.check_alias import alias_result
-from pyconsul.local.check_runner import CheckRunner, Probe, must_be_runnable, probes_with
+from pyconsul.local.check_runner import CheckRunner, Probe, probes_with
 from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOutput
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.file_writer import FileWriter, Write, written
-from pyconsul.local.last_run import Downtime, LastRun
-from pyconsul.local.lost_checks import are_stand_ins, kind_of, stand_ins, stand_ins_for
+from pyconsul.local.last_run import LastRun
+from pyconsul.local.lost_checks import are_stand_ins, stand_ins_for
 from pyconsul.local.persistence import FileChanges, LocalFiles
+from pyconsul.local.restored_checks import RestoredChecks
 from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
 from pyconsul.local.shared_check_ids import checks_in_files, shared_id_warnings
 from pyconsul.local.state import LocalState, maintenance_id
@@ -49,7 +48,6 @@ EARLY_RESULTS_SECONDS = 0.25
 """How long the first sync waits for early results, so that a healthy service is not critical in the catalog first.
 Meanwhile, the catalog may show the statuses from before a power cut.
 """
-LOST_REPORT = "The last update was lost: its file was damaged"
 
 
 class LocalServices:
@@ -78,21 +76,12 @@ class LocalServices:
         self._logger = logger
         self._files = files
         self._last_run = last_run
-        self._downtime = Downtime.UNKNOWN
-        self._kept_healthy: set[str] = set()
-        """The checks that have kept a stored status other than critical at the start."""
-        self._outdated: list[LocalCheck] = []
-        """Those whose files have such a status, which they have not kept."""
+        self._restored = RestoredChecks(state, files, scripts_enabled, clock, logger)
         self._awaits_results = False
+        """True from ``start`` until the wait for the first check results ends. Meanwhile a result triggers no sync."""
         self._configured_services: set[str] = set()
         self._configured_checks: set[str] = set()
         """IDs from configuration files. They are not persisted, and are removed when the files no longer have them."""
-        self._pending_checks: list[SavedCheck] = []
-        """Persisted checks whose service may come from a configuration file. ``configure`` restores or drops them.
-        Those of a service that was lost with its file stay until it is registered again.
-        """
-        self._reports: dict[str, SavedReport] = {}
-        """TTL updates from before the restart, until ``configure`` has determined which checks exist."""
         self._orphan_checks: list[CheckDefinition] = []
         """Checks from configuration files whose service was lost with its file, until it is registered again."""
         self.writer = FileWriter(files, clock, logger)
@@ -105,57 +94,16 @@ class LocalServices:
         self._reap_at = clock.monotonic() + REAP_SECONDS
         self._tasks = Tasks(reported_as("anti-entropy"))
         self._task: asyncio.Task[None] | None = None
+        """The task that runs timers and syncs. It is None only before ``start``, and no check runs until then."""
 
     # Lifecycle
 
     async def load(self, had_left: bool = False) -> None:
-        """Loads what was registered before a restart. Call ``configure`` next. Raises StorageError."""
-        if self._files is None:
-            return
-        if had_left:
-            self._downtime = Downtime.LEAVE_OR_REBOOT
-        elif self._last_run is not None:
-            self._downtime = Downtime.LONG  # if the record is damaged, probably by a power cut
-            with errors_logged(self._logger, "failed to read how the last run has ended"):
-                self._downtime = await run_in_file_queue(self._last_run.downtime)
-        services, self._pending_checks = await run_in_file_queue(self._files.load)
-        self.state.secrets.update(await run_in_file_queue(self._files.load_secrets))
-        self._reports = await run_in_file_queue(self._files.load_reports)
-        async for path, why in in_steps(self._files.damaged.items()):
-            self._logger.error("Skipping a damaged file", extra=pairs(file=path, error=why))
-        with errors_logged(self._logger, "failed to record the services of checks"):
-            await run_in_file_queue(partial(self._files.update_owners, self._pending_checks))
-        now = self._clock.monotonic()
-        async for service in in_steps(services):
-            self.state.add_service(msgspec.structs.replace(service, node=self.state.node), (), now)
-        await self._restore_checks(now)
-        self.state.forget_changes()  # the first full sync finds what the catalog lacks
+        """Loads the services and checks that were registered before a restart. Call ``configure`` next.
 
-    async def _restore_checks(self, now: float) -> None:
-        """Restores the persisted checks whose service exists. The others stay pending."""
-        stored, self._pending_checks = self._pending_checks, []
-        async for saved in in_steps(stored):
-            definition = saved.definition
-            if definition.service_id and definition.service_id not in self.state.services:
-                self._pending_checks.append(saved)
-            else:
-                self._restore_check(saved, now)
-
-    def _restore_check(self, saved: SavedCheck, now: float) -> None:
-        try:
-            must_be_runnable(saved.definition, self.scripts_enabled)
-        except CallerError as error:
-            self._logger.warning("Failed to restore check", extra=pairs(check=saved.id, error=error))
-            return
-        check = self.state.add_check(saved.definition, now, saved.kind)
-        is_outdated = self._downtime is Downtime.LEAVE_OR_REBOOT and saved.status != CRITICAL
-        self.state.restore_status(check, *((CRITICAL, "") if is_outdated else (saved.status, saved.output)))
-        if not self._restore_report(check) and check.record.status != CRITICAL:
-            self.state.restore_status(check, CRITICAL, "")
-        if check.record.status != CRITICAL:
-            self._kept_healthy.add(saved.id)
-        elif is_outdated:
-            self._outdated.append(check)
+        ``had_left`` says whether the last run ended by leaving the cluster. Raises StorageError.
+        """
+        await self._restored.load(self._last_run, had_left)
 
     async def configure(
         self,
@@ -191,7 +139,7 @@ class LocalServices:
                 self._warn_of(service)
                 self.state.add_service(service, (), now)
                 self.state.withheld.discard(service.id)
-            await self._restore_checks(now)
+            await self._restored.restore_pending(now)
             self._warn_of_shared_ids(checks_in_files(services, checks), replaceable=self._configured_checks)
             new = check_ids - self.state.checks.keys()
             async for check in in_steps(every):
@@ -200,41 +148,24 @@ class LocalServices:
                 made = self.state.checks[check_id]
                 if check_id in before:  # its service has another ID now
                     self.state.restore_status(made, before[check_id].status, before[check_id].output)
-                self._restore_report(made)
+                self._restored.restore_report(made)
             added_or_removed = service_ids ^ self._configured_services
             gone_checks |= check_ids - self._configured_checks  # their files, if they were registered over HTTP
             self._configured_services, self._configured_checks = service_ids, check_ids
             await self._update_runners(check_ids)
             await self._replace_damaged(now)
-            write = await self._save(added_or_removed, gone_checks | self._drop_stale())
+            write = await self._save(added_or_removed, gone_checks | self._restored.drop_stale())
         if self._task is None:
             await self.repair_files()
         else:
             await self.sync.sync_changes()
         await written(write)
 
-    def _drop_stale(self) -> set[str]:
-        """Forgets what was loaded and has found no check or service. Returns the IDs of these checks."""
-        stale = {*self._reports, *(saved.id for saved in self._pending_checks)}
-        self._reports = {}
-        self._pending_checks = [
-            msgspec.structs.replace(saved, status=CRITICAL, output="")
-            for saved in self._pending_checks
-            if self._files is not None and self._files.has_lost_service(saved.definition.service_id)
-        ]
-        return stale - self.state.checks.keys() - {saved.id for saved in self._pending_checks}
-
     async def _replace_damaged(self, now: float) -> None:
         """Adds stand-ins for the checks that ``load`` has skipped, and removes those whose checks are back."""
         if self._files is None:
             return
-        changed = []
-        if self._task is None and (damaged := self._files.damaged_checks()):
-            made = await run_in_file_queue(partial(stand_ins, damaged, list(self.state.services)))
-            async for definition in in_steps(made):
-                check = self.state.add_check(definition, now, kind_of(definition))
-                self.state.restore_status(check, CRITICAL, definition.notes)
-                changed.append(definition.check_id)
+        changed = await self._restored.add_stand_ins(now)
         if are_stand_ins(self.state.checks.values()):
             async for check_id, check in in_steps(list(self.state.checks.items())):
                 changed.extend(self._remove_stand_ins(check_id, check.record.service_id))
@@ -244,23 +175,10 @@ class LocalServices:
         """Returns the IDs of those that stood in for this check."""
         return [each for each in stand_ins_for(check_id, service_id) if self.state.remove_check(each)]
 
-    def _restore_report(self, check: LocalCheck) -> bool:
-        """Restores the last update of a TTL check, whose TTL begins anew. Returns False if the update has expired."""
-        report = self._reports.get(check.record.check_id)
-        if not check.definition.ttl_ns:
-            return True
-        if report is None:
-            if self._task is None and self._files is not None and self._files.has_lost_report(check.record.check_id):
-                self.state.restore_status(check, CRITICAL, LOST_REPORT)
-            return True
-        if report.until <= self._clock.wall():
-            return False
-        self.state.restore_status(check, report.status, report.output)
-        return True
-
     def start(self) -> None:
         """Starts the timers and anti-entropy."""
         self.sync.schedule.due_at = self._clock.monotonic()
+        self._restored.is_starting = False
         self._awaits_results = True
         self._task = self._tasks.supervise("anti-entropy", self._run, self._logger)
         if self._files is not None:
@@ -354,10 +272,7 @@ class LocalServices:
         configured = [each for each in self._orphan_checks if each.service_id == service.id]
         self._configured_checks.update(each.check_id for each in configured)
         self.state.add_service(service, configured, now)
-        for saved in [each for each in self._pending_checks if each.definition.service_id == service.id]:
-            self._pending_checks.remove(saved)
-            if saved.id not in self.state.checks:
-                self._restore_check(saved, now)
+        self._restored.restore_for_lost_service(service.id, now)
         return [check.record.check_id for check in self.state.checks_of(service.id)]
 
     async def deregister_service(self, service_id: str) -> bool:
@@ -510,22 +425,17 @@ class LocalServices:
 
     async def _begin_checks(self) -> None:
         """Starts the checks that the agent has at its start, scripts last, and waits briefly for early results."""
-        is_long, checks = self._downtime in (Downtime.LONG, Downtime.LEAVE_OR_REBOOT), self.state.checks
+        checks = self.state.checks
         order = sorted(checks, key=lambda check_id: bool(checks[check_id].definition.script_args))
         try:
             async for check_id in in_steps(order):
                 if (check := checks.get(check_id)) is not None:
-                    # A `status` in a configuration file bridges the start of the service, so it is not cut short.
-                    early = check.record.status == CRITICAL or (is_long and check_id in self._kept_healthy)
-                    was_healthy = self._downtime is Downtime.BRIEF and check_id in self._kept_healthy
+                    early, was_healthy = self._restored.needs_early_run(check), self._restored.was_healthy(check_id)
                     self._runner.follow(check_id, self.state.limited(check.definition), early, was_healthy)
             await self._runner.until_early_results(EARLY_RESULTS_SECONDS)
         finally:
             self._awaits_results = False
-        async for check in in_steps(self._outdated):  # or the next quick restart would bring their statuses back
-            if check.record.status == CRITICAL and self.state.checks.get(check.record.check_id) is check:
-                self._save_status(check)
-        self._outdated = []
+        await self._restored.save_outdated(self._save_status)
 
     async def _run(self) -> None:
         await self._begin_checks()
