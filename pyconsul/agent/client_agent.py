@@ -12,9 +12,10 @@ from typing import Any
 from urllib.parse import quote
 
 from pyconsul.acl.resolver import Resolver
+from pyconsul.agent.client_join import ClientJoin
 from pyconsul.agent.info.stats import Stats
 from pyconsul.agent.inherited_settings import ONLY_SERVERS_TRANSLATE, with_limits_of_servers
-from pyconsul.agent.joining import ClientJoin, rejoin
+from pyconsul.agent.joining import rejoin
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.rpc_tls import configure_outgoing_tls
 from pyconsul.api.endpoint import Route

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, asynccontextmanager, nullcontext, suppress
 from functools import partial
 
@@ -14,7 +14,6 @@ from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
 from pyconsul.errors import CallerError, RetryError
 from pyconsul.gossip.join_remedy import join_remedy
-from pyconsul.gossip.member import LEFT
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
@@ -23,10 +22,6 @@ from pyconsul.system.tasks import NamedWork
 REJOIN_RETRY = RetryPolicy(2.0, 30.0)
 LOOKUP_SECONDS = 60.0
 BOOTSTRAP_LOOKUP_SECONDS = 10.0
-OUTAGE_FIRST_SECONDS = 5.0
-"""The first pause of a client agent that has no live server: a restart or a migration is often over by then."""
-OUTAGE_SECONDS_PER_MEMBER = 2.0
-"""The jitter of each pause. On average half of it applies, so a pool of any size makes one attempt per second."""
 
 Source = Callable[[], Awaitable[Sequence[str]]]
 """Gives the addresses for one attempt to join."""
@@ -123,34 +118,49 @@ class RetryJoin:
         name: str = "LAN",
     ) -> None:
         self._pool = pool
-        self._addresses = [entry for entry in entries if not is_lookup(entry)]
+        self.addresses = [entry for entry in entries if not is_lookup(entry)]
         self._lookups = list(dict.fromkeys(filter(is_lookup, entries)))
         self._interval_seconds = interval_seconds
         self._retry_max = retry_max
+        """The limit of retries, or 0 for none. It only ever changes to 0, once the agent knows other LAN members."""
         self._logger = logger
         self._on_exhausted = on_exhausted
         self._name = name
-        self._unexhausted: set[str | None] = {*self._lookups, *([None] if self._addresses else [])}
+        self._unexhausted: set[str | None] = {*self._lookups, *([None] if self.addresses else [])}
+        """The sources that have retries left. The set only shrinks, and ``on_exhausted`` is called when it empties."""
         self._has_joined = False
+        """Whether a join through any source has succeeded, if only with this agent itself. It is never reset."""
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether all sources of addresses have used up their retries."""
+        return not self._unexhausted
 
     async def run(self) -> None:
+        await self.run_sources(self.join_through)
+
+    async def run_sources(self, work: Callable[[str | None], Coroutine[None, None, None]]) -> None:
+        """Runs ``work`` concurrently for each auto-join entry, and with None for the plain addresses if any exist."""
         self._logger.info("Joining cluster...", extra=pairs(cluster=self._name))
         async with asyncio.TaskGroup() as group:
             for lookup in self._lookups:
-                group.create_task(self._run_source(lookup))
-            if self._addresses:
-                await self._run_source(None)
+                group.create_task(work(lookup))
+            if self.addresses:
+                await work(None)
 
-    async def _run_source(self, lookup: str | None) -> None:
-        """The attempts of a lookup, or of the plain addresses (None)."""
+    async def join_through(self, lookup: str | None, until: asyncio.Event | None = None) -> None:
+        """Retries joining through one auto-join entry, or through the plain addresses if ``lookup`` is None.
+
+        It returns when any source has joined or all are exhausted, and between two attempts if ``until`` is set.
+        """
         found = discovery(lookup, self._logger, self._name, LOOKUP_SECONDS) if lookup else nullcontext()
         async with found as discover:
-            await self._retry(lookup, discover)
+            await self._retry(lookup, discover, until)
 
-    async def _retry(self, lookup: str | None, discover: Source | None) -> None:
+    async def _retry(self, lookup: str | None, discover: Source | None, until: asyncio.Event | None) -> None:
         logger, name = self._logger, self._name
         for attempt in itertools.count(1):
-            addresses = await discover() if discover else self._addresses
+            addresses = await discover() if discover else self.addresses
             joined, errors = await self._pool.join(addresses) if addresses else (0, [])
             if joined and (not errors or self._pool.has_other_members()):
                 self._has_joined = True
@@ -161,11 +171,11 @@ class RetryJoin:
                 return
             if self._is_over():
                 return
-            if self._retry_max and self._knows_other_members():
+            if self._retry_max and self.knows_other_members():
                 self._retry_max = 0  # for good: they may be reaped later
             if self._retry_max and not joined and attempt > self._retry_max:
                 self._unexhausted.discard(lookup)
-                if not self._unexhausted:
+                if self.is_exhausted:
                     error = f"agent: max join {name} retry exhausted, exiting"
                     logger.error("Retry join failed", extra=pairs(error=error))
                     self._on_exhausted()
@@ -178,83 +188,27 @@ class RetryJoin:
             if remedy := join_remedy(error, name == "WAN"):
                 fields["remedy"] = f"{remedy.text}: -retry-join{'-wan' if remedy.wan else ''}={remedy.host}"
             logger.warning("Join cluster failed, will retry", extra=pairs(**fields))
-            if not await self._pause(pause, lookup):
+            if await _pause(pause, until) or self._is_over():
                 return
 
-    def _knows_other_members(self) -> bool:
+    def knows_other_members(self) -> bool:
         """Whether it has joined in any way. The WAN pool does not tell: a datacenter's servers join it unasked."""
         return self._name == "LAN" and self._pool.count() > 1
 
-    async def _pause(self, seconds: float, lookup: str | None) -> bool:
-        """Waits for the next attempt. Returns whether it is still needed."""
-        await asyncio.sleep(seconds)
-        return not self._is_over()
-
     def _is_over(self) -> bool:
         """Whether another source has found the cluster, or has used up the last retry."""
-        return not self._unexhausted or (self._has_joined and self._pool.has_other_members())
+        return self.is_exhausted or (self._has_joined and self._pool.has_other_members())
 
 
-class ClientJoin(RetryJoin):
-    """A client agent's ``retry_join``: at its start, and then whenever it has no live server.
-
-    All agents lose their servers together, and gossip tells all when one has found a server. So they take turns.
-    """
-
-    def __init__(
-        self, pool: GossipPool, config: JoinConfig, logger: logging.Logger, on_exhausted: Callable[[], None]
-    ) -> None:
-        super().__init__(pool, config.retry, config.retry_interval_seconds, config.retry_max, logger, on_exhausted)
-        self._is_member, self._has_server, self._has_no_server = asyncio.Event(), asyncio.Event(), asyncio.Event()
-        self._has_no_server.set()
-
-    def members_changed(self, has_server: bool) -> None:
-        if self._knows_other_members():
-            self._is_member.set()
-        (self._has_server if has_server else self._has_no_server).set()
-        (self._has_no_server if has_server else self._has_server).clear()
-
-    async def _run_source(self, lookup: str | None) -> None:
-        await super()._run_source(lookup)
-        while self._unexhausted:
-            await self._has_no_server.wait()
-            async with asyncio.TaskGroup() as group:
-                search = group.create_task(self._search(lookup))
-                await self._has_server.wait()
-                search.cancel()
-
-    async def _pause(self, seconds: float, lookup: str | None) -> bool:
-        # Plain addresses cost no cloud anything, so a starting agent takes no turns for them.
-        enough = self._is_member if lookup else self._has_server
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await enough.wait()
-        return not (enough.is_set() or self._is_over())
-
-    async def _search(self, lookup: str | None) -> None:
-        """The attempts of one source during an outage."""
-        backoff = RetryPolicy(OUTAGE_FIRST_SECONDS, self._interval_seconds)
-        for attempt in itertools.count(1):
-            # Failed members count: cut off from this agent, they may still use the same cloud.
-            members = sum(member.status != LEFT for member in self._pool.members())
-            jitter = RetryPolicy(members * OUTAGE_SECONDS_PER_MEMBER, jitter=1.0)
-            await asyncio.sleep(backoff.delay(attempt) + jitter.delay())
-            outcome = await self._attempt(lookup)
-            level = logging.WARNING if attempt.bit_count() == 1 else logging.DEBUG  # ever more rarely
-            self._logger.log(level, "No live server, tried retry_join again", extra=pairs(attempt=attempt, **outcome))
-
-    async def _attempt(self, lookup: str | None) -> dict[str, object]:
-        """Returns the fields for the log."""
-        addresses = self._addresses
-        if lookup:
-            # A process for each attempt: it is large, and the next turn may be hours away.
-            async with aclosing(lookups(lookup, LOOKUP_SECONDS)) as results:
-                found = await anext(results)
-            if isinstance(found, RetryError) or not found:
-                return {"address": redact_entry(lookup), "error": found or "No servers to join"}
-            addresses = found
-        joined, errors = await self._pool.join(addresses)
-        return {"num_agents": joined, "error": join_error_text(errors).strip()} if errors else {"num_agents": joined}
+async def _pause(seconds: float, until: asyncio.Event | None) -> bool:
+    """Sleeps for ``seconds``, or until the event is set. Returns whether the event is set."""
+    if until is None:
+        await asyncio.sleep(seconds)
+        return False
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await until.wait()
+    return until.is_set()
 
 
 def joins(

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pyconsul.agent.auto_join.errors import DiscoveryError
-from pyconsul.agent.joining import ClientJoin
+from pyconsul.agent.client_join import ClientJoin
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.system.retry import JITTER_SOURCE
 from pyconsul.testing.config import agent_config
@@ -96,6 +96,7 @@ def pool(monkeypatch: pytest.MonkeyPatch) -> Pool:
     JITTER_SOURCE.seed(1)
     pool = Pool()
     monkeypatch.setattr("pyconsul.agent.joining.lookups", pool.lookups)
+    monkeypatch.setattr("pyconsul.agent.client_join.lookups", pool.lookups)
     return pool
 
 

@@ -1,0 +1,89 @@
+"""Uses a client agent's ``retry_join`` at its start, and again to find servers whenever it has lost all of them."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+from collections.abc import Callable
+from contextlib import aclosing
+
+from pyconsul.agent.auto_join.lookup import lookups
+from pyconsul.agent.joining import LOOKUP_SECONDS, RetryJoin, join_error_text
+from pyconsul.codec.join_entry import redact_entry
+from pyconsul.config.sections import JoinConfig
+from pyconsul.errors import RetryError
+from pyconsul.gossip.member import LEFT
+from pyconsul.gossip.pool.pool import GossipPool
+from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
+
+OUTAGE_FIRST_SECONDS = 5.0
+"""The first pause of a client agent that has no live server: a restart or a migration is often over by then."""
+OUTAGE_SECONDS_PER_MEMBER = 2.0
+"""The jitter of each pause. On average half of it applies, so a pool of any size makes one attempt per second."""
+
+
+class ClientJoin:
+    """A client agent's ``retry_join``: at its start, and then whenever it has no live server.
+
+    All agents lose their servers together, and gossip tells all when one has found a server. So they take turns.
+    """
+
+    def __init__(
+        self, pool: GossipPool, config: JoinConfig, logger: logging.Logger, on_exhausted: Callable[[], None]
+    ) -> None:
+        self._pool = pool
+        self._interval_seconds = config.retry_interval_seconds
+        self._logger = logger
+        self._first_join = RetryJoin(pool, config.retry, self._interval_seconds, config.retry_max, logger, on_exhausted)
+        self._is_member = asyncio.Event()
+        """Set once the agent knows any other member of the LAN pool. It is never cleared."""
+        self._has_server, self._has_no_server = asyncio.Event(), asyncio.Event()
+        """Whether the agent knows a live server. Exactly one of the two is set, so that either can be awaited."""
+        self._has_no_server.set()
+
+    async def run(self) -> None:
+        await self._first_join.run_sources(self._run_source)
+
+    def members_changed(self, has_server: bool) -> None:
+        if self._first_join.knows_other_members():
+            self._is_member.set()
+        (self._has_server if has_server else self._has_no_server).set()
+        (self._has_no_server if has_server else self._has_server).clear()
+
+    async def _run_source(self, lookup: str | None) -> None:
+        # Lookups slow down as soon as any member is known. Plain addresses use no cloud API, so a starting agent
+        # keeps retrying them at full speed until it has a server.
+        await self._first_join.join_through(lookup, until=self._is_member if lookup else self._has_server)
+        while not self._first_join.is_exhausted:
+            await self._has_no_server.wait()
+            async with asyncio.TaskGroup() as group:
+                search = group.create_task(self._search(lookup))
+                await self._has_server.wait()
+                search.cancel()
+
+    async def _search(self, lookup: str | None) -> None:
+        """The attempts of one source during an outage."""
+        backoff = RetryPolicy(OUTAGE_FIRST_SECONDS, self._interval_seconds)
+        for attempt in itertools.count(1):
+            # Failed members count: cut off from this agent, they may still use the same cloud.
+            members = sum(member.status != LEFT for member in self._pool.members())
+            jitter = RetryPolicy(members * OUTAGE_SECONDS_PER_MEMBER, jitter=1.0)
+            await asyncio.sleep(backoff.delay(attempt) + jitter.delay())
+            outcome = await self._attempt(lookup)
+            level = logging.WARNING if attempt.bit_count() == 1 else logging.DEBUG  # ever more rarely
+            self._logger.log(level, "No live server, tried retry_join again", extra=pairs(attempt=attempt, **outcome))
+
+    async def _attempt(self, lookup: str | None) -> dict[str, object]:
+        """Returns the fields for the log."""
+        addresses = self._first_join.addresses
+        if lookup:
+            # A process for each attempt: it is large, and the next turn may be hours away.
+            async with aclosing(lookups(lookup, LOOKUP_SECONDS)) as results:
+                found = await anext(results)
+            if isinstance(found, RetryError) or not found:
+                return {"address": redact_entry(lookup), "error": found or "No servers to join"}
+            addresses = found
+        joined, errors = await self._pool.join(addresses)
+        return {"num_agents": joined, "error": join_error_text(errors).strip()} if errors else {"num_agents": joined}
