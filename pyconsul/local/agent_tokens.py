@@ -15,11 +15,16 @@ from pyconsul.storage.text_file import TextFile
 
 FILE = "acl-tokens.json"
 FOR_CALLERS = ("default", "agent_recovery")
-"""The tokens that give others access. A lost file may have replaced the configured ones in order to take that away."""
+"""The tokens that give the agent's callers access. If the token file was damaged, their configured values are not used,
+because the file may have overridden them in order to revoke that access.
+"""
 
 
 class AgentTokenStore:
-    """``folder``: where tokens set over HTTP are persisted; None: nowhere."""
+    """The agent's own ACL tokens. The attribute ``now`` has those that are currently in effect.
+
+    Tokens that are set over HTTP are persisted in ``folder``, unless it is None.
+    """
 
     def __init__(self, configured: AgentTokens | None = None, folder: Path | None = None) -> None:
         self.now = configured or AgentTokens()
@@ -34,7 +39,7 @@ class AgentTokenStore:
         return self.now.default
 
     def load(self) -> list[str]:
-        """Reads what was set before a restart. Returns warnings. Raises StorageError."""
+        """Loads the tokens that were set over HTTP before a restart, and returns warnings. Raises StorageError."""
         warnings = [] if self._file is None else self._read(self._file)
         self._merge()
         return warnings
@@ -43,7 +48,7 @@ class AgentTokenStore:
         try:
             text = file.read()
             self._set = {} if text is None else msgspec.convert(msgspec.json.decode(text), dict[str, str])
-        except msgspec.ValidationError as error:  # whole JSON, perhaps of a newer version
+        except msgspec.ValidationError as error:  # The file is valid JSON, so a newer version may have written it.
             why = f"{FILE} in the data directory has an unknown format: remove it and set the tokens again"
             raise StorageError(why) from error
         except (CorruptionError, msgspec.DecodeError, RecursionError):
@@ -57,13 +62,16 @@ class AgentTokenStore:
         return [f"{FILE} was damaged, and is now {aside}. {remedy}, {unused}"]
 
     def configure(self, configured: AgentTokens) -> None:
-        """Applies a reload. As after a restart, only persisted tokens override the configuration."""
+        """Applies the tokens of a reloaded configuration. As after a restart, only persisted tokens override them."""
         self._configured = configured
         self._set = self._persisted()
         self._merge()
 
     async def set(self, name: str, secret: str) -> None:
-        """``name``: a field of AgentTokens. An empty secret removes the token. Raises StorageError."""
+        """Sets one of the agent's tokens, and persists it if persistence is enabled.
+
+        ``name`` is a field of AgentTokens. An empty secret removes the token. Raises StorageError.
+        """
         self._set[name] = secret
         self._merge()
         if self._file is not None:
@@ -73,6 +81,6 @@ class AgentTokenStore:
         return {each: text for each, text in self._set.items() if text} if self._file is not None else {}
 
     def _merge(self) -> None:
-        # A newer version may have set others.
+        # A newer version may have stored kinds of tokens that this version does not know.
         known = {name: secret for name, secret in self._set.items() if name in AgentTokens.__struct_fields__}
         self.now = msgspec.structs.replace(self._configured, **(self._withheld | known))

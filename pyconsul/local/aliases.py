@@ -1,10 +1,10 @@
-"""Tracks which alias checks of local services are outdated, so that a change costs nothing for all the others."""
+"""Tracks which alias checks of local services need updating, so that a change does not re-evaluate all of them."""
 
 from __future__ import annotations
 
 
 class AliasTracker:
-    """The IDs of alias checks, by their target service."""
+    """An index of alias checks by the service that they mirror, with a record of which ones need updating."""
 
     def __init__(self) -> None:
         self._service_of: dict[str, str] = {}
@@ -32,22 +32,25 @@ class AliasTracker:
                 self._changed.pop(service_id, None)
 
     def changed(self, service_id: str) -> None:
-        """A service was added or removed, or one of its checks changed. Node checks count for all services."""
+        """Records that a service was added or removed, or that one of its checks has changed.
+
+        An empty ID stands for the node's checks, which affect the aliases of all services.
+        """
         if not service_id or service_id in self._following:
             self._changed[service_id] = None
 
     def outdated(self) -> list[str]:
-        """The checks whose result may have changed. Each stays outdated until ``take`` is called for it."""
+        """Returns the IDs of the alias checks whose result may have changed. Each stays listed until ``take``."""
         changed, self._changed = self._changed, {}
         for service_id in changed:
             self._outdated.update(dict.fromkeys(self._following[service_id] if service_id else self._service_of))
         return list(self._outdated)
 
     def take(self, check_id: str) -> bool:
-        """Clears the check's mark and returns whether it had one. If so, the caller updates the check."""
+        """Returns whether an alias check is outdated, and clears that mark. If it was, the caller must update it."""
         if check_id not in self._outdated:
             return False
         del self._outdated[check_id]
         if not self._outdated:
-            self._outdated.clear()  # a dict keeps its size, and iterating takes as long as when it was full
+            self._outdated.clear()  # An emptied dict keeps its capacity, and is slow to iterate until it is cleared.
         return True

@@ -1,6 +1,7 @@
 """Anti-entropy: syncs the agent's node, services and checks to the catalog.
 
-What to write is decided in catalog_diff.py, the order in sync_plan.py. This module schedules and retries the syncs.
+This module reads the catalog, sends the writes, and handles their results. What to write is decided in catalog_diff.py,
+the order in sync_plan.py, the time in sync_schedule.py, and whether this agent may write at all in node_owner.py.
 """
 
 from __future__ import annotations
@@ -43,21 +44,18 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_BLOCKED
 
 READING = ("catalog", "")
-"""The subject of a read that is refused."""
+"""The key under which ``SyncStatus`` records that the servers refuse to let the agent read the catalog."""
 
 
 class AntiEntropy:
-    """``node()`` returns the desired node record. ``due_at``: when the next full sync is due.
+    """The part of an agent that keeps the catalog in line with its local services and checks.
 
-    ``cluster_size()``: the number of agents. ``wake`` is set when a sync leaves changes behind, or ``due_at`` or a
-    check's deadline has moved before ``sleeps_until``, the time at which its waiter wakes anyway.
-    ``rivals()``: host:port of other agents with this node name. ``read()`` makes a default read, and returns
-    where it was made. ``may_write(secret, name)``: whether a token may write a service; None where writes need none.
-    ``write(command, secret)`` writes to the catalog with this token; if ``secret`` is empty, with the command's own.
-    ``holds_name()``: whether the servers' gossip has this agent's address for its name; None without gossip.
-    ``is_leaving()``: whether it has announced its leave. The leader then removes its node, which a write would revive.
+    A partial sync writes what the local state has marked as changed. A full sync first reads the catalog, and marks all
+    differences. This class runs no task of its own: ``LocalServices`` calls it after each change and on a timer.
 
-    ``editing`` is held while the state is changed or compared, which may take several steps; never during IO.
+    ``node`` returns the node record that the catalog should have. The event ``wake`` is set when a full sync is
+    scheduled, when a sync leaves changes unwritten, or when the next full sync or a check's deadline has moved before
+    ``sleeps_until``.
     """
 
     def __init__(
@@ -80,8 +78,8 @@ class AntiEntropy:
         self.may_write: Callable[[str, str], Awaitable[bool]] | None = None
         """Tells whether an ACL token may write the service of this name. None if writes need no token."""
         self.is_leaving: Callable[[], bool] = lambda: False
-        """Tells whether the agent has announced its leave. A write would then revive the node that the leader
-        removes.
+        """Tells whether the agent has announced its leave. The leader then removes the agent's node from the catalog,
+        and any write would bring the node back.
         """
         self.editing = asyncio.Lock()
         """Held while the local state is changed or compared, which may take several steps. It is never held during a
@@ -97,13 +95,15 @@ class AntiEntropy:
         self._logger = logger
         self._wake = wake
         self._syncing = asyncio.Lock()
-        """Held while a sync decides the node's owner, compares or writes. It is always acquired before ``editing``."""
+        """Held while a sync decides the node's owner, compares or writes. No holder of ``editing`` waits for it."""
         self._has_later_changes = False
-        """Whether a sync was requested since the running one has made its plan."""
+        """Whether another sync was requested since the running sync planned its writes."""
         self._turns: Turns | None = None
-        """For ``SyncPlan``, from a refusal by a rate limit until a sync is complete."""
+        """What sync plans remember under a rate limit. It is set from the first rate limit error until a sync
+        completes, and None otherwise.
+        """
         self._registrations = 0
-        """How many registrations the catalog has accepted. After each of them, it had the node."""
+        """How many registrations the catalog has accepted. Right after each one, the catalog had this node."""
         self._node_logged = False
         """Whether "Synced node info" was logged, because the catalog has had the node. It is never reset."""
 
@@ -124,10 +124,10 @@ class AntiEntropy:
         return True
 
     async def sync_changes(self) -> bool:
-        """A partial sync: writes all pending changes to the catalog. Returns False if some must be retried."""
+        """Writes all pending changes to the catalog (a partial sync). Returns False if some must be retried."""
         try:
             return await self._sync_changes()
-        finally:  # also if the caller has hung up
+        finally:  # The background task takes over what is left, even if the calling request was cancelled.
             deadline = self._state.next_deadline()
             due = self.schedule.due_at if deadline is None else min(self.schedule.due_at, deadline)
             if self._state.has_changes or due < self.sleeps_until:
@@ -155,7 +155,10 @@ class AntiEntropy:
         return is_done
 
     async def sync_full(self) -> bool:
-        """A full sync: compares everything with the catalog and corrects it. Returns False if it must be retried."""
+        """Compares the whole local state with the catalog, and corrects the catalog (a full sync).
+
+        Returns False if the sync must be retried.
+        """
         registrations_before = self._registrations
         try:
             reader = await self._read()
@@ -180,11 +183,11 @@ class AntiEntropy:
         return True
 
     def problem(self) -> str:
-        """Why the agent cannot sync; empty if it can, or if that has only just begun."""
+        """Returns why the agent cannot sync, or "" if it can or the failure has only just begun."""
         return self.status.problem(self._clock.monotonic())
 
     def problem_of(self, service_id: str) -> str:
-        """Why the last attempt has not got this service or its checks into the catalog; empty if it has."""
+        """Returns why the last sync failed to get this service or its checks into the catalog, or "" if it did not."""
         state, status = self._state, self.status
         if not status.is_failing or service_id not in state.services:
             return ""
@@ -195,12 +198,12 @@ class AntiEntropy:
         return status.conflict or self.refusal_of(service_id) or failure
 
     def refusal_of(self, service_id: str) -> str:
-        """Why the servers refuse this service or one of its checks; empty if they do not."""
+        """Returns why the servers refuse this service or one of its checks, or "" if they do not."""
         checks: list[Subject] = [("check", check.record.check_id) for check in self._state.checks_of(service_id)]
         return self.status.refusal([("service", service_id), *checks])
 
     async def retry_refused(self, service_id: str) -> None:
-        """Writes a refused service with its checks now, instead of after the next full sync."""
+        """Writes a service that the servers have refused again, with its checks, without waiting for a full sync."""
         async with self.editing:
             if service_id not in self._state.services or not self.refusal_of(service_id):
                 return
@@ -209,7 +212,10 @@ class AntiEntropy:
         await self.sync_changes()
 
     async def _write_changes(self) -> bool:
-        """Returns False if the node is another agent's. Raises PyconsulError."""
+        """Writes the pending changes to the catalog, making a new plan whenever one is interrupted.
+
+        Returns False if another agent owns the node. Raises PyconsulError if a read or write fails.
+        """
         while self._state.has_changes and not self.is_leaving():
             if self.ownership.is_settled():
                 if await self._write_plan():
@@ -221,7 +227,10 @@ class AntiEntropy:
         return True
 
     async def _write_plan(self) -> bool:
-        """Writes the changes that are marked now. Returns False if it has stopped early. Raises PyconsulError."""
+        """Plans and sends the writes for the changes that are currently pending.
+
+        Returns False if the plan was interrupted. Raises PyconsulError if a write fails.
+        """
         async with self.editing:
             await self._follow_aliases()
             plan = SyncPlan(self._state, self._node(), self._turns)
@@ -245,7 +254,10 @@ class AntiEntropy:
         return True
 
     async def _authorized(self, command: Register | Deregister) -> Register | Deregister:
-        """A write carries only the service's token. So a check stays in it only if its own token allows it, too."""
+        """Returns the command without those checks whose own ACL token may not write the command's service.
+
+        The write carries only the service's token, so the servers cannot verify the tokens of its checks.
+        """
         if isinstance(command, Deregister) or command.service is None:
             return command
         return msgspec.structs.replace(command, checks=[each for each in command.checks if await self._allows(each)])
@@ -257,22 +269,24 @@ class AntiEntropy:
         return await self.may_write(check.definition.secret, record.service_name)
 
     async def _compare(self, catalog: Catalog, own_tags: Container[str] = ()) -> bool:
-        """Returns what ``mark_differences`` does."""
+        """Marks all differences from the catalog. Returns False if another comparison must follow the writes."""
         async with self.editing:
             await self._follow_aliases()
             return await mark_differences(self._state, self._node(), catalog, own_tags)
 
     async def _ask_for_owner(self) -> bool:
-        """Runs before the first write, and whenever another agent begins to claim the name.
+        """Reads the catalog, and returns whether this agent owns the node of its name.
 
-        It also compares: the order of writes depends on what an earlier run has left in the catalog.
+        It runs before the first write, and whenever another agent begins to claim the name. It also compares the local
+        state with the catalog, because the order of writes depends on what an earlier run has left there.
         """
         try:
             catalog = (await self._read()).store.catalog
         except CallerError as error:
             if not _is_denied(error):
                 raise
-            catalog = Store().catalog  # services may have tokens of their own, which still work
+            # The agent token may not read. Go on with an empty catalog, since the services' own tokens may still work.
+            catalog = Store().catalog
         if not await self._decide_owner(catalog):
             return False
         is_node_changed = self._state.dirty_node
@@ -281,7 +295,7 @@ class AntiEntropy:
         return True
 
     async def _read(self) -> ConsensusApi:
-        """Returns the reader whose ``store`` is current. Raises PyconsulError."""
+        """Reads the catalog, and returns the object whose ``store`` has the result. Raises PyconsulError."""
         try:
             reader = await self.read()
         except CallerError as error:
@@ -297,20 +311,24 @@ class AntiEntropy:
         return consensus
 
     async def _write_without_token(self, command: Register | Deregister, secret: str) -> bool:
-        """The ``write`` of a server, which needs no token for its own services and checks."""
+        """Writes a command without an ACL token, which a server does not need for its own services and checks."""
         return await self._consensus().write(command)
 
     async def _decide_owner(self, catalog: Catalog) -> bool:
-        """Returns whether the node is this agent's. If it still has a former ID, it is written before all else."""
+        """Decides and returns whether this agent owns the catalog's node of its name.
+
+        If the node still has a former agent's ID, it is marked as changed, and so is written before anything else.
+        """
         if not await self.ownership.decide(self._node(), catalog):
             return False
         self._state.dirty_node |= self.ownership.takes_over
         return True
 
     async def _write(self, command: Register | Deregister, plan: SyncPlan, operator_secret: str = "") -> bool:
-        """Writes one change to the catalog, with the operator's token if one is given, and records the outcome.
+        """Writes one change to the catalog, with the operator's ACL token if one is given, and records the outcome.
 
-        Returns False if the node is refused. Raises PyconsulError for what is worth a retry.
+        Returns False if a refusal of the node record shows that this agent does not own the node. Raises PyconsulError
+        for failures that are worth a retry.
         """
         subject = subject_of(command)
         self.status.waiting_since = self._clock.monotonic()
@@ -318,7 +336,8 @@ class AntiEntropy:
             await self.write(command, operator_secret)
         except PyconsulError as error:
             if isinstance(command, Deregister) and isinstance(error, NotFoundError):
-                self.status.accepted(subject)  # it was removed with its service, or never existed
+                # The entry was already removed together with its service, or never existed.
+                self.status.accepted(subject)
                 plan.accepted(command)
             elif not (isinstance(error, ApplyError) or _is_denied(error)):
                 if is_unanswered(error):
@@ -344,7 +363,10 @@ class AntiEntropy:
         return True
 
     async def _write_as_operator(self, denied: Register | Deregister, plan: SyncPlan) -> None:
-        """Repeats what begins or ends a service's maintenance, and nothing else, with the token that asked for it."""
+        """Retries a denied change of a service's maintenance mode with the ACL token of whoever requested it.
+
+        Nothing else in the denied command is written with that token.
+        """
         state, command = self._state, denied
         if isinstance(denied, Deregister):
             check_id = denied.check_id
@@ -356,7 +378,10 @@ class AntiEntropy:
             await self._write(command, plan, secret)
 
     def _refused(self, command: Register | Deregister, error: PyconsulError) -> None:
-        """The change is retried after the next full sync: it must not block the others."""
+        """Logs and records that the servers have refused a change.
+
+        The change is not retried before the next full sync, so that it does not block other changes.
+        """
         kind, id_ = subject = subject_of(command)
         action = "deregistration" if isinstance(command, Deregister) else "registration"
         if _is_denied(error):
@@ -367,7 +392,8 @@ class AntiEntropy:
 
     def _failed(self, text: str, error: PyconsulError) -> None:
         is_starting = not self._node_logged and self.schedule.is_starting
-        is_joining = is_starting and isinstance(error, NoServersError)  # a failed join has its own warning
+        # A starting agent that knows no server logs no error here, because a failed join has its own warning.
+        is_joining = is_starting and isinstance(error, NoServersError)
         self._logger.log(logging.DEBUG if is_joining else logging.ERROR, text, extra=pairs(error=error))
         is_outage = isinstance(error, NoLeaderError | LeadershipLostError | RpcError) or is_unanswered(error)
         self.schedule.sync_failed(is_outage)
@@ -381,13 +407,13 @@ class AntiEntropy:
         return catalog.node(self._node().node) is not None
 
     def _look_for_node(self, catalog: Catalog, was_listed: bool, must_exist: bool) -> None:
-        """Logs once that the catalog has this node. While the node is still expected, schedules another full sync.
+        """Logs once that the catalog has this node, or schedules another full sync while the node is still expected.
 
         The leader registers the node as soon as gossip knows it, but without the agent's metadata. So a node that was
-        not listed at the comparison needs another one.
+        missing during the comparison (``was_listed`` is False) needs another full sync.
 
-        ``must_exist``: registrations were accepted both before and after the read. A node that was not listed is then
-        hidden from the agent's token, and each further sync would only write all services again.
+        ``must_exist`` says that registrations were accepted both before and after the read. A missing node is then
+        hidden from the agent's ACL token, and each further sync would only write all services again.
         """
         if was_listed:
             self._node_logged = True

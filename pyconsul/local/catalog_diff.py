@@ -21,13 +21,15 @@ from pyconsul.system.time_slices import in_steps
 
 
 async def mark_differences(state: LocalState, node: Node, catalog: Catalog, own_tags: Container[str] = ()) -> bool:
-    """Compares everything with the catalog and marks differences as changed or removed. Returns False if it has to be
-    repeated after the writes: a lost check stays in the catalog until its stand-in is there.
+    """Compares the local state with the catalog, and marks each difference as a change or removal to sync.
+
+    Returns False if the comparison has to be repeated after the writes. That happens when a check's file was damaged:
+    the check stays in the catalog until the critical check that stands in for it is there.
 
     A node that is missing in the catalog is not marked: the leader registers it together with its serfHealth check.
     Without that check, nobody would remove the node after its agent has left.
 
-    ``own_tags``: the IDs of services that keep their tags in spite of EnableTagOverride.
+    ``own_tags`` has the IDs of services that keep their local tags in spite of EnableTagOverride.
     """
     registered = catalog.node(state.node)
     state.dirty_node = registered is not None and not _same_node(registered, node)
@@ -48,7 +50,8 @@ async def mark_differences(state: LocalState, node: Node, catalog: Catalog, own_
     state.listed_checks.update((id_.lower(), check) for id_, check in checks.items())
     async for check_id, check in in_steps(list(state.checks.items())):
         other_check, owner = checks.get(check_id), state.services.get(check.record.service_id)
-        if other_check is not None and owner is not None and other_check.service_tags == owner.tags:  # if overridden
+        # After a tag override, the local check still has the service's old tags. That is not a difference.
+        if other_check is not None and owner is not None and other_check.service_tags == owner.tags:
             other_check = msgspec.structs.replace(other_check, service_tags=check.record.service_tags)
         if other_check is None or not _same_check(other_check, check.record, check.output_due is not None):
             state.dirty_checks.add(check_id)
@@ -75,7 +78,7 @@ def _same_check(remote: Check, local: Check, output_may_differ: bool) -> bool:
 
 
 def given_secret(state: LocalState, command: Register) -> str:
-    """The secret of the token that registered the command's service or check; empty if there was none."""
+    """Returns the ACL token that the command's service or check was registered with, or "" if there was none."""
     if command.service is not None:
         return state.secrets.get(command.service.id, "")
     checks = [state.checks[check.check_id] for check in command.checks if check.check_id in state.checks]
@@ -83,7 +86,11 @@ def given_secret(state: LocalState, command: Register) -> str:
 
 
 def mark_synced(state: LocalState, command: Register | Deregister, node: Node) -> None:
-    """Clears the marks for a command that the catalog accepted, or that is not retried before the next full sync."""
+    """Marks what a command writes as no longer pending.
+
+    It is called when the catalog has accepted the command, or when the command is not retried before the next full
+    sync.
+    """
     if isinstance(command, Deregister):
         state.removed_services.discard(command.service_id)
         state.removed_checks.discard(command.check_id)
@@ -97,11 +104,11 @@ def mark_synced(state: LocalState, command: Register | Deregister, node: Node) -
         state.checks_synced(command.checks)
     for marked in (state.dirty_services, state.dirty_checks, state.removed_services, state.removed_checks):
         if not marked:
-            marked.clear()  # a set keeps its size, and iterating takes as long as when it was full
+            marked.clear()  # An emptied set keeps its capacity, and is slow to iterate until it is cleared.
 
 
 def subject_of(command: Register | Deregister) -> Subject:
-    """What the command changes, and so whose token it needs."""
+    """Returns the kind and ID of the node, service or check that a command changes, whose ACL token it needs."""
     if isinstance(command, Deregister):
         return ("service", command.service_id) if command.service_id else ("check", command.check_id)
     if command.service is not None:
@@ -110,7 +117,7 @@ def subject_of(command: Register | Deregister) -> Subject:
 
 
 def blocked_message(command: Register | Deregister) -> str:
-    """The log message for a command that ACLs deny."""
+    """Returns the log message for a command that ACLs deny."""
     kind, id_ = subject_of(command)
     if isinstance(command, Deregister):
         what = f"{kind.capitalize()} deregistration"

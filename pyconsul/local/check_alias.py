@@ -1,4 +1,4 @@
-"""Alias checks: they mirror the worst check of a service or node. Pure."""
+"""Computes the results of alias checks, which mirror the worst check of a service or node. It does no IO."""
 
 from __future__ import annotations
 
@@ -9,7 +9,11 @@ from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check
 
 
 def alias_result(alias: CheckDefinition, found: bool, checks: Iterable[Check]) -> StatusAndOutput:
-    """``found``: the service exists. ``checks``: all checks on the target node; node checks count for every service."""
+    """Returns the status and output of an alias check, from the worst check of its target.
+
+    ``found`` says whether the target service exists. ``checks`` are all checks on the target node. The node's own
+    checks count for every service.
+    """
     service_id = alias.alias_service
     if service_id and not found:
         return CRITICAL, f"Service {service_id} could not be found on node {alias.alias_node}"

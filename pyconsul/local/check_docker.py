@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 FRAME_HEADER_BYTES = 8
-"""The header of each output frame: the stream, three zeros, the length."""
+"""The size of the header of each output frame: one byte for the stream, three zeros, and the frame's length."""
 
 
 class DockerExecError(Exception):
@@ -35,7 +35,7 @@ class Exec(msgspec.Struct, rename="pascal"):
 
 
 def why_not() -> str:
-    """Why this agent cannot use a Docker Engine; "" if it can. The Engine need not be running yet."""
+    """Returns why this agent cannot use a Docker Engine, or "" if it can. The Engine need not be running yet."""
     host = _host()
     return "" if host.startswith(("unix://", "tcp://")) else f"unable to parse docker host `{host}`"
 
@@ -78,7 +78,7 @@ async def _request(session: aiohttp.ClientSession, method: str, url: str, body: 
 
 
 async def _start(session: aiohttp.ClientSession, url: str, output: Output) -> None:
-    """Runs the program; returns when it has ended."""
+    """Starts an exec instance, and collects its output until the program has ended."""
     async with session.post(url, json={"Detach": False, "Tty": False}) as response:
         await _expect_success(response)
         while head := await response.content.read(FRAME_HEADER_BYTES):
@@ -90,7 +90,7 @@ async def _start(session: aiohttp.ClientSession, url: str, output: Output) -> No
 
 
 async def _expect_success(response: aiohttp.ClientResponse) -> None:
-    """Raises EngineError with the Engine's message, such as no such container, or container is paused."""
+    """Turns an error response into a DockerExecError with the Engine's message, such as "no such container"."""
     if response.status >= 300:
         message = await response.text()
         raise DockerExecError(f"status {response.status}: {message.strip()}")

@@ -28,5 +28,6 @@ async def run_http(
     except OSError as error:
         return CRITICAL, f"{error}{proxy_note(request.url)}"
     status = PASSING if 200 <= response.code < 300 else WARNING if response.code == TOO_MANY_REQUESTS else CRITICAL
-    note = "" if status == PASSING else proxy_note(request.url)  # before the body, whose end may be cut off
+    # The note about the proxy goes before the response body, because the end of the output may be cut off.
+    note = "" if status == PASSING else proxy_note(request.url)
     return status, f"HTTP {request.method} {request.url}: {response.status}{note} Output: {to_text(response.tail)}"

@@ -88,13 +88,16 @@ async def run_grpc(
 
 
 def _socket_path(address: str) -> str:
-    """The path in gRPC's address ``unix:PATH``. Empty for other addresses, such as a port of a host named ``unix``."""
+    """Returns the path in a gRPC address ``unix:PATH``, or "" for other addresses, such as ``unix:8080``."""
     scheme, _, path = address.partition(":")
     return path if scheme == "unix" and not path.isdecimal() else ""
 
 
 async def _health(connection: Http2Connection, scheme: str, authority: str, service: str) -> str:
-    """The serving status of a service, "" for that of the whole server. Raises GrpcError, OSError."""
+    """Calls gRPC's health check, and returns the serving status. Raises GrpcError or OSError.
+
+    An empty ``service`` asks for the status of the whole server.
+    """
     head = await connection.request("POST", scheme, authority, HEALTH_PATH, GRPC_HEADERS, encode_request(service))
     response = b""
     async with aclosing(connection.body()) as body:
@@ -115,7 +118,10 @@ def encode_request(service: str) -> bytes:
 
 
 def decode_response(data: bytes) -> str:
-    """The status in a length-prefixed message; a missing field means 0. Raises GrpcError."""
+    """Returns the serving status in a length-prefixed gRPC health response, or UNKNOWN if it has none.
+
+    Raises GrpcError if the message is malformed.
+    """
     try:
         number = protobuf.read(data[protobuf.PREFIX_BYTES :]).get(1, 0)
     except DecodeError as error:

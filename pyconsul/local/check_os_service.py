@@ -10,7 +10,7 @@ TRANSITIONAL = ("activating", "deactivating", "maintenance")
 
 
 def why_not() -> str:
-    """Why this host cannot run such checks; "" if it can."""
+    """Returns why this host cannot run OS service checks, or "" if it can."""
     from shutil import which
 
     return "" if which("systemctl") else "there is no systemctl on this host"
@@ -23,6 +23,6 @@ async def run_os_service(definition: CheckDefinition, timeout_seconds: float) ->
     state = output.strip()
     if status == PASSING:
         return PASSING, f'Service "{name}" is healthy'
-    if not state.isalpha():  # an error message instead of a state
+    if not state.isalpha():  # systemctl has printed an error message instead of the unit's state.
         return CRITICAL, output
     return WARNING if state in TRANSITIONAL else CRITICAL, f'Service "{name}" is {state}'

@@ -1,7 +1,8 @@
-"""Runs checks at their intervals. ``PROBES`` lists the kinds. docs/reference/http/checks.md.
+"""Runs health checks at their intervals. ``PROBES`` lists the kinds; see docs/reference/http/checks.md.
 
-The first run starts at a random moment within the interval, so that checks that were registered together spread out.
-At the agent's start, most checks get an early run before that (docs/design/agent-services.md).
+The first regular run starts at a random moment within the interval, so that checks that were registered together spread
+out. At the agent's start, most checks also run once right away, which is called an early run
+(docs/design/agent-services.md).
 """
 
 from __future__ import annotations
@@ -30,13 +31,15 @@ from pyconsul.system.tasks import Tasks, errors_logged
 
 INTERVAL_SECONDS_MIN = 1.0
 EARLY_RUNS_MAX, EARLY_TURN_SECONDS = 8, 0.25
-"""So many early runs go on at once, lest they overload the agent or a service. One that takes longer does not count."""
+"""How many checks run at once at the agent's start, so as not to overload the agent or a service, and the time after
+which a slow run stops counting against that limit.
+"""
 SCRIPTS_ARE_OFF = (
     "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
 )
 
 Report = Callable[[str, str, str, bool], Awaitable[None]]
-"""Takes the id of a check, its status, its output, and whether they are from an early run."""
+"""A callback for a result. It takes the check's ID, status and output, and whether the run was an early one."""
 
 
 class ScriptsDisabledError(CallerError):
@@ -48,11 +51,11 @@ def _nothing() -> str:
 
 
 class Probe(NamedTuple):
-    """How to run one kind of check.
+    """The function and the defaults with which one kind of check is run.
 
     ``run`` takes the definition and a timeout in seconds. It never raises because of what the target does.
     ``timeout_seconds`` is the default timeout. ``why_not`` returns why this agent cannot run such checks, or "".
-    ``is_script``: the definition names a program, so scripts must be enabled.
+    ``is_script`` says that the definition names a program, so that scripts must be enabled.
     """
 
     run: Callable[[CheckDefinition, float], Awaitable[StatusAndOutput]]
@@ -74,20 +77,20 @@ PROBES: Mapping[str, Probe] = {
 
 
 def probes_with(tls: CheckTls) -> dict[str, Probe]:
-    """``PROBES``, of which those that speak TLS use these certificates."""
+    """Returns a copy of ``PROBES`` in which HTTP, gRPC and H2PING checks use the given TLS settings."""
     secured = {"http": run_http, "grpc": run_grpc, "h2ping": run_h2ping}
     return {**PROBES, **{kind: Probe(partial(run, tls=tls)) for kind, run in secured.items()}}
 
 
 def must_be_runnable(definition: CheckDefinition, scripts_enabled: bool) -> None:
-    """Raises CallerError (500) for a kind of check that is disabled or cannot run here.
+    """Verifies that this kind of check is enabled and can run on this host, and raises CallerError (500) otherwise.
 
     The status of a check that cannot run would mean nothing. Scripts are disabled by default because whoever registers
     one can run programs as the agent's user; stored script checks are then skipped, too.
     """
     probe = PROBES.get(definition.kind)
     if probe is None:
-        return  # TTL and alias checks: nothing to run
+        return  # TTL and alias checks need nothing from the host.
     if probe.is_script and not scripts_enabled:
         raise ScriptsDisabledError(SCRIPTS_ARE_OFF, 500)
     why = probe.why_not()
@@ -96,8 +99,9 @@ def must_be_runnable(definition: CheckDefinition, scripts_enabled: bool) -> None
 
 
 class StatusThreshold:
-    """Accepts a new status after enough equal results in a row. The very first result is always accepted, except for a
-    failure of a check that ``was_healthy`` before a restart.
+    """The counters that let a check change its status only after enough successes or failures in a row.
+
+    The very first result always counts, except for a failure of a check that ``was_healthy`` before a restart.
     """
 
     def __init__(self, definition: CheckDefinition, was_healthy: bool = False) -> None:
@@ -107,7 +111,10 @@ class StatusThreshold:
         self._warning = definition.failures_before_warning or self._critical
 
     def update(self, status: str) -> str | None:
-        """The new status of the check, or None if it stays. A warning counts as a success."""
+        """Counts a result, and returns the status to report, or None if no threshold has been reached.
+
+        A warning counts as a success.
+        """
         if status != CRITICAL:
             self._successes, self._failures = self._successes + 1, 0
             return status if self._successes >= self._passing else None
@@ -118,7 +125,11 @@ class StatusThreshold:
 
 
 class CheckRunner:
-    """Call ``follow`` after every change. ``report`` receives the accepted results."""
+    """The tasks that run an agent's checks, one task for each check.
+
+    Call ``follow`` after every change of a check. ``report`` receives the results that reach the check's success or
+    failure threshold.
+    """
 
     def __init__(
         self, report: Report, random: Random, logger: logging.Logger, probes: Mapping[str, Probe] = PROBES
@@ -140,14 +151,16 @@ class CheckRunner:
     def follow(
         self, check_id: str, definition: CheckDefinition | None, early: bool = False, was_healthy: bool = False
     ) -> None:
-        """Starts a new check, restarts one whose definition has changed, or stops one that is gone (None).
+        """Starts a new check, restarts one whose definition has changed, or stops one whose definition is None.
 
-        ``early``: with an early run. ``was_healthy``: it has kept such a status from before a restart.
+        With ``early``, the check also runs once right away. ``was_healthy`` says that the check has kept a healthy
+        status from before a restart.
         """
         runs, task = self._running.get(check_id, (None, None))
         if task is not None:
             if definition is not None and runs == definition:
-                self._running[check_id] = (definition, task)  # by this, a script knows that it was registered anew
+                # A script check recognizes by the identity of its definition that it was registered again.
+                self._running[check_id] = (definition, task)
                 return
             task.cancel()
             del self._running[check_id]
@@ -158,7 +171,7 @@ class CheckRunner:
             self._running[check_id] = (definition, self._tasks.supervise(f"check {check_id}", run, self._logger))
 
     async def until_early_results(self, seconds_max: float) -> None:
-        """Waits until each check with an early run has had a result."""
+        """Waits at most ``seconds_max`` until each check that runs right at the agent's start has had a result."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds_max):
                 while self._without_result:
@@ -177,7 +190,8 @@ class CheckRunner:
         first_at = loop.time() + self._random.uniform(0, interval_seconds)
         if early and (result := await self._run_early(definition, first_at)) is not None:
             found, output = result
-            # A service that is still starting must not need more successes for having been asked early.
+            # An early failure bypasses the threshold. Otherwise a service that is still starting would need more
+            # successes to pass, only because it was checked early.
             await self._take(check_id, found if found == CRITICAL else threshold.update(found), output, is_early=True)
         pause = first_at - loop.time()
         while True:
@@ -187,7 +201,10 @@ class CheckRunner:
             await self._take(check_id, threshold.update(found), output, is_early=False)
 
     async def _run_early(self, definition: CheckDefinition, first_at: float) -> StatusAndOutput | None:
-        """None if the first regular run is due before its turn."""
+        """Runs a check ahead of its schedule, as soon as the limit on concurrent runs allows, and returns the result.
+
+        Returns None without running the check if its first regular run, at ``first_at``, is due before then.
+        """
         try:
             async with asyncio.timeout_at(first_at):
                 await self._early_turns.acquire()
@@ -213,4 +230,4 @@ class CheckRunner:
             status, output = await probe.run(definition, definition.timeout_ns / SECOND or probe.timeout_seconds)
         except Exception as error:
             status, output = CRITICAL, f"cannot run this check: {error or type(error).__name__}"
-        return status, valid_text(output)  # it may quote whatever the target sent
+        return status, valid_text(output)  # The output may quote any bytes that the target has sent.

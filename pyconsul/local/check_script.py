@@ -1,8 +1,8 @@
-"""Runs script checks: the exit code of a program is the status. docs/reference/http/checks.md.
+"""Runs script checks, whose status is the exit code of a program. See docs/reference/http/checks.md.
 
 They run only if ``enable_script_checks`` or ``enable_local_script_checks`` is set. A program has the agent's user,
 environment and working directory, and no input. It runs in its own process group, which is killed as a whole after the
-timeout. A run lasts until its output is closed, and a check never has two at a time.
+timeout. A run lasts until its output is closed, and a check never has two runs at a time.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ STATUSES = {0: PASSING, 1: WARNING}
 POLL_SECONDS = 0.5
 
 _Key = tuple[object, ...]
-"""The event loop, which tells agents in one process apart, the ID of a check, and its command line."""
+"""Identifies a run by the event loop (which tells agents in one process apart), check ID and command line."""
 _killed: dict[_Key, _KilledRun] = {}
-"""Runs that have not ended since they were killed. They outlast the registrations of their checks."""
+"""The runs that were killed but have not ended yet. An entry stays even if its check is deregistered."""
 
 
 async def run_script(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
@@ -45,7 +45,7 @@ async def run_program(check: CheckDefinition, args: Sequence[str], timeout_secon
     try:
         async with asyncio.timeout(timeout_seconds):
             code = await process.wait()
-            await output.ended.wait()  # its child processes may keep it open
+            await output.ended.wait()  # The program's child processes may keep its output open.
     except (TimeoutError, asyncio.CancelledError) as error:
         kill_group(process)
         _killed[key] = _KilledRun(key, check, process, output, pipes)
@@ -58,8 +58,10 @@ async def run_program(check: CheckDefinition, args: Sequence[str], timeout_secon
 
 
 class _KilledRun:
-    """Waits for what SIGKILL has not ended: processes that are blocked on a hung mount or are another user's, and
-    those that have left the group and keep the output open.
+    """A run of a script check that was sent SIGKILL, and is tracked until it has really ended.
+
+    A process can survive if it is blocked on a hung mount or belongs to another user. One that has left the process
+    group can also keep the output open.
     """
 
     def __init__(
@@ -72,7 +74,10 @@ class _KilledRun:
         self._task.add_done_callback(self._forget)
 
     async def wait(self, check: CheckDefinition, timeout_seconds: float) -> str:
-        """Returns why the check cannot run yet, or "". One that was registered anew waits only for the group."""
+        """Waits for the killed run to end. Returns "" if it has, or after the timeout why the check cannot run yet.
+
+        A check that was registered again waits only for the process group, not for the output to be closed.
+        """
         try:
             async with asyncio.timeout(timeout_seconds):
                 await (asyncio.wait([self._task]) if check is self._check else self._group_ended.wait())

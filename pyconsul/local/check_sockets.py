@@ -12,7 +12,7 @@ from pyconsul.system.oserrors import errno_text
 
 
 def failure_text(address: str, error: OSError) -> str:
-    """The output for an error of ``net.outbound``, or for the check's timeout."""
+    """Returns a check's output for a connection error from ``net.outbound``, or for the check's timeout."""
     return f"dial tcp {address}: i/o timeout" if isinstance(error, TimeoutError) else str(error)
 
 
@@ -27,8 +27,9 @@ async def run_tcp(definition: CheckDefinition, timeout_seconds: float) -> Status
 
 
 async def run_udp(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
-    """Sends an empty datagram. A response passes and so does a timeout; only an error, such as a refusal, is
-    critical.
+    """Runs a UDP check by sending an empty datagram.
+
+    A response passes, and so does a timeout. Only an error, such as a refused connection, is critical.
     """
     address = definition.udp
     try:

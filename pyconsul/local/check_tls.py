@@ -1,4 +1,4 @@
-"""The certificates and authorities that checks use: the system's, or the agent's (``enable_agent_tls_for_checks``)."""
+"""Chooses the CAs and client certificate for checks: the system's, or the agent's (``enable_agent_tls_for_checks``)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pyconsul.system.pem import load_system_cas, use_pem
 
 
 class CheckTls:
-    """Uses the system's authorities and no certificate until ``configure`` says otherwise."""
+    """The TLS settings of health checks. Until ``configure``, they use the system's CAs and no client certificate."""
 
     def __init__(self) -> None:
         self._contexts: Contexts = {}
@@ -27,7 +27,7 @@ class CheckTls:
         return Tls(not definition.tls_skip_verify, name, protocols, self._contexts)
 
     async def configure(self, config: RuntimeConfig) -> None:
-        """Reads the files again, for the next run of each check. Raises ConfigError, with nothing changed."""
+        """Reloads the certificates and CAs for the next run of each check. Raises ConfigError, with nothing changed."""
         if config.enable_agent_tls_for_checks:
             self._contexts = await asyncio.to_thread(_agent_contexts, config.tls.internal_rpc)
             self._server_name = config.tls.server_name or config.node_name
@@ -42,7 +42,10 @@ class CheckTls:
         self._apply_issued()
 
     def trust_roots(self, pem: str) -> None:
-        """Also trusts the roots of the Connect CA, where it signs for agents. Earlier ones stay until a reload."""
+        """Makes checks that use the agent's TLS settings trust the roots of the Connect CA, too.
+
+        This is for clusters in which that CA signs the agents' certificates. Earlier roots stay trusted until a reload.
+        """
         self._roots_pem = pem
         self._apply_issued()
 
@@ -58,7 +61,10 @@ WITHOUT_AGENT_TLS = CheckTls()
 
 
 def _agent_contexts(part: TlsProtocolConfig) -> Contexts:
-    """The agent's authorities replace the system's, if it has any."""
+    """Builds SSL contexts from the agent's TLS settings, for each choice of verification and HTTP versions.
+
+    If the agent has CAs of its own, they replace the system's.
+    """
     has_cas = bool(part.ca_file or part.ca_path)
     contexts: Contexts = {}
     for verifies in (True, False):

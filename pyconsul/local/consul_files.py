@@ -1,6 +1,6 @@
-"""Reads services and checks that a Consul agent persisted: in the same directories as ours, without ``.json``.
+"""Reads the services and checks that a Consul agent has stored, so that an agent that replaces it keeps them.
 
-So an agent that replaces Consul's keeps its registrations.
+Consul's files are in the same directories as pyconsul's, but lack the suffix ``.json``.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def _service(found: SparseMap) -> SavedService:
 
 
 def _check(found: SparseMap) -> SavedCheck:
-    """A check without a type marks the maintenance mode of a node or service."""
+    """Converts a check that Consul has stored. One without ``ChkType`` marks a node's or service's maintenance mode."""
     record = _part(found, "Check")
     definition = CheckDefinition(
         **{
@@ -56,7 +56,7 @@ _READERS: dict[Any, Callable[[SparseMap], Any]] = {SavedService: _service, Saved
 
 
 def read(data: bytes, kind: Any) -> Any:
-    """Converts a file of Consul to our record. Raises DecodeError."""
+    """Parses a file that Consul has stored into a pyconsul record of the class ``kind``. Raises DecodeError."""
     try:
         return _READERS[kind](SparseMap(an_object(json.decode(data))))
     except (LookupError, TypeError, ValueError) as error:

@@ -20,11 +20,12 @@ class InvalidCheckError(InvalidError):
 
 
 class CheckDefinition(msgspec.Struct, frozen=True, kw_only=True):
-    """How to determine the status of a check. Times are in nanoseconds, 0 if not given.
+    """The definition of a health check, as it was registered. Times are in nanoseconds, and 0 if not given.
 
-    ``status``: the status before the first result; empty means critical. ``shows_times``: the catalog's record includes
-    interval and timeout even if they were not given, as for checks that were registered without a service. ``secret``:
-    of the token that a configuration file gives for this check.
+    - ``status`` is the status before the first result. Empty means critical.
+    - ``shows_times`` makes the catalog's record include interval and timeout even if they were not given, as for checks
+      that were registered without a service.
+    - ``secret`` is the ACL token that a configuration file gives for this check.
     """
 
     check_id: str = ""
@@ -83,7 +84,7 @@ class CheckDefinition(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def aliases_here(self) -> bool:
-        """An alias for a service of this agent. It needs no polling."""
+        """Whether this is an alias check of one of this agent's own services, which needs no polling."""
         return self.kind == "alias" and not self.alias_node
 
     @property
@@ -112,7 +113,7 @@ class LocalCheck:
 
 
 def check_rules(definition: CheckDefinition) -> None:
-    """Raises CallerError (400) for the first rule that the definition breaks."""
+    """Validates a check definition, and raises CallerError (400) for the first rule that it breaks."""
     timed = any(
         (definition.script_args, definition.http, definition.tcp, definition.udp, definition.grpc, definition.h2ping,
          definition.os_service)

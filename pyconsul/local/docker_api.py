@@ -10,12 +10,12 @@ if TYPE_CHECKING:
     import aiohttp
 
 KNOWN = "1.51"
-"""The newest version that was tested."""
+"""The newest version of the Docker Engine API that pyconsul was tested with."""
 KNOWN_BY_ALL = "1.24"
 
 
 class Versions(msgspec.Struct):
-    """The Engine's ``/version`` response. ``oldest``, ``newest``: API versions; "" if it does not report them."""
+    """The Docker Engine's ``/version`` response. ``oldest`` and ``newest`` are API versions, or "" if not reported."""
 
     engine: str = msgspec.field(default="", name="Version")
     newest: str = msgspec.field(default="", name="ApiVersion")
@@ -30,7 +30,10 @@ class Versions(msgspec.Struct):
 
 
 async def versions(session: aiohttp.ClientSession, base: str) -> Versions:
-    """``base``: the Engine's base URL. A proxy in front of the Engine may block this request."""
+    """Asks the Docker Engine at the URL ``base`` for its versions.
+
+    Returns empty versions unless the status is 200, because a proxy in front of the Engine may block this request.
+    """
     async with session.get(f"{base}/version") as response:
         return msgspec.json.decode(await response.read(), type=Versions) if response.status == 200 else Versions()
 

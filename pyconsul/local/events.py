@@ -1,6 +1,6 @@
-"""The most recent 256 events that this agent received. docs/reference/http/agent.md, "Events".
+"""Keeps the 256 most recent user events that this agent has received. See "Events" in docs/reference/http/agent.md.
 
-Their filters are regular expressions with limits (docs/decisions/0011-regular-expressions.md).
+An event's filters are regular expressions, whose cost is limited (docs/decisions/0011-regular-expressions.md).
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class EventBuffer:
             return None
         try:
             event = decode_user_event(payload, lamport_time)
-            events_index([event])  # the id must be a UUID
+            events_index([event])  # This raises ValueError unless the event's ID is a UUID.
         except (DecodeError, ValueError):
             return None
         if event.name == HIDDEN_EVENT or not concerns(event, node, services):
@@ -55,7 +55,7 @@ class EventBuffer:
         return event
 
     def named(self, name: str) -> list[UserEvent]:
-        """The events with this name; all events for an empty name."""
+        """Returns the events with this name, or all events if the name is empty."""
         return [event for event in self._events if not name or event.name == name]
 
     def watch(self, wake: Wake) -> Handle:
@@ -64,7 +64,7 @@ class EventBuffer:
 
 
 def events_index(events: list[UserEvent]) -> int:
-    """The index of a list: the two halves of the last event's ID, XORed. 1 for an empty list."""
+    """Returns the blocking query index of a list of events: the XOR of the last ID's halves, or 1 without events."""
     if not events:
         return 1
     number = uuid.UUID(events[-1].id).int
@@ -78,7 +78,10 @@ class _Filters:
         self._steps_left = STEPS_MAX
 
     def matching(self, expression: str, texts: Collection[str]) -> list[str]:
-        """The matching texts. Raises DecodeError for an invalid pattern, OverBudgetError if matching costs too much."""
+        """Returns the texts that match a regular expression.
+
+        Raises DecodeError for an invalid pattern, and OverBudgetError if matching would cost too much.
+        """
         pattern = Pattern(expression)
         self._steps_left -= pattern.size * sum(map(len, texts))
         if self._steps_left < 0:
@@ -87,9 +90,10 @@ class _Filters:
 
 
 def concerns(event: UserEvent, node: str, services: dict[str, list[str]]) -> bool:
-    """Whether the event is meant for this agent. ``services``: the IDs of the agent's services with their tags.
+    """Returns whether an event's node, service and tag filters match this agent.
 
-    Raises OverBudgetError if the filters cost too much to evaluate.
+    ``services`` has the tags of the agent's services by ID. Raises OverBudgetError if the filters cost too much to
+    evaluate.
     """
     filters = _Filters()
     try:
@@ -103,5 +107,5 @@ def concerns(event: UserEvent, node: str, services: dict[str, list[str]]) -> boo
         return bool(filters.matching(event.tag_filter, {tag for service in matching for tag in services[service]}))
     except OverBudgetError:
         raise
-    except DecodeError:  # another implementation's regex syntax, which is invalid here: it matches nothing
+    except DecodeError:  # The sender may use regex syntax that is invalid here. Such a filter matches nothing.
         return False

@@ -12,21 +12,21 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 PATIENCE_SECONDS = 0.5
-"""Once a write has been queued for this long, most TTL updates are acknowledged without waiting for theirs."""
+"""Once any write has been queued for this long, TTL updates stop waiting for the disk, unless they worsen a status."""
 STALLED_SECONDS = 10.0
 
 Write = asyncio.Task[StorageError | None]
 
 
 class FileWriter:
-    """``files`` None: nothing is written."""
+    """The queue of background writes to the files of services and checks. If ``files`` is None, it writes nothing."""
 
     def __init__(self, files: LocalFiles | None, clock: Clock, logger: logging.Logger) -> None:
         self._files = files
         self._clock = clock
         self._logger = logger
         self._running: dict[Write, tuple[float, FileChanges]] = {}
-        """Oldest first, each with the time at which it was queued."""
+        """The unfinished writes, oldest first, each with the time at which it was queued and its changes."""
         self._deferred: FileChanges = {}
         self._failed: FileChanges = {}
         self._error = ""
@@ -44,27 +44,31 @@ class FileWriter:
         return write
 
     def defer(self, changes: FileChanges) -> None:
-        """For results of checks. However long the disk stalls, only the last one of each check is kept."""
+        """Saves check results later, when the current write has finished, or at once if there is none.
+
+        Only the latest result of each check is kept, however long the disk stalls.
+        """
         self._deferred.update(changes if self._files is not None else {})
         if not self._running:
             self._write_deferred()
 
     def patience_seconds(self, is_worse: bool) -> float:
-        """How much longer a TTL update may wait for its file.
+        """Returns how much longer a TTL update may wait for its write to the disk.
 
-        A worse status waits unless the disk stalls: a crash would bring back the better one for a whole TTL.
+        An update to a worse status waits unless the disk stalls, because a crash would bring back the better status for
+        a whole TTL.
         """
         left = STALLED_SECONDS - self._stalled_seconds() if is_worse else PATIENCE_SECONDS - self._busy_seconds()
         return max(0.0, left)
 
     async def wait_patiently(self, write: Write, is_worse: bool) -> None:
-        """For the write of a TTL update. Raises StorageError."""
+        """Waits for a TTL update to be written, for as long as ``patience_seconds`` allows. Raises StorageError."""
         await written(write, self.patience_seconds(is_worse))
         while is_worse and not write.done() and (seconds := self.patience_seconds(is_worse)) > PATIENCE_SECONDS:
-            await written(write, seconds)  # the queue has moved
+            await written(write, seconds)  # Other writes have finished meanwhile, so the disk has not stalled.
 
     async def retry(self) -> bool:
-        """Repeats the writes that have failed. Returns whether they, and all that were queued, are done now."""
+        """Waits for the queued writes, and repeats those that have failed. Returns whether no failed write is left."""
         if self._running:
             await asyncio.wait(list(self._running))
         changes = dict(self._failed)
@@ -81,7 +85,7 @@ class FileWriter:
             await asyncio.wait(list(self._running))
 
     def problem(self) -> str:
-        """What is wrong with the disk; empty if nothing is."""
+        """Returns a message if writes to the disk are stalled or failing, and "" otherwise."""
         if (seconds := self._stalled_seconds()) >= STALLED_SECONDS:
             return f"a write to its disk has not ended for {seconds:.0f}s, so registrations wait"
         return f"a restart may lose changes: {self._error}" if self._failed else ""
@@ -94,7 +98,7 @@ class FileWriter:
 
     async def _apply(self, files: LocalFiles, changes: FileChanges) -> StorageError | None:
         try:
-            await FILE_QUEUE.run(files.apply, changes)  # no caller cancels this task, so it needs no shield
+            await FILE_QUEUE.run(files.apply, changes)  # No caller cancels this task, so it needs no shield.
         except StorageError as error:
             if not changes.keys() <= self._failed.keys():
                 self._logger.error("failed to save services or checks, which is retried", extra=pairs(error=error))
@@ -112,13 +116,19 @@ class FileWriter:
             self._write_deferred()
 
     def _write_deferred(self) -> None:
-        """One at a time, so that registrations get their turns, and an error concerns one check."""
+        """Queues the write of the oldest deferred check result.
+
+        Results are written one at a time, so that registrations can go in between, and an error affects only one check.
+        """
         if (key := next(iter(self._deferred), None)) is not None:
             self.write({key: self._deferred[key]})
 
 
 async def written(write: Write | None, timeout_seconds: float | None = None) -> None:
-    """Waits for a write, which goes on after the timeout, or if the caller is cancelled. Raises StorageError."""
+    """Waits for a queued write, and raises its StorageError if it has failed.
+
+    The write itself continues after the timeout, or if the caller is cancelled.
+    """
     if write is None:
         return
     if not write.done():

@@ -1,4 +1,4 @@
-"""Tells how long the agent was down, and so what the stored statuses of its checks are still worth."""
+"""Determines how long the agent was down, which decides whether the stored statuses of its checks can be trusted."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ NAME = "last-run.json"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 RECORD_SECONDS, RECORD_BYTES_MAX = 5.0, 4096
 BRIEF_SECONDS = 15.0
-"""Since the last record. By then, gossip has usually found the agent failed, which has ended its sessions."""
+"""The longest time since the last record that counts as a brief restart. After it, gossip has usually marked the agent
+as failed, which has ended its sessions.
+"""
 
 
 class Downtime(enum.Enum):
@@ -33,14 +35,14 @@ class Downtime(enum.Enum):
 
 
 class _Record(msgspec.Struct):
-    """``alive_at``: seconds since 1970."""
+    """The content of ``last-run.json``: the host's boot ID, and the Unix time at which the agent was last running."""
 
     boot_id: str
     alive_at: int
 
 
 def boot_id() -> str:
-    """Differs after each boot of the host. Empty if the system does not tell."""
+    """Returns an ID that changes with each boot of the host, or "" if the system provides none."""
     try:
         return BOOT_ID.read_text().strip()
     except OSError:
@@ -48,6 +50,8 @@ def boot_id() -> str:
 
 
 class LastRun:
+    """The file in which the agent records that it is running, so that its next start can measure the downtime."""
+
     def __init__(self, data_dir: Path, clock: Clock) -> None:
         self._path = data_dir / NAME
         self._files = Files()
@@ -55,7 +59,10 @@ class LastRun:
         self._boot_id = boot_id()
 
     def downtime(self) -> Downtime:
-        """Call it before ``keep_recording``. It blocks, and raises StorageError."""
+        """Reads the previous run's record, and returns how long the agent was down.
+
+        Call it before ``keep_recording``, which overwrites the record. It blocks, and raises StorageError.
+        """
         with Guard().reading(self._path):
             try:
                 last = msgspec.json.decode(read_part(self._files, self._path, RECORD_BYTES_MAX), type=_Record)
@@ -68,7 +75,10 @@ class LastRun:
         return Downtime.BRIEF if abs(self._clock.wall() - last.alive_at) <= BRIEF_SECONDS else Downtime.LONG
 
     async def keep_recording(self, has_checks: Callable[[], bool], logger: logging.Logger) -> None:
-        """Once at the start, and then only while checks run: an idle agent leaves its disk alone."""
+        """Periodically records on disk that the agent is running, until it is cancelled.
+
+        After the first record, it writes only while checks run, so that an idle agent does not touch its disk.
+        """
         has_failed = False
         for number in itertools.count():
             try:
@@ -81,7 +91,7 @@ class LastRun:
             await asyncio.sleep(RECORD_SECONDS)
 
     def _record(self) -> None:
-        """Within one boot, it needs neither a sync nor space."""
+        """Writes the boot ID and the time. Within one boot, this overwrites in place, without fsync or new space."""
         data = msgspec.json.encode(_Record(self._boot_id, round(self._clock.wall())))
         if not amend_file(self._files, Guard(), self._path, data, data.rindex(b":")):
             replace_file(self._files, Guard(), self._path, data)

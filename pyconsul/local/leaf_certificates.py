@@ -32,15 +32,15 @@ POLL_SECONDS = 60.0
 ROTATION_DELAY_SECONDS = 1.0
 """The delay after a root rotation, so that all servers learn of it."""
 CLOCK_SKEW_SECONDS = 3600.0
-"""The tolerated clock skew."""
+"""How far in the future a certificate's validity may begin before a clock is assumed to be wrong."""
 UNUSED_SECONDS = 72 * 3600.0
 """A certificate that was not requested for this long is not renewed."""
 CERTIFICATES_MAX = 4096
-"""Beyond that, the least recently requested one is dropped."""
+"""The most certificates in the cache. Beyond this number, the least recently requested one is dropped."""
 
 
 class LeafCertificate(msgspec.Struct, frozen=True):
-    """``index`` grows with every renewal."""
+    """A service's leaf certificate with its private key. ``index`` grows with every renewal."""
 
     certificate: Certificate
     private_key: str
@@ -65,7 +65,7 @@ class LeafCertificateCache:
         """The secret of the last token that requested each service's certificate. Servers need it for renewals."""
 
     def get(self, service: str) -> LeafCertificate | None:
-        """None if there is no valid one: ``obtain`` it."""
+        """Returns a service's cached certificate, or None if it is missing or expired; then call ``obtain``."""
         cached = self._cache.get(service)
         if cached is None or cached.certificate.not_after <= self._clock.wall():
             return None
@@ -73,13 +73,13 @@ class LeafCertificateCache:
         return cached
 
     async def obtain(self, service: str) -> LeafCertificate:
-        """Requests a certificate. Raises PyconsulError."""
+        """Requests a certificate for a service from the CA, caches it, and keeps it renewed. Raises PyconsulError."""
         task = self._issuing.get(service)
         if task is None:
             task = self._issuing[service] = asyncio.get_running_loop().create_task(self._issue(service))
             task.add_done_callback(lambda _: self._issuing.pop(service))
         try:
-            await asyncio.shield(task)  # others may wait for the same one
+            await asyncio.shield(task)  # Other requests may be waiting for the same certificate.
         except PyconsulError:
             if service not in self._cache:
                 self.secrets.pop(service, None)
@@ -102,7 +102,7 @@ class LeafCertificateCache:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _forget(self, service: str) -> asyncio.Task[None]:
-        """Returns the task that renews it."""
+        """Drops a service's certificate and token from the cache, and returns the task that renews the certificate."""
         del self._cache[service], self._last_used[service]
         self.secrets.pop(service, None)
         return self._renewing.pop(service)
@@ -129,7 +129,8 @@ class LeafCertificateCache:
             except PyconsulError as error:
                 is_refused = isinstance(error, CallerError) and error.status == 403
                 found = pairs(service=service, error=str(error))
-            if is_refused and self._is_idle(service, last_used):  # as a rule, the service and its token are gone
+            # A denied renewal of an unused certificate usually means that the service and its token are gone.
+            if is_refused and self._is_idle(service, last_used):
                 self._logger.info("a certificate is not renewed until it is requested again", extra=found)
             else:
                 self._logger.warning("cannot renew a certificate", extra=found)
@@ -140,14 +141,15 @@ class LeafCertificateCache:
                 await asyncio.sleep(RETRY.delay())
 
     def _is_idle(self, service: str, last_used: float) -> bool:
-        """Whether no request has come since then, and none is waiting."""
+        """Returns whether the certificate was not requested since ``last_used``, and no blocking query awaits it."""
         return self._last_used[service] == last_used and not self._watches.is_table_watched(service)
 
 
 async def until_due(ca: CaApi, certificate: Certificate, clock: Clock, random: Random) -> None:
-    """Returns when it is time to renew a certificate, after some seconds at least.
+    """Waits until it is time to renew a certificate, because of its age or a root rotation.
 
-    One that becomes valid much later than now points to a wrong clock, here or on the leader. It is renewed hourly.
+    It never returns at once. If the certificate becomes valid only much later, a clock is wrong, here or on the leader,
+    and the certificate is renewed hourly.
     """
     lifetime = certificate.not_after - certificate.not_before
     due = certificate.not_before + lifetime * random.uniform(RENEW_FROM, RENEW_UNTIL)
@@ -156,7 +158,7 @@ async def until_due(ca: CaApi, certificate: Certificate, clock: Clock, random: R
     try:
         at_least = RENEWAL_INTERVAL_SECONDS_MIN if begins <= clock.wall() else CLOCK_SKEW_SECONDS
         await asyncio.wait([rotation], timeout=at_least)
-        # Polls the wall clock: it may be stepped, and the host suspended.
+        # The wall clock is polled, because it may jump, and the host may be suspended.
         while not rotation.done() and begins <= (now := clock.wall()) < due:
             await asyncio.wait([rotation], timeout=min(due - now, POLL_SECONDS))
         if rotation.done():

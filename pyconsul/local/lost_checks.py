@@ -1,10 +1,11 @@
-"""The critical checks that stand in for checks whose files are damaged. No IO.
+"""Creates the critical checks that stand in for checks whose files are damaged. It does no IO.
 
-Without one, a service would count as healthy because its check or its maintenance is gone. A stand-in is stored like
-any other check. Its ID has the beginning of the file's name, and so of the hash of the lost ID.
+Without a stand-in, a service would count as healthy because its check or its maintenance mode is gone. A stand-in is
+stored like any other check. Its ID contains the beginning of the damaged file's name, which is the hash of the lost
+check's ID.
 
-Maintenance mode needs no stand-in, because its file's name tells all but the reason. So an empty file keeps it on a
-full disk.
+Maintenance mode needs no stand-in, because everything but its reason can be restored from the file's name. So on a full
+disk, an empty file is enough to preserve it.
 """
 
 from __future__ import annotations
@@ -19,14 +20,18 @@ from pyconsul.local.state import maintenance_id
 STAND_IN_PREFIX = "_lost_check:"
 HASH_LENGTH = 16
 UNKNOWN = "unknown"
-"""In place of the hash, where the lost checks may be those of any service."""
+"""Replaces the hash in a stand-in's ID if the lost checks may have belonged to any service."""
 NUMBERED_MAX = 8
-"""How many of the default IDs ``service:ID:N`` are tried."""
+"""How many default check IDs ``service:ID:N`` of each service are compared with the name of a damaged file."""
 LOST_REASON = "The reason was lost: the agent's disk was full, or its file was damaged."
 
 
 def stand_ins(damaged: Sequence[tuple[Path, str | None]], service_ids: Collection[str]) -> list[CheckDefinition]:
-    """``damaged``: files of checks, each with the hash of its service's ID, if that is known."""
+    """Returns the definitions of the critical checks that replace checks whose files are damaged.
+
+    ``damaged`` has the files, each with the hash of its service's ID if that is known. If a file's service cannot be
+    determined, every service gets a stand-in.
+    """
     by_hash = {hashes_of(each)[0]: each for each in ("", *service_ids)}
     by_default_id = _default_ids(service_ids) if any(owner is None for _, owner in damaged) else {}
     found, unknown = [], []
@@ -42,22 +47,22 @@ def stand_ins(damaged: Sequence[tuple[Path, str | None]], service_ids: Collectio
 
 
 def kind_of(definition: CheckDefinition) -> str:
-    """The type of a check that ``stand_ins`` has returned."""
+    """Returns the check type for a definition from ``stand_ins``: "maintenance" for maintenance mode, otherwise ""."""
     return "" if definition.check_id.startswith(STAND_IN_PREFIX) else "maintenance"
 
 
 def are_stand_ins(checks: Iterable[LocalCheck]) -> list[str]:
-    """The IDs of those among these checks."""
+    """Returns the IDs of those of the given checks that stand in for a check whose file was damaged."""
     return [check.record.check_id for check in checks if check.record.check_id.startswith(STAND_IN_PREFIX)]
 
 
 def stand_ins_for(check_id: str, service_id: str) -> list[str]:
-    """The IDs that a stand-in for this check may have."""
+    """Returns the IDs that this check's placeholder may have if the check's file was damaged."""
     return [f"{STAND_IN_PREFIX}{each[:HASH_LENGTH]}:{service_id}" for each in hashes_of(check_id)]
 
 
 def _default_ids(service_ids: Iterable[str]) -> dict[str, str]:
-    """Service IDs by the hashes of the IDs that their checks have by default."""
+    """Maps the hashes of the services' default check IDs, which are used as file names, to the service IDs."""
     found = dict.fromkeys(hashes_of(maintenance_id("")), "")
     for each in service_ids:
         numbered = (f"service:{each}:{number + 1}" for number in range(NUMBERED_MAX))

@@ -1,15 +1,20 @@
-"""Decides whether the catalog's node of this agent's name is this agent's to change. No IO.
+"""Decides whether this agent owns the catalog's node of its name, and so may change its services and checks.
 
-The catalog refuses a node whose name another ID holds. That is not enough: a clone of a machine has the same ID, and a
-token may be allowed to remove services but not to write the node. docs/design/agent-services.md, "Name conflicts".
+The catalog refuses a node whose name belongs to another node ID. That is not enough: a clone of a machine has the same
+ID, and a token may be allowed to remove services but not to write the node. See "Name conflicts" in
+docs/design/agent-services.md.
 
-Whether the agent writes depends on the catalog's node:
+A rival is another agent that claims the same node name in gossip. Whether this agent writes depends on the node in the
+catalog:
 
-- It has another ID: only if there is no rival, and ``serfHealth`` is critical or missing.
-- It has this ID or none, and another address: under the same condition, or if there is no rival and this agent was the
-  owner. Also if that address is no rival's, and the servers' gossip has this agent's (``may_be_misaddressed``).
-- It has this ID or none, and this address: yes; but with a rival on the same host, only if this agent was the owner.
-- It is missing, or hidden from the agent's token: if there is no rival, or if this agent was the owner.
+- The node has another ID. The agent writes only if there is no rival, and ``serfHealth`` is critical or missing.
+- The node has this ID or none, and another address. The agent writes under the same condition, or if there is no rival
+  and it was the owner before. It also writes if that address is no rival's, and the servers' gossip lists this agent's
+  address for the name (``may_be_misaddressed``).
+- The node has this ID or none, and this address. The agent writes; but with a rival on the same host, only if it was
+  the owner before.
+- The node is missing, or hidden from the agent's token. The agent writes if there is no rival, or if it was the owner
+  before.
 """
 
 from __future__ import annotations
@@ -84,11 +89,11 @@ class NodeOwnership:
 
 
 def other_owner(node: Node, catalog: Catalog, rivals: Sequence[str], was_owner: bool) -> str:
-    """The address of the agent that owns the node; empty if this one may write.
+    """Returns the address of another agent that owns the node, or "" if this agent may write.
 
-    - ``catalog``: lacks the node if the leader has not registered it, or if the agent's token may not see it.
-    - ``rivals``: host:port of the other agents that claim the name in gossip.
-    - ``was_owner``: the last decision. It stands where the catalog cannot tell the agents apart.
+    - ``catalog`` lacks the node if the leader has not registered it, or if the agent's token may not see it.
+    - ``rivals`` has host:port of the other agents that claim the node name in gossip.
+    - ``was_owner`` is the previous decision. It stands where the catalog cannot tell the agents apart.
     """
     registered = catalog.node(node.node)
     if registered is None:
@@ -104,7 +109,10 @@ def other_owner(node: Node, catalog: Catalog, rivals: Sequence[str], was_owner: 
 
 
 def may_be_misaddressed(node: Node, catalog: Catalog, rivals: Sequence[str]) -> bool:
-    """Whether only an address of no known agent speaks against this one. Any registration may have written it."""
+    """Returns whether the catalog's node could be this agent's, except for an address that none of ``rivals`` has.
+
+    Such an address proves no other owner, because any catalog registration may have written it.
+    """
     registered = catalog.node(node.node)
     if registered is None or has_other_id(registered, node) or _is_same_host(registered.address, node.address):
         return False
@@ -112,7 +120,7 @@ def may_be_misaddressed(node: Node, catalog: Catalog, rivals: Sequence[str]) -> 
 
 
 def has_other_id(registered: Node | None, node: Node) -> bool:
-    """A node without an ID is anybody's, as in Consul."""
+    """Returns whether the catalog's node has a different node ID. As in Consul, an empty ID matches any agent."""
     return registered is not None and registered.id.lower() not in ("", node.id.lower())
 
 

@@ -1,15 +1,15 @@
 """Persists the agent's services and checks: one JSON file each, in ``services/`` and ``checks/``.
 
-``checks/state/`` has the last updates of TTL checks, including those from configuration files. File names are hashes of
-the IDs, which may contain any characters. A file is replaced atomically, so a crash leaves the old or the new one. Only
-the expiry time of an otherwise unchanged TTL update is written in place. So no error is final: a write can be repeated.
+``checks/state/`` has the last updates of TTL checks, including checks from configuration files. File names are hashes
+of the IDs, which may contain any characters. A file is replaced atomically, so a crash leaves the old or the new one.
+Only the expiry time of an otherwise unchanged TTL update is written in place. So any failed write can be repeated.
 
-Files that a Consul agent left count until there are ours for the same IDs. They stay untouched, to allow a rollback,
-except for what is deregistered.
+Files that a Consul agent has left are used until pyconsul has its own for the same IDs. They stay untouched to allow a
+rollback, unless their service or check is deregistered.
 
 Loading skips damaged files and changes nothing. ``set_aside`` gives them the suffix ``.damaged``, by which later starts
-know what was lost. The content of a damaged check no longer tells its service, so the name of an empty file in
-``checks/owners/`` does: the hashes of both IDs.
+know what was lost. A damaged check file no longer tells the check's service. So each check also has an empty file in
+``checks/owners/``, named after the hashes of the check ID and the service ID.
 """
 
 from __future__ import annotations
@@ -39,15 +39,15 @@ T = TypeVar("T")
 OURS = ".json"
 RESERVE, RESERVE_BYTES = "reserve", 32 << 10
 MANY_CHECKS, SLOW_SYNC_SECONDS = 64, 0.001
-"""From either on, syncs whose order does not matter run concurrently, and so share a flush of the disk. Below both, the
-handover to other threads costs more than it saves.
+"""The number of files, and the duration of an fsync, from either of which independent fsyncs run concurrently and so
+share a flush of the disk. Below both, handing the work to other threads costs more than it saves.
 """
 _threads = WorkThread("check_files", 16)
 _is_consuls = re.compile("[0-9a-f]{32}|[0-9a-f]{64}").fullmatch
 
 
 class _AnyFormat(msgspec.Struct):
-    """What all formats have in common."""
+    """The one field that every version of a stored file has: its format number."""
 
     format: int = FORMAT
 
@@ -55,16 +55,16 @@ class _AnyFormat(msgspec.Struct):
 _Saved = TypeVar("_Saved", SavedService, SavedCheck, SavedReport)
 
 FileKey = tuple[type, str]
-"""The type of a file's record, and its ID."""
+"""Identifies a file by the class of its record and the ID of its service or check."""
 FileChanges = dict[FileKey, SavedService | SavedCheck | SavedReport | None]
 """The new content of files; None removes one."""
 
 
 class LocalFiles:
-    """The files below the data directory. Methods that use them block, and raise StorageError.
+    """The files of services and checks in the data directory. Methods that access them block, and raise StorageError.
 
-    ``save_…`` and ``remove_…`` are the steps of ``apply``, which also syncs their folders.
-    ``damaged``: the files that loading has skipped and that are not set aside yet, each with what is wrong.
+    The methods ``save_…`` and ``remove_…`` are the steps of ``apply``, which also fsyncs their folders. ``damaged`` has
+    the files that loading has skipped and that are not set aside yet, each with its error.
     """
 
     def __init__(self, data_dir: Path, files: Files | None = None) -> None:
@@ -74,7 +74,7 @@ class LocalFiles:
         self._reports = data_dir / "checks" / "state"
         self._owners = data_dir / "checks" / "owners"
         self._owner_of: dict[str, str] = {}
-        """Hashes of service IDs by those of check IDs, as in ``checks/owners/``."""
+        """Maps the hash of each check's ID to the hash of its service's ID, as recorded in ``checks/owners/``."""
         self._lost: dict[Path, frozenset[str]] = {}
         """By folder: the hashes of the IDs that had only a damaged file when it was loaded."""
         self._files = files or Files()
@@ -82,22 +82,25 @@ class LocalFiles:
         self._unsynced: set[Path] = set()
         """Folders with renames or removals that may not be on the disk yet."""
         self._sync_seconds = 0.0
-        """A moving average of the syncs of folders."""
+        """A moving average of how long the fsync of a folder takes."""
         self._has_consuls: dict[Path, bool] = {}
         """By folder: whether loading has found a file of Consul there."""
 
     def load(self) -> tuple[list[Service], list[SavedCheck]]:
-        """All stored services and checks."""
+        """Returns all stored services and checks."""
         services = [each.service for each in self._read_all(self._services, SavedService)]
         self._owner_of = {name.partition(".")[0]: name.partition(".")[2] for name in self._names(self._owners)}
         return services, self._read_all(self._checks, SavedCheck)
 
     def load_reports(self) -> dict[str, SavedReport]:
-        """All stored TTL updates by check ID, including those of removed checks."""
+        """Returns all stored TTL updates by check ID, including those of removed checks."""
         return {each.check_id: each for each in self._read_all(self._reports, SavedReport)}
 
     def apply(self, changes: FileChanges) -> None:
-        """Durable when it returns. In this order, neither a crash nor an error leaves a service without its checks."""
+        """Writes and removes the given files, and returns when the changes are durable.
+
+        The steps are ordered so that neither a crash nor an error leaves a service without its checks.
+        """
 
         def saved(kind: type[_Saved]) -> list[_Saved]:
             return [each for each in changes.values() if isinstance(each, kind)]
@@ -125,14 +128,18 @@ class LocalFiles:
         self._sync_folders()
 
     def keep_reserve(self) -> None:
-        """Creates what ``_mark_lost`` needs on a full disk: the folders, and a file to give up for a longer folder."""
+        """Prepares for a full disk, on which ``_mark_lost`` must still be able to create an empty file.
+
+        It creates the folders, and a reserve file that can be deleted when a folder needs space for another entry.
+        """
         if not self._has_reserve and RESERVE not in self._names(self._reports):
             replace_file(self._files, Guard(), self._reports / RESERVE, bytes(RESERVE_BYTES), sync_dir=False)
         self._has_reserve = True
 
     def save_report(self, report: SavedReport) -> None:
-        """Most updates repeat the previous one. Then only the digits of the time are overwritten, without fsync.
+        """Stores the latest update of a TTL check.
 
+        Most updates repeat the previous one. Then only the digits of the expiry time are overwritten, without fsync.
         After a power cut, the stored time may therefore be that of an earlier update.
         """
         data = msgspec.json.encode(msgspec.structs.replace(report, until=float(math.ceil(report.until))))
@@ -150,7 +157,7 @@ class LocalFiles:
         self._remove(self._reports, check_id)
 
     def load_secrets(self) -> dict[str, str]:
-        """The secrets of the tokens that registered services, by service ID."""
+        """Returns the ACL tokens that the stored services were registered with, by service ID."""
         return {each.service.id: each.secret for each in self._read_all(self._services, SavedService) if each.secret}
 
     def save_service(self, service: Service, secret: str = "", after: Callable[[], None] | None = None) -> None:
@@ -161,7 +168,8 @@ class LocalFiles:
             self._save_owner(check.definition)
             self._write(self._checks, check.id, msgspec.json.encode(check))
         except DiskFullError:
-            if check.kind == "maintenance":  # other checks are refused without space
+            # Only maintenance mode must last on a full disk. Registrations of other checks are refused.
+            if check.kind == "maintenance":
                 self._mark_lost(self._checks / _name(check.id))
             raise
 
@@ -181,7 +189,7 @@ class LocalFiles:
         return self._has_lost(self._reports, check_id)
 
     def damaged_checks(self) -> list[tuple[Path, str | None]]:
-        """The files of checks in ``damaged``, each with the hash of its service's ID; None if that is unknown."""
+        """Returns the damaged files of checks, each with the hash of its service's ID, or None if that is unknown."""
         return [(path, self._owner_of.get(path.stem)) for path in self.damaged if path.parent == self._checks]
 
     def update_owners(self, checks: Iterable[SavedCheck]) -> None:
@@ -195,7 +203,10 @@ class LocalFiles:
             self._remove_owner(stale)
 
     def set_aside(self) -> list[Path]:
-        """Moves the damaged files aside, and returns where they are. One of Consul stays, and gets an empty mark."""
+        """Renames the damaged files with the suffix ``.damaged``, and returns their new paths.
+
+        A file that Consul has written stays in place, and gets an empty file with that suffix beside it.
+        """
         moved = []
         for path in list(self.damaged):
             if path.suffix == OURS:
@@ -211,19 +222,26 @@ class LocalFiles:
         return bool(lost and not lost.isdisjoint(hashes_of(id_)))
 
     def _mark_lost(self, path: Path) -> None:
-        """An empty file needs no space, and counts as damaged: a restart then does not bring back a better status."""
+        """Creates an empty file in place of a record that does not fit on the full disk.
+
+        An empty file needs no space and counts as damaged, so a restart does not bring back a healthier status.
+        """
         try:
             self._create_empty(path)
             self._sync_folder(path.parent)
         except DiskFullError:
             self._has_reserve = False
             self._remove_file(self._reports / RESERVE)
-            self._sync_folder(self._reports)  # ext4 frees the blocks only then
+            self._sync_folder(self._reports)  # ext4 frees a removed file's blocks only after this fsync.
             self._create_empty(path)
             self._sync_folder(path.parent)
 
     def _save_owner(self, definition: CheckDefinition) -> None:
-        """It may reach the disk after the check's file: that is intact then, and ``update_owners`` reads it."""
+        """Records a check's service in the name of an empty file in ``checks/owners/``.
+
+        That file may reach the disk after the check's own file. If a crash comes in between, the check's file is
+        intact, and ``update_owners`` restores the record from it.
+        """
         check, owner = hashes_of(definition.check_id)[0], hashes_of(definition.service_id)[0]
         if self._owner_of.get(check) != owner:
             self._remove_owner(check)
@@ -256,7 +274,8 @@ class LocalFiles:
         for name in names:
             path = folder / name
             if not name.endswith(OURS) and (not _is_consuls(name) or is_replaced(name + OURS)):
-                continue  # a temporary file that a crash left, one that was set aside, or an outdated one
+                # Skip temporary files left by a crash, files that were set aside, and Consul's superseded files.
+                continue
             try:
                 saved = self._read(path, kind)
             except DecodeError as error:
@@ -271,7 +290,10 @@ class LocalFiles:
         return found
 
     def _read(self, path: Path, kind: type[_Saved]) -> _Saved:
-        """Raises DecodeError if the content is damaged; StorageError if it is newer, or cannot be read."""
+        """Reads and parses one stored file, in pyconsul's format or in Consul's.
+
+        Raises DecodeError if the content is damaged, and StorageError if the file has a newer format or cannot be read.
+        """
         with Guard().reading(path):
             handle = self._files.open_read(path)
             try:
@@ -295,7 +317,7 @@ class LocalFiles:
         self.damaged.pop(path, None)
 
     def _create_empty(self, path: Path) -> None:
-        """A file that exists stays as it is."""
+        """Creates an empty file and its folder. An existing file stays as it is."""
         with Guard().change("write", path):
             self._files.make_dir(path.parent)
             with suppress(FileExistsError):
@@ -330,8 +352,10 @@ class LocalFiles:
 
     @contextmanager
     def _meanwhile(self, work: Callable[[T], None], items: list[T]) -> Iterator[Callable[[], None]]:
-        """Works on the items before the block, or in other threads during it. The given function waits for them, as
-        does the block's end. The first error cancels what has not begun, and is raised when the rest has ended.
+        """Calls ``work`` for each item: before the ``with`` block, or in other threads while the block runs.
+
+        Threads are used for many items or a slow disk. The yielded function waits for all calls, as does the end of the
+        block. The first error cancels the calls that have not begun, and is raised when the others have ended.
         """
         jobs: deque[Future[None]] = deque()
         if len(items) >= MANY_CHECKS or self._sync_seconds >= SLOW_SYNC_SECONDS:
@@ -367,13 +391,13 @@ def _name(id_: str) -> str:
 
 
 def hashes_of(id_: str) -> tuple[str, str]:
-    """The file names that Consul uses for an ID: the current one, and that of Consul 1.10 and older."""
+    """Returns the file names that Consul uses for an ID: its SHA-256 hash, and the MD5 hash of 1.10 and older."""
     data = id_.encode("utf-8", "surrogatepass")
     return hashlib.sha256(data).hexdigest(), hashlib.md5(data, usedforsecurity=False).hexdigest()
 
 
 def _decode_consuls(data: bytes, kind: type[_Saved]) -> _Saved:
-    from pyconsul.local.consul_files import read  # slow to import, with its dependencies
+    from pyconsul.local.consul_files import read  # This module and its dependencies are slow to import.
 
     found: _Saved = read(data, kind)
     return found

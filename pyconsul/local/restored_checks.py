@@ -66,13 +66,14 @@ class RestoredChecks:
         """
 
     async def load(self, last_run: LastRun | None, had_left: bool) -> None:
-        """Loads what was registered before a restart. Call ``configure`` next. Raises StorageError."""
+        """Determines how long the agent was down, and loads its stored services and checks. Raises StorageError."""
         if self._files is None:
             return
         if had_left:
             self._downtime = Downtime.LEAVE_OR_REBOOT
         elif last_run is not None:
-            self._downtime = Downtime.LONG  # if the record is damaged, probably by a power cut
+            # This value stays if the last run's record is damaged, which probably means a power cut.
+            self._downtime = Downtime.LONG
             with errors_logged(self._logger, "failed to read how the last run has ended"):
                 self._downtime = await run_in_file_queue(last_run.downtime)
         services, self._pending_checks = await run_in_file_queue(self._files.load)
@@ -86,7 +87,7 @@ class RestoredChecks:
         async for service in in_steps(services):
             self._state.add_service(msgspec.structs.replace(service, node=self._state.node), (), now)
         await self.restore_pending(now)
-        self._state.forget_changes()  # the first full sync finds what the catalog lacks
+        self._state.forget_changes()  # The first full sync will find out what the catalog lacks.
 
     async def restore_pending(self, now: float) -> None:
         """Restores the persisted checks whose service exists. The others stay pending."""
@@ -99,6 +100,7 @@ class RestoredChecks:
                 self._restore_check(saved, now)
 
     def _restore_check(self, saved: SavedCheck, now: float) -> None:
+        """Adds a stored check to the state, with its stored status if that still holds, and otherwise as critical."""
         try:
             must_be_runnable(saved.definition, self._scripts_enabled)
         except CallerError as error:
@@ -143,7 +145,11 @@ class RestoredChecks:
         return added
 
     def drop_stale(self) -> set[str]:
-        """Forgets what was loaded and has found no check or service. Returns the IDs of these checks."""
+        """Forgets the loaded TTL updates, and the stored checks whose service is gone.
+
+        Checks of a service whose file was damaged are kept, as critical. Returns the IDs of the checks that no longer
+        exist, so that their files can be removed.
+        """
         stale = {*self._reports, *(saved.id for saved in self._pending_checks)}
         self._reports = {}
         self._pending_checks = [

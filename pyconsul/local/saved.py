@@ -11,8 +11,10 @@ FORMAT = 1
 
 
 class SavedService(msgspec.Struct):
-    """A stored service. ``format`` is increased when the meaning of the other fields changes. ``secret``: of the token
-    that registered it."""
+    """A stored service, with the ACL token that registered it (``secret``).
+
+    ``format`` is increased when the meaning of the other fields changes.
+    """
 
     service: Service
     format: int = FORMAT

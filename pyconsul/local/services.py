@@ -1,7 +1,8 @@
 """Manages the agent's services, checks and node record: in memory, on disk, and in the catalog.
 
-A change is applied in memory. Then the disk and the catalog get it independently, and the request waits for both. Only
-what is new goes to the disk first, which may refuse it. Both retry. The agent's version always wins over the catalog's.
+A change is applied in memory first. Then it is written to the disk and to the catalog independently, and the request
+waits for both. Only a new service or check goes to the disk first, because a failed write rolls it back. Failed writes
+to the disk and to the catalog are retried. The agent's version always wins over the catalog's.
 """
 
 from __future__ import annotations
@@ -43,17 +44,21 @@ from pyconsul.system.time_slices import in_steps
 REAP_SECONDS = 30.0
 REPAIR_SECONDS = 30.0
 FLUSH_SECONDS = 2.0
-"""How long a stop waits for results that are not on the disk yet."""
+"""How long a stopping agent waits for changes and check results that are not on the disk yet."""
 EARLY_RESULTS_SECONDS = 0.25
-"""How long the first sync waits for early results, so that a healthy service is not critical in the catalog first.
-Meanwhile, the catalog may show the statuses from before a power cut.
+"""How long the first sync waits for the checks that run at the agent's start, so that a healthy service does not first
+appear as critical. Meanwhile, the catalog may show the statuses from before a power cut.
 """
 
 
 class LocalServices:
-    """``node()`` returns the desired node record. ``files``, ``last_run`` None: nothing is persisted (``-dev``).
+    """The entry point for all changes to an agent's own services and checks, which it stores, runs and syncs.
 
-    ``consensus_about(node)``: where to read another node's data; default: ``consensus()``.
+    Call ``load``, ``configure`` and ``start`` in this order, and ``configure`` again at each reload.
+
+    ``node`` returns the node record that the catalog should have. If ``files`` and ``last_run`` are None, as with
+    ``-dev``, nothing is stored. ``consensus_about(node)`` returns where to read another node's services and checks, by
+    default ``consensus()``.
     """
 
     def __init__(
@@ -81,9 +86,11 @@ class LocalServices:
         """True from ``start`` until the wait for the first check results ends. Meanwhile a result triggers no sync."""
         self._configured_services: set[str] = set()
         self._configured_checks: set[str] = set()
-        """IDs from configuration files. They are not persisted, and are removed when the files no longer have them."""
+        """The IDs of the services and checks that come from configuration files. Their definitions are not stored in
+        the data directory, and they are removed when the configuration no longer has them.
+        """
         self._orphan_checks: list[CheckDefinition] = []
-        """Checks from configuration files whose service was lost with its file, until it is registered again."""
+        """Configured checks whose service had a damaged file. They are added when the service is registered again."""
         self.writer = FileWriter(files, clock, logger)
         self.tls = CheckTls()
         probes = {**probes_with(self.tls), "alias": Probe(self.run_alias)}
@@ -113,10 +120,10 @@ class LocalServices:
     ) -> None:
         """Replaces the services and checks that come from configuration files.
 
-        ``secrets``: of the tokens that the files give for services, by ID.
+        ``secrets`` has the ACL tokens that the files give for services, by service ID. Checks that still exist keep
+        their status and output. What was registered over HTTP stays, unless a file uses the same ID.
 
-        Checks that still exist keep their status and output. What was registered over HTTP stays, unless a file uses
-        the same ID. Raises CallerError, with nothing changed, for a check of an unknown service; StorageError.
+        Raises CallerError, with nothing changed, for a check of an unknown service, and StorageError if the disk fails.
         """
         async with self.sync.editing:
             service_ids = {service.id for service, _ in services}
@@ -146,11 +153,12 @@ class LocalServices:
                 self.state.add_check(check, now)
             async for check_id in in_steps(new):
                 made = self.state.checks[check_id]
-                if check_id in before:  # its service has another ID now
+                if check_id in before:  # The check has moved to a service with another ID, and keeps its status.
                     self.state.restore_status(made, before[check_id].status, before[check_id].output)
                 self._restored.restore_report(made)
             added_or_removed = service_ids ^ self._configured_services
-            gone_checks |= check_ids - self._configured_checks  # their files, if they were registered over HTTP
+            # A newly configured check may have been registered over HTTP before. Its stored file must be removed.
+            gone_checks |= check_ids - self._configured_checks
             self._configured_services, self._configured_checks = service_ids, check_ids
             await self._update_runners(check_ids)
             await self._replace_damaged(now)
@@ -162,7 +170,7 @@ class LocalServices:
         await written(write)
 
     async def _replace_damaged(self, now: float) -> None:
-        """Adds stand-ins for the checks that ``load`` has skipped, and removes those whose checks are back."""
+        """Adds critical stand-ins for checks with damaged files, and removes the stand-ins of checks that are back."""
         if self._files is None:
             return
         changed = await self._restored.add_stand_ins(now)
@@ -172,7 +180,7 @@ class LocalServices:
         await self._save((), changed)
 
     def _remove_stand_ins(self, check_id: str, service_id: str) -> list[str]:
-        """Returns the IDs of those that stood in for this check."""
+        """Removes the critical placeholders that were added when this check's file was damaged. Returns their IDs."""
         return [each for each in stand_ins_for(check_id, service_id) if self.state.remove_check(each)]
 
     def start(self) -> None:
@@ -196,18 +204,19 @@ class LocalServices:
         except TimeoutError:
             self._logger.warning("Stopping before the last changes of services and checks are on the disk")
 
-    # Changes: each returns when the catalog has it, or when the sync had to be deferred
+    # Changes. Each method returns when the catalog has the change, or when the sync had to be deferred.
 
     async def register_service(
         self, service: Service, checks: Sequence[CheckDefinition], replace_checks: bool = False, secret: str = ""
     ) -> list[str]:
-        """Adds or replaces a service with its checks. Returns warnings about their IDs, which it has logged.
+        """Adds or replaces a service with its checks. Logs and returns warnings about duplicate check IDs.
 
-        ``secret``: of the token that registers it. Raises StorageError; a new service is then rolled back.
+        ``secret`` is the ACL token that registers the service. Raises StorageError if the service cannot be stored; a
+        new service is then rolled back.
         """
         try:
             return await self._register_service(service, checks, replace_checks, secret)
-        finally:  # also if the caller has hung up
+        finally:  # A new service must be released for syncing even if the calling request was cancelled.
             if service.id in self.state.withheld and self.state.services[service.id] is service:
                 self.state.withheld.remove(service.id)
                 self._wake.set()
@@ -233,11 +242,13 @@ class LocalServices:
         return warnings
 
     async def _finish_new_service(self, service: Service, write: Write | None) -> None:
+        """Syncs a new service once it is on the disk. Rolls it back and raises StorageError if the write fails."""
         try:
             await written(write)
         except StorageError:
             async with self.sync.editing:
-                if self.state.services.get(service.id) is not service:  # a later change decides
+                # If a later request has replaced or removed the service, there is nothing to roll back.
+                if self.state.services.get(service.id) is not service:
                     raise
                 undo = await self._save([service.id], self.state.remove_service(service.id) or ())
             await self._finish(undo)
@@ -253,7 +264,7 @@ class LocalServices:
     def _warn_of_shared_ids(self, checks: Iterable[CheckDefinition], replaceable: Container[str] = ()) -> list[str]:
         """Logs and returns a warning for each ID that these checks share, with each other or with an existing check.
 
-        ``replaceable``: the IDs of existing checks that are meant to be replaced.
+        ``replaceable`` has the IDs of existing checks that are meant to be replaced, and cause no warning.
         """
 
         def existing(check_id: str) -> list[CheckDefinition]:
@@ -266,7 +277,7 @@ class LocalServices:
         return warnings
 
     def _restore_lost_service(self, service: Service, now: float) -> list[str]:
-        """Gives a service that was lost with its file the checks that it had. Returns their IDs."""
+        """Gives a newly registered service its former checks if its stored file was damaged. Returns their IDs."""
         if self._files is None or not self._files.has_lost_service(service.id):
             return []
         configured = [each for each in self._orphan_checks if each.service_id == service.id]
@@ -276,7 +287,7 @@ class LocalServices:
         return [check.record.check_id for check in self.state.checks_of(service.id)]
 
     async def deregister_service(self, service_id: str) -> bool:
-        """Returns False if there is no such service."""
+        """Removes a service with its sidecar and their checks. Returns False if there is no such service."""
         if service_id not in self.state.services:
             return False
         await self._finish(await self._remove_service(service_id))
@@ -289,9 +300,10 @@ class LocalServices:
             return await self._save(services, gone)
 
     async def register_check(self, definition: CheckDefinition) -> list[str]:
-        """Adds or replaces a check. Returns warnings about its ID, which it has logged.
+        """Adds or replaces a check. Logs and returns warnings if its ID is a duplicate.
 
-        Raises CallerError (404) if its service does not exist, and StorageError; a new check is then rolled back.
+        Raises CallerError (404) if the check's service does not exist. Raises StorageError if the check cannot be
+        stored; a new check is then rolled back.
         """
         check_id = definition.check_id
         async with self.sync.editing:
@@ -315,7 +327,7 @@ class LocalServices:
         return warnings
 
     async def deregister_check(self, check_id: str) -> bool:
-        """Returns False if there is no such check."""
+        """Removes a check. Returns False if there is no such check."""
         if check_id not in self.state.checks:
             return False
         async with self.sync.editing:
@@ -325,8 +337,11 @@ class LocalServices:
         return True
 
     async def update_ttl(self, check_id: str, status: str, output: str) -> None:
-        """Raises CallerError if there is no such check (404), or if it is not a TTL check (500). Raises StorageError
-        after the update has taken effect. Its wait for the disk is limited, or the caller would miss the next one.
+        """Sets the status and output of a TTL check, and restarts its TTL.
+
+        The wait for the disk is limited, so that the caller is not late for its next update. Raises CallerError if
+        there is no such check (404), or if it is not a TTL check (500). Raises StorageError if the update has taken
+        effect but cannot be stored.
         """
         write = None
         async with self.sync.editing:
@@ -346,9 +361,9 @@ class LocalServices:
             await self.writer.wait_patiently(write, is_worse)
 
     async def set_maintenance(self, service_id: str, enable: bool, reason: str, secret: str = "") -> None:
-        """Switches maintenance of a service, or of the node (empty ID), on or off. It needs no space on the disk.
+        """Switches the maintenance mode of a service, or of the node (empty ID), on or off.
 
-        ``secret``: of the caller's token.
+        This also works on a full disk. ``secret`` is the caller's ACL token.
         """
         async with self.sync.editing:
             verb = "entered" if enable else "left"
@@ -361,7 +376,7 @@ class LocalServices:
             if secret:
                 self.state.set_operator_secret(check_id, secret)
             write = await self._save((), [check_id, *self._remove_stand_ins(check_id, service_id)])
-        with contextlib.suppress(DiskFullError):  # the writer reports and retries it
+        with contextlib.suppress(DiskFullError):  # The file writer logs a full disk, and retries the write.
             await self._finish(write)
 
     async def node_changed(self) -> None:
@@ -377,7 +392,8 @@ class LocalServices:
                 return
             old = check.record
             self.state.set_status(check, status, output, self._clock.monotonic())
-            if is_early:  # a service that is still starting must not be deregistered before its first regular run
+            # A failed run at the agent's start must not count towards deregistration: the service may be starting too.
+            if is_early:
                 check.critical_since = None
             if old.status != status:
                 if status == CRITICAL:
@@ -387,7 +403,7 @@ class LocalServices:
             await self.sync.sync_changes()
 
     async def catalog_about(self, node: str) -> Catalog:
-        """A catalog that has this node's services and checks, by a stale read. Raises PyconsulError."""
+        """Makes a stale read, and returns a catalog with the given node's services and checks. Raises PyconsulError."""
         consensus = self._consensus_about(node)
         await consensus.read(ReadMode.STALE)
         return consensus.store.catalog
@@ -406,25 +422,25 @@ class LocalServices:
         return alias_result(alias, found, catalog.checks_of_node(node))
 
     def is_configured(self, service_id: str) -> bool:
-        """Whether the service comes from a configuration file."""
+        """Returns whether the service comes from a configuration file."""
         return service_id in self._configured_services
 
     # Internals
 
     async def _finish(self, write: Write | None) -> None:
-        """Syncs a change, whatever the disk does, and then waits for its files. Raises StorageError."""
+        """Syncs pending changes to the catalog, and only then waits for the write to the disk. Raises StorageError."""
         await self.sync.sync_changes()
         await written(write)
 
     async def _update_runners(self, check_ids: Iterable[str]) -> None:
-        """Once the agent runs: starts, restarts or stops the runners of these checks to match their definitions."""
+        """Starts, restarts or stops running these checks to match their definitions. Does nothing before ``start``."""
         if self._task is not None:
             async for check_id in in_steps(sorted(check_ids)):
                 check = self.state.checks.get(check_id)
                 self._runner.follow(check_id, None if check is None else self.state.limited(check.definition))
 
     async def _begin_checks(self) -> None:
-        """Starts the checks that the agent has at its start, scripts last, and waits briefly for early results."""
+        """Starts all checks at the agent's start, scripts last, and waits briefly for those that run immediately."""
         checks = self.state.checks
         order = sorted(checks, key=lambda check_id: bool(checks[check_id].definition.script_args))
         try:
@@ -470,7 +486,10 @@ class LocalServices:
             await self.sync.sync_changes()
 
     async def _save(self, service_ids: Iterable[str], check_ids: Collection[str]) -> Write | None:
-        """Makes the runners and the files of these IDs match the state, without waiting for the disk."""
+        """Queues writes that make the files of these services and checks match the state, and updates running checks.
+
+        Returns the queued write, if any, without waiting for the disk.
+        """
         state, changes = self.state, FileChanges()
         for id_ in sorted(service_ids):
             service = None if id_ in self._configured_services else state.services.get(id_)
@@ -495,8 +514,10 @@ class LocalServices:
             await self.repair_files()
 
     async def repair_files(self) -> None:
-        """Retries failed writes. Damaged files are moved last: until their stand-ins are saved, they are the only
-        record of the loss.
+        """Retries failed writes to the disk, and if they succeed, moves damaged files aside.
+
+        Damaged files are moved last: until the checks that stand in for them are stored, they are the only record of
+        the loss.
         """
         if self._files is None or not await self.writer.retry():
             return
@@ -507,7 +528,10 @@ class LocalServices:
 
 
 def reject_orphan_checks(checks: Iterable[CheckDefinition], services: Container[str], files: LocalFiles | None) -> None:
-    """Raises CallerError for a check whose service is not in ``services``, unless ``files`` have lost it."""
+    """Verifies that the service of each check is in ``services``, and raises CallerError otherwise.
+
+    A service that is missing because its stored file was damaged is accepted.
+    """
     for check in checks:
         is_orphan = check.service_id and check.service_id not in services
         if is_orphan and not (files is not None and files.has_lost_service(check.service_id)):

@@ -16,9 +16,10 @@ AnyCheck = Check | CheckDefinition
 def shared_id_warnings(
     checks: Iterable[AnyCheck], existing: Callable[[str], Iterable[AnyCheck | None]] = lambda check_id: ()
 ) -> list[str]:
-    """One warning for each ID that ``checks`` give to different checks, or take from another service or the node.
+    """Returns a warning for each check ID that is used twice, ignoring case as the catalog does.
 
-    ``existing(check_id)``: the checks that the node already has with this ID. The catalog ignores the case of IDs.
+    An ID is used twice if different ``checks`` have it, or if one of them takes it from an existing check of another
+    service or of the node. ``existing(check_id)`` returns the checks that the node already has with this ID.
     """
     by_id: dict[str, list[AnyCheck]] = {}
     for check in checks:
@@ -28,7 +29,7 @@ def shared_id_warnings(
     warnings = []
     for given in by_id.values():
         check_id, owners = given[0].check_id, [check.service_id for check in given]
-        same = {owner.lower() for owner in owners}  # the catalog ignores the case of service IDs, too
+        same = {owner.lower() for owner in owners}  # The catalog ignores the case of service IDs, too.
         owners[:0] = [old.service_id for old in existing(check_id) if old and old.service_id.lower() not in same]
         if len(owners) > 1:
             warnings.append(_warning(check_id, owners))
@@ -38,7 +39,7 @@ def shared_id_warnings(
 def checks_in_files(
     services: Iterable[tuple[Service, Sequence[CheckDefinition]]], checks: Iterable[CheckDefinition]
 ) -> list[CheckDefinition]:
-    """All checks of a configuration. Of a service that is defined twice, only the later, overriding one counts."""
+    """Returns all checks of a configuration. If a service is defined twice, only its later definition counts."""
     latest = {service.id: own for service, own in services}
     return [*(check for own in latest.values() for check in own), *checks]
 

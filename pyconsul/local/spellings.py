@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class Spellings:
-    """A set of IDs, indexed by their lower case."""
+    """A set of IDs that can look up all of its members that equal a given ID apart from case."""
 
     def __init__(self) -> None:
         self._ids: dict[str, tuple[str, ...]] = {}

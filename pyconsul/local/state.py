@@ -30,7 +30,7 @@ from pyconsul.state.watch import Handle, Wake, Watches
 from pyconsul.system.clock import Random
 
 SIDECAR_SUFFIX = "-sidecar-proxy"
-"""Makes the ID and the default name of a sidecar from those of its service."""
+"""Appended to a service's ID and name to form the ID and the default name of its sidecar."""
 
 UNKNOWN_SERVICE = 'Unknown service ID "{}". Ensure that the service ID is passed, not the service name.'
 UNKNOWN_CHECK = 'Unknown check ID "{}". Ensure that the check ID is passed, not the check name.'
@@ -51,29 +51,27 @@ class LocalState:
         self.node = node
         self.services: dict[str, Service] = {}
         self.checks: dict[str, LocalCheck] = {}
-        """To be changed by ``add_check`` and ``remove_check`` only."""
+        """The checks by ID. Only ``add_check`` and ``remove_check`` may change this dict."""
         self.service_spellings, self.check_spellings = Spellings(), Spellings()
         self._by_service: defaultdict[str, dict[str, LocalCheck]] = defaultdict(dict)
         self._aliases = AliasTracker()
         self._timers = TimerHeap()
         self.secrets: dict[str, str] = {}
-        """Secrets of the tokens that registered services, by service ID. Anti-entropy syncs each service with its
-        token.
-        """
+        """The ACL tokens that registered services, by service ID. Anti-entropy syncs each service with its token."""
         self.operator_secrets: dict[str, str] = {}
-        """Secrets of the tokens that began or ended the maintenance of services, by check ID. They are not stored."""
+        """The ACL tokens that began or ended the maintenance of services, by check ID. They are not stored on disk."""
         self.discards_output = False
-        """``discard_check_output``: from now on, checks have no output."""
+        """The setting ``discard_check_output``. While it is on, new results of checks lose their output."""
         self.dirty_node = False
         self.dirty_services: set[str] = set()
         self.dirty_checks: set[str] = set()
         self.removed_services: set[str] = set()
         self.removed_checks: set[str] = set()
         self.withheld: set[str] = set()
-        """New services that are not synced yet, because the disk may still refuse them."""
+        """The IDs of new services that must not be synced yet, because a failed write to the disk would undo them."""
         self.listed_names: dict[str, str] = {}
         self.listed_checks: dict[str, Check] = {}
-        """The names of services, and the checks, as the catalog was last known to have them; by ID in lower case."""
+        """The service names and the checks that the catalog was last known to have, by their IDs in lower case."""
         self._random = random
         self._check_update_interval_seconds = check_update_interval_seconds
         self._output_bytes_max = output_bytes_max
@@ -131,27 +129,29 @@ class LocalState:
         return gone
 
     def with_sidecar(self, service_id: str) -> list[str]:
-        """The IDs of a service and of the sidecar that was registered with it."""
+        """Returns the ID of a service, and the ID of its sidecar if one was registered with it."""
         sidecar = self.services.get(service_id + SIDECAR_SUFFIX)
         return [service_id, sidecar.id] if sidecar is not None and sidecar.is_sidecar else [service_id]
 
     def ports(self) -> dict[str, int]:
-        """The ports of services, by their IDs."""
+        """Returns the port of each service, by service ID."""
         return {service.id: service.port for service in self.services.values()}
 
     def checks_of(self, service_id: str) -> list[LocalCheck]:
-        """The checks of a service; of the node itself for an empty ID."""
+        """Returns the checks of a service, or the node's own checks if the ID is empty."""
         return list(self._by_service[service_id].values()) if service_id in self._by_service else []
 
     def tags_by_service(self) -> dict[str, list[str]]:
-        """IDs of this agent's services with their tags, for event filters."""
+        """Returns the tags of each service by service ID, for matching the filters of user events."""
         return {service.id: service.tags or [] for service in self.services.values()}
 
     # Checks
 
     def add_check(self, definition: CheckDefinition, now: float, kind: str = "") -> LocalCheck:
-        """Adds or redefines a check. It keeps its status and output, but the time until it is overdue starts
-        anew. Raises CallerError (404) for an unknown service.
+        """Adds or redefines a check. Raises CallerError (404) if its service is unknown.
+
+        An existing check keeps its status and output, but its TTL and the time until a critical service is deregistered
+        start again.
         """
         service = None
         if definition.service_id:
@@ -217,15 +217,16 @@ class LocalState:
         return True
 
     def limited(self, definition: CheckDefinition) -> CheckDefinition:
-        """The definition with the output limit that applies: the agent's, or its own if that is less."""
+        """Returns the definition with the output limit that applies: the agent's, or the check's own if smaller."""
         limit = min(definition.output_max_bytes or self._output_bytes_max, self._output_bytes_max)
         if limit == definition.output_limit:
             return definition
         return msgspec.structs.replace(definition, output_max_bytes=limit)
 
     def update_ttl(self, check_id: str, status: str, output: str, now: float) -> LocalCheck:
-        """Sets the status of a TTL check. Raises CallerError if there is no such check (404), or if it is not a TTL
-        check (500).
+        """Sets the status of a TTL check, and restarts its TTL.
+
+        Raises CallerError if there is no such check (404), or if it is not a TTL check (500).
         """
         check = self.checks.get(check_id)
         if check is None:
@@ -238,10 +239,10 @@ class LocalState:
         return check
 
     def set_status(self, check: LocalCheck, status: str, output: str, now: float) -> None:
-        """Records a result. A new status is synced at once, and so is the first output of a check that fails from the
-        start. A change of the output alone is deferred.
+        """Records a check's result, and decides when the catalog gets it.
 
-        The delay is half to one and a half times ``check_update_interval``.
+        A new status is synced at once, and so is the first output of a check that fails from the start. A change of the
+        output alone is deferred by half to one and a half times ``check_update_interval``.
         """
         if status != CRITICAL:
             check.critical_since = None
@@ -251,7 +252,7 @@ class LocalState:
         if (old.status, old.output) == (status, output):
             return
         check.record = msgspec.structs.replace(old, status=status, output=output)
-        if (old.status, status) != (PASSING, PASSING):  # aliases show the output of failing checks only
+        if (old.status, status) != (PASSING, PASSING):  # Alias checks show the output of failing checks only.
             self._aliases.changed(old.service_id)
         first_reason = status != PASSING and not old.output and check.output_due is None
         if old.status != status or first_reason or not self._check_update_interval_seconds:
@@ -262,8 +263,9 @@ class LocalState:
             self._timers.set(old.check_id, check.output_due)
 
     def restore_status(self, check: LocalCheck, status: str, output: str) -> None:
-        """Restores a status from before a restart or reload. It is no result, so it does not start
-        ``critical_since``.
+        """Gives a check the status and output that it had before a restart or reload.
+
+        Unlike a real result, this does not start the time after which a critical service is deregistered.
         """
         output = "" if self.discards_output else output
         check.record = msgspec.structs.replace(check.record, status=status, output=output)
@@ -273,9 +275,10 @@ class LocalState:
             self._aliases.add(check.record.check_id, check.definition.alias_service)
 
     def follow_aliases(self, now: float) -> Iterator[None]:
-        """Updates the alias checks of local services, one per step.
+        """Updates the outdated alias checks of local services, and yields after each one.
 
-        Aliases may form chains and cycles; no chain is longer than the number of aliases.
+        Aliases may form chains and cycles. No chain is longer than the number of aliases, so that number limits the
+        rounds.
         """
         for _ in range(len(self._aliases)):
             outdated = self._aliases.outdated()
@@ -310,7 +313,11 @@ class LocalState:
         return True
 
     def set_operator_secret(self, check_id: str, secret: str) -> None:
-        """After ``set_maintenance``. If the servers have refused that maintenance before, another token may succeed."""
+        """Remembers the ACL token that has requested a change of maintenance mode. Call it after ``set_maintenance``.
+
+        A different token marks the maintenance check for another sync, since it may succeed where the last one was
+        refused.
+        """
         if check_id in self.checks and secret != self.operator_secrets.get(check_id):
             self.dirty_checks.add(check_id)
         if check_id in self.checks or check_id in self.removed_checks:
@@ -319,18 +326,19 @@ class LocalState:
     # Timers
 
     def next_deadline(self) -> float | None:
-        """When to call ``expire`` next; it may find that nothing is due yet."""
+        """Returns when to call ``expire`` next, or None without timers. That call may find that nothing is due yet."""
         return self._timers.next()
 
     def expire(self, now: float) -> list[LocalCheck]:
-        """Makes expired TTL checks critical and returns them. Deferred outputs become due."""
+        """Makes expired TTL checks critical and returns them. Also marks deferred outputs that are due for syncing."""
         expired = []
         for check_id in self._timers.due(now):
             check = self.checks[check_id]
             if check.deadline is not None and check.deadline <= now:
                 check.deadline = None
                 output = check.record.output
-                if not output.startswith(TTL_EXPIRED):  # otherwise there was no update since it last expired
+                # If the output has this prefix already, the check was not updated since it last expired.
+                if not output.startswith(TTL_EXPIRED):
                     output = f"{TTL_EXPIRED} (last output before timeout follows): {output}" if output else TTL_EXPIRED
                 self.set_status(check, CRITICAL, output, now)
                 expired.append(check)
@@ -343,7 +351,7 @@ class LocalState:
         return expired
 
     def overdue_services(self, now: float) -> list[str]:
-        """Services to deregister, because one of their checks was critical for too long."""
+        """Returns the IDs of the services to deregister because one of their checks was critical for too long."""
         found: dict[str, None] = {}
         for check in self.checks.values():
             after_ns = check.definition.deregister_after_ns
@@ -373,12 +381,12 @@ class LocalState:
             check.output_due = None
 
     def service_synced(self, sent: Service) -> None:
-        """The catalog has this version of the service."""
+        """Marks a service as synced, unless it has changed since this version was sent to the catalog."""
         if self.services.get(sent.id) == sent:
             self.dirty_services.discard(sent.id)
 
     def checks_synced(self, sent: Iterable[Check]) -> None:
-        """The catalog has these versions of the checks."""
+        """Marks checks as synced, except those that have changed since these versions were sent to the catalog."""
         for record in sent:
             check = self.checks.get(record.check_id)
             if check is not None and check.record == record:
@@ -387,7 +395,7 @@ class LocalState:
 
 
 def maintenance_id(service_id: str) -> str:
-    """The ID of the check that marks the maintenance of a service, or of the node (empty ID)."""
+    """Returns the ID of the check that marks the maintenance of a service, or of the node (empty ID)."""
     return SERVICE_MAINTENANCE + service_id if service_id else NODE_MAINTENANCE
 
 

@@ -1,6 +1,9 @@
-"""Orders the writes of one sync, so that no state of the catalog between them is worse than the first and the last.
+"""Orders the writes of one sync, because watchers see the catalog after each write.
 
-No IO. docs/design/agent-services.md, "The order of writes".
+No failing instance should pass for a moment, and no healthy service should be empty for a moment. For this, the removal
+of an instance waits for its successor: a healthy instance of the same service that the sync writes.
+
+This module does no IO. See "The order of writes" in docs/design/agent-services.md.
 """
 
 from __future__ import annotations
@@ -30,41 +33,49 @@ class NameChange(IntEnum):
 
 
 class Rank(NamedTuple):
-    """Healthy instances come first. Among equals, new ones are first, and those that leave a name are last."""
+    """The sort key that lets a sync write healthy service instances first.
+
+    Among equally healthy instances, new ones come first, and those whose service name changes come last.
+    """
 
     severity: int
-    """Of the instance's worst check. 0 is passing."""
+    """The severity of the instance's worst check. 0 is passing."""
     naming: NameChange
 
 
 class Place(NamedTuple):
-    """Where the writes of an instance go in the plan. ``Rank`` decides between equal places."""
+    """The main sort key for the writes of a service instance within a sync. ``Rank`` breaks ties."""
 
     turn: int
-    """0 without a rate limit."""
+    """The instance's position in the round robin under a rate limit. It is 0 without a rate limit."""
     waits: bool
-    """Its order among the registrations matters, so it follows the instances whose order does not."""
+    """Whether the instance's order among the registrations matters. If so, it follows those whose order does not."""
     yields_to_successors: bool
-    """It waits, and no removal waits for it."""
+    """Whether ``waits`` is set and no removal waits for this instance, so that successors of removed ones go first."""
 
 
 class Turns:
-    """What plans remember under a rate limit, from its first refusal."""
+    """What successive sync plans remember after a rate limit error, so that service instances are written in turn."""
 
     def __init__(self) -> None:
         self.written: dict[str, None] = {}
         """The IDs of the instances that were written, the latest last."""
         self.released: set[str] = set()
-        """The IDs of removed instances whose successor was written."""
+        """The IDs of removed instances whose replacement was written, so that their removal need not wait."""
 
 
 class SyncPlan:
-    """The commands for the changes that are marked when ``make`` runs. The state must not change during that call."""
+    """The ordered catalog writes for the changes that are pending when ``make`` runs.
+
+    The local state must not change during that call.
+    """
 
     def __init__(self, state: LocalState, node: Node, turns: Turns | None = None) -> None:
         self.commands: list[Register | Deregister] = []
         self.writes_min = 0
-        """After so many, a new plan may let later changes overtake. Planning stays linear, and nothing starves."""
+        """How many commands are sent before a new plan may replace this one and let later changes overtake. This
+        minimum keeps the cost of planning linear, and lets no write starve.
+        """
         self._state = state
         self._node = node
         self._turns = turns
@@ -73,23 +84,26 @@ class SyncPlan:
         self._removed: defaultdict[str, list[Deregister]] = defaultdict(list)
         """The checks to remove, by the ID of their service in the catalog, in lower case."""
         self._replaced: dict[str, list[str]] = {}
-        """The removed instances, by their successor."""
+        """The IDs of removed instances, by the ID of the healthy instance that replaces them."""
         self._written: set[Subject] = set()
         self._deleted: set[Subject] = set()
-        """What the catalog has accepted so far, with IDs in lower case."""
+        """The services and checks that this plan has successfully written and deleted, with IDs in lower case."""
 
     async def make(self) -> None:
+        """Fills ``commands`` with the writes for all pending changes, in the order in which they must be sent."""
         state, commands = self._state, self.commands
         await self._group_changes()
         of_node = sorted(self._changed.pop("", ()), key=severity, reverse=True)
-        if state.dirty_node:  # if the catalog refuses it, the services and checks there are another agent's
+        # The node goes first: if the catalog refuses it, the services and checks there belong to another agent.
+        if state.dirty_node:
             commands.append(Register(self._node))
         commands += [self._alone(check) for check in of_node if check.status != PASSING]
         changed = (state.dirty_services | self._changed.keys()) - state.withheld
         ranks = {each: self._rank(each) async for each in in_steps(sorted(changed))}
         ranked = [*sorted(ranks, key=ranks.__getitem__), *sorted(state.removed_services)]
         added = {state.services[each].service.lower() for each in state.dirty_services}
-        if self._turns is not None:  # registrations may take minutes, so removals wait only for a healthy one
+        # Under a rate limit, registrations may take minutes. So a removal waits only for one healthy instance.
+        if self._turns is not None:
             added = await self._without_healthy_instance(added, changed)
         waits = {each: self._waits_for(added, each) async for each in in_steps(ranked)}
         successors = await self._find_successors(ranks)
@@ -110,7 +124,7 @@ class SyncPlan:
         self.writes_min += max(WRITES_PER_PLAN_MIN, int(PLAN_SHARE_MIN * len(commands)))
 
     def is_outdated(self, command: Register | Deregister) -> bool:
-        """Whether a later registration or deregistration contradicts the command, so that a new plan is needed."""
+        """Returns whether a later registration or deregistration contradicts the command, so a new plan is needed."""
         state = self._state
         if isinstance(command, Deregister):
             return command.service_id in state.services if command.service_id else command.check_id in state.checks
@@ -118,7 +132,11 @@ class SyncPlan:
         return is_replaced or any(check.check_id not in state.checks for check in command.checks)
 
     def skip(self, command: Register | Deregister) -> bool:
-        """Marks a removal as done if its row was just written in other letter case, or has gone with its service."""
+        """Returns whether a command is a removal that must not or need not be sent, and if so, marks it as synced.
+
+        That is the case if this plan has written the same ID in different letter case, which shares the catalog's row,
+        or if a check was already removed with its service.
+        """
         if isinstance(command, Register):
             return False
         kind, id_ = subject_of(command)
@@ -130,7 +148,7 @@ class SyncPlan:
         return True
 
     def accepted(self, command: Register | Deregister) -> None:
-        """The catalog has applied the command."""
+        """Records that the catalog has applied the command."""
         state = self._state
         kind, id_ = subject_of(command)
         if isinstance(command, Deregister):
@@ -150,7 +168,11 @@ class SyncPlan:
             state.listed_checks[check.check_id.lower()] = check
 
     async def _group_changes(self) -> None:
-        """A row that another spelling of a removed ID still needs is written again, before the removal is due."""
+        """Groups the changed and the removed checks by their service.
+
+        IDs that differ only in case share a row in the catalog. If one is removed, the others are marked as changed, so
+        that the row is written again before the removal is due.
+        """
         state = self._state
         async for service_id in in_steps(sorted(state.removed_services)):
             state.dirty_services.update(state.service_spellings.of(service_id))
@@ -173,7 +195,7 @@ class SyncPlan:
         return Rank(worst, NameChange.NONE if name == state.services[service_id].service else NameChange.RENAMED)
 
     def _waits_for(self, added_names: set[str], service_id: str) -> bool:
-        """Whether the order between this instance and the registrations of those services matters."""
+        """Returns whether this instance's writes must be ordered relative to the registrations of ``added_names``."""
         state = self._state
         if (service := state.services.get(service_id)) is not None:
             return service_id in state.dirty_services or service.service.lower() in added_names
@@ -181,7 +203,7 @@ class SyncPlan:
         return name is None or name.lower() in added_names or bool(state.service_spellings.of(service_id))
 
     async def _without_healthy_instance(self, names: set[str], changed: Set[str]) -> set[str]:
-        """Those of these services that have no healthy instance besides the ``changed`` ones."""
+        """Returns those of the service names that have no healthy local instance apart from the ``changed`` ones."""
         state, left = self._state, set(names)
         async for each in in_steps(state.services.keys() - changed - state.withheld if left else ()):
             if (name := state.services[each].service.lower()) in left and not self._rank(each).severity:
@@ -189,9 +211,11 @@ class SyncPlan:
         return left
 
     async def _find_successors(self, ranks: dict[str, Rank]) -> dict[str, str]:
-        """By removed instance: a healthy one of its service that is written before it, and is all that it waits for.
+        """Maps removed instances to successors: healthy instances of the same service that are written first.
 
-        Each has its own, so the service never has fewer than before and after. If they run out, the rest get the first.
+        A removal waits only for its successor. Each removed instance gets its own, so that the service never has fewer
+        instances than both before and after the sync. If successors run out, the remaining removals share the first
+        one.
         """
         state, released = self._state, () if self._turns is None else self._turns.released
         leaving: defaultdict[str, list[str]] = defaultdict(list)
@@ -210,7 +234,11 @@ class SyncPlan:
         }
 
     def _order_of_turns(self, successors: dict[str, str], waits: dict[str, bool]) -> dict[str, int]:
-        """Removals come first, with the results that they wait for. Each happens once, so they cannot starve others."""
+        """Returns the positions of service instances under a rate limit, where the most recently written goes last.
+
+        Removals come first, with the check results that they wait for. Each removal happens once, so removals cannot
+        starve other writes.
+        """
         if self._turns is None:
             return {}
         state, released = self._state, self._turns.released
@@ -219,7 +247,10 @@ class SyncPlan:
         return {each: turn for turn, each in enumerate(self._turns.written, 1)} | dict.fromkeys(first, -1)
 
     def _former_owners_first(self, service_ids: list[str]) -> Iterator[str]:
-        """An instance would pass when its critical check moves to another one. So it is written or removed before."""
+        """Yields the service IDs in order, but an instance that loses a critical check before the one that gains it.
+
+        Otherwise the former instance would pass from the moment its check moves until it is written or removed.
+        """
         state, left = self._state, set(service_ids)
         stack = [(each, False) for each in reversed(service_ids)]
         while stack:
@@ -250,7 +281,10 @@ class SyncPlan:
         yield from self._removed.pop(service_id.lower(), ())
 
     def _failing(self, service_id: str) -> list[Check]:
-        """For each token, the worst failing check. The service is never written without: the catalog may lack it."""
+        """Returns a service's worst failing check for each ACL token that its checks use.
+
+        The service is never written without these checks, because the catalog may lack them.
+        """
         failing = [check for check in self._state.checks_of(service_id) if check.record.status != PASSING]
         failing.sort(key=lambda check: (severity(check.record), check.record.check_id in self._state.dirty_checks))
         return list({check.definition.secret: check.record for check in failing}.values())
@@ -264,7 +298,7 @@ class SyncPlan:
 
 
 def _parts(checks: list[Check]) -> Iterator[list[Check]]:
-    """The checks of each write. There is one even without checks."""
+    """Splits checks into batches that each fit one write. Yields one empty batch if there are no checks."""
     begin = size = 0
     for end, check in enumerate(checks):
         if end - begin == CHECKS_PER_WRITE or size >= OUTPUT_PER_WRITE:

@@ -1,18 +1,22 @@
-"""What keeps the catalog from having this agent's services and checks, for metrics, warnings and ``doctor``. No IO."""
+"""Tracks why this agent's services and checks do not reach the catalog, for metrics, warnings and ``doctor``."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
 LASTING_SECONDS = 60.0
-"""A failure that ends sooner, as in an election, is not worth an operator's attention."""
+"""How long a failure must last to be reported. A shorter one, as in an election, needs no operator's attention."""
 
 Subject = tuple[str, str]
-"""``node``, ``service`` or ``check``, and its ID."""
+"""What a write to the catalog changes: the kind (``node``, ``service`` or ``check``) and the ID."""
 
 
 class SyncStatus:
-    """``on_refused`` is called when the servers begin or cease to refuse something. Times are monotonic seconds."""
+    """The current failures, refusals and name conflict that keep an agent from syncing. It does no IO.
+
+    ``on_refused`` is called with True at the servers' first refusal, and with False when no refusal is left. Times are
+    monotonic seconds.
+    """
 
     def __init__(self) -> None:
         self.conflict = ""
@@ -20,7 +24,7 @@ class SyncStatus:
         self.on_refused: Callable[[bool], None] = lambda is_refused: None
         self.disk_problem: Callable[[], str] = str
         self.waiting_since: float | None = None
-        """When the write to the catalog began that is now waiting for its result."""
+        """When the catalog write in progress began, or None if there is none."""
         self.last_failure = ""
         """Why the last sync has ended early; empty if the servers have accepted something since."""
         self._refusals: dict[Subject, str] = {}
@@ -33,7 +37,7 @@ class SyncStatus:
         return bool(self.conflict or self._refusals or self._failure)
 
     def problem(self, now: float) -> str:
-        """The gravest problem that will not pass by itself; empty if there is none."""
+        """Returns the most serious sync problem that will not go away by itself, or "" if there is none."""
         if self.conflict:
             return self.conflict
         if self._failure and now - self._failing_since >= LASTING_SECONDS:
@@ -44,13 +48,13 @@ class SyncStatus:
         return next(iter(self._refusals.values()), "") + more or self.disk_problem()
 
     def failed(self, text: str, now: float) -> None:
-        """A sync has ended early, and is retried."""
+        """Records that a sync has failed with this error, and will be retried."""
         if not self._failure:
             self._failing_since = now
         self._failure = self.last_failure = text
 
     def refusal(self, subjects: Iterable[Subject]) -> str:
-        """The first refusal of one of these; empty if there is none."""
+        """Returns the error for the first of these services or checks that the servers refuse, or "" for none."""
         return next((self._refusals[each] for each in subjects if each in self._refusals), "")
 
     def refused(self, subject: Subject, text: str) -> None:
@@ -66,11 +70,14 @@ class SyncStatus:
             self.on_refused(False)
 
     def compared(self) -> None:
-        """A full sync has marked all differences. A refusal that is not repeated before ``completed`` is over."""
+        """Records that a full sync has compared the state with the catalog.
+
+        ``completed`` then forgets each earlier refusal that the servers have not repeated in the meantime.
+        """
         self._doubted = set(self._refusals)
 
     def completed(self, in_full: bool) -> None:
-        """Nothing is left to write. ``in_full``: after a comparison, so that earlier failures are made up for."""
+        """Records that a sync has nothing left to write. A full sync (``in_full``) also clears earlier failures."""
         doubted, self._doubted = self._doubted, set()
         for subject in doubted:
             self.accepted(subject)

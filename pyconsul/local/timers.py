@@ -6,15 +6,16 @@ from heapq import heappop, heappush
 
 
 class TimerHeap:
-    """Each ID has one timer, its earliest. If it turns out to fire too early, the caller sets the next one.
+    """A heap that keeps one timer for each ID: the earliest that was set.
 
-    So a deadline that is extended again and again, as by the updates of a TTL check, costs nothing until it fires.
+    If a timer turns out to fire too early, the caller sets the next one. So a deadline that is extended again and
+    again, as by the updates of a TTL check, costs nothing until its timer fires.
     """
 
     def __init__(self) -> None:
         self._at: dict[str, float] = {}
         self._queue: list[tuple[float, str]] = []
-        """Has stale entries where a timer was moved to an earlier time or removed."""
+        """The heap of times and IDs. It has stale entries for timers that were removed or moved to an earlier time."""
 
     def set(self, id_: str, time: float) -> None:
         known = self._at.get(id_)
@@ -26,7 +27,7 @@ class TimerHeap:
         self._at.pop(id_, None)
 
     def next(self) -> float | None:
-        """The earliest time; None: there is no timer."""
+        """Returns the time of the earliest timer, or None if there is no timer."""
         queue = self._queue
         while queue and self._at.get(queue[0][1]) != queue[0][0]:
             heappop(queue)
