@@ -66,7 +66,10 @@ _executed = msgspec.json.Decoder(_Executed).decode
 async def cached_lookup(
     cache: AgentCache, datacenter: str, token: str, wanted: ParsedName, request: DnsRequest
 ) -> LookupResult:
-    """``datacenter``, ``token``: the agent's own. Raises PyconsulError."""
+    """Looks up the node, service or prepared query of a DNS question through the agent's cache.
+
+    ``datacenter`` and ``token`` are the agent's own. Raises PyconsulError.
+    """
     settings = request.settings
     control = CacheControl(settings.cache_max_age, settings.max_stale)
     try:

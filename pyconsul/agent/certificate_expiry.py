@@ -17,7 +17,10 @@ SOON_DAYS = 30
 
 
 async def warn_of_expiry(files: Callable[[], Iterable[str]], clock: Clock, logger: logging.Logger) -> None:
-    """``files``: returns the files that may hold certificates; called each day. Runs until it is cancelled."""
+    """Logs a daily warning for each file with a certificate that expires soon. Runs until it is cancelled.
+
+    ``files`` is called each day, and returns the files that may hold certificates.
+    """
     while True:
         for file, days in await asyncio.to_thread(expiring_soon, files(), clock.wall()):
             text = "A certificate ends soon, replace it" if days >= 0 else "A certificate has ended, replace it"
@@ -26,7 +29,7 @@ async def warn_of_expiry(files: Callable[[], Iterable[str]], clock: Clock, logge
 
 
 def expiring_soon(files: Iterable[str], now_seconds: float) -> list[tuple[str, int]]:
-    """Files with a certificate that expires soon, and the days left; negative if it has expired."""
+    """Returns the files with a certificate that expires soon, each with the days left (negative once expired)."""
     wanted = sorted(set(files))
     if not wanted:
         return []
@@ -40,18 +43,21 @@ def expiring_soon(files: Iterable[str], now_seconds: float) -> list[tuple[str, i
 
 
 async def leaf_expiry(file: str) -> float | None:
-    """The Unix time at which the first certificate of a chain expires; None if there is none."""
+    """Returns the Unix time at which the first certificate in a file expires, or None if there is no certificate."""
     return next(iter(await asyncio.to_thread(_expiry_times, file)), None) if file else None
 
 
 def _expiry_times(file: str) -> list[float]:
-    """The expiry times of a file's certificates. Empty for a key, or for an unreadable file, which a reload reports."""
-    from cryptography import x509  # slow to import
+    """Returns the expiry times of a file's certificates.
+
+    The list is empty for a key file, and for an unreadable file, whose error a reload reports.
+    """
+    from cryptography import x509  # This package is slow to import.
 
     found = []
     with suppress(ConfigError):
         for block in read_blocks(file):
-            with suppress(ValueError):  # a damaged one among others, which TLS skips too
+            with suppress(ValueError):  # A damaged certificate among others is skipped, as in the TLS setup.
                 if block.is_certificate:
                     found.append(x509.load_pem_x509_certificate(block.text.encode()).not_valid_after_utc.timestamp())
     return found

@@ -55,7 +55,7 @@ ROOTS_RETRY = RetryPolicy(30.0)
 
 
 class ClientAgent(MemberAgent):
-    """A client agent."""
+    """An agent that runs its host's checks, stores no replicated data, and forwards requests to the servers."""
 
     _ROLE = "client"
     _SERVER_ADDED, _SERVER_REMOVED = "adding server", "removing server"
@@ -102,12 +102,15 @@ class ClientAgent(MemberAgent):
     async def _may_write(self, secret: str, service: str) -> bool:
         try:
             return (await resolve_token(self._remote_tokens, secret)).allows("service:write", service)
-        except PyconsulError:  # the write with this token reports it
+        except PyconsulError:  # The check's own write uses this token too, and reports the error.
             return False
 
     def _secret_for(self, command: Command[Any] | None) -> str:
-        """The token for an anti-entropy write: a service's is the one that registered it. Everything else uses the
-        agent token, unless a configuration file gives another one.
+        """Returns the ACL token with which the agent sends one of its own reads or writes to the servers.
+
+        A service is written with the token that registered it. Without one, it gets the token for configured services
+        if that applies, or else the default token. Everything else uses the agent token, unless a configuration file
+        gives a check its own.
         """
         tokens = self.tokens.now
         if not isinstance(command, Register):
@@ -181,7 +184,8 @@ class ClientAgent(MemberAgent):
         }
 
     def update_coordinate(self, coordinate: Coordinate) -> None:
-        raise CallerError("this agent is not a server", 500)  # such requests are forwarded
+        # A client agent forwards coordinate updates to a server instead of calling this method.
+        raise CallerError("this agent is not a server", 500)
 
     async def _send_coordinate(self, coordinate: Coordinate) -> None:
         body = {
@@ -214,7 +218,11 @@ class ClientAgent(MemberAgent):
         self._tasks.supervise("CA roots", partial(self._trust_roots, self._certificate.pem), self._logger)
 
     async def _trust_roots(self, certificate: str) -> None:
-        """Lets checks trust the Connect CA. Tries until the certificate is renewed, as it is after each rotation."""
+        """Fetches the roots of the Connect CA, and makes health checks trust them.
+
+        It retries until it succeeds or the agent's ``certificate`` is renewed. Each root rotation causes a renewal,
+        which calls this method again.
+        """
         while certificate == self._certificate.pem:
             try:
                 response = await self.rpc.request(
@@ -232,7 +240,7 @@ class ClientAgent(MemberAgent):
         self.rpc.timeout_seconds = config.limits.rpc_client_timeout_seconds
         self._inherit_settings()
 
-    # The servers
+    # Tracking the servers in the LAN pool
 
     def _members_event(self, event: GossipEvent) -> None:
         joined_server = self._log_servers(event)
@@ -245,7 +253,7 @@ class ClientAgent(MemberAgent):
         for member in event.members:
             info = server_of(member) if member.status == FAILED else None
             if info is not None and info.rpc_address not in self.servers.addresses():
-                self.rpc.pool.drop(info.rpc_address)  # its pending calls fail over to another server
+                self.rpc.pool.drop(info.rpc_address)  # Pending calls to the failed server move to another one.
 
     def _update_servers(self) -> None:
         found = (server_of(member) for member in self.lan.members(SERVER_ROLE) if member.status == ALIVE)
@@ -254,7 +262,10 @@ class ClientAgent(MemberAgent):
             self._certificate.server_joined.set()
 
     def _inherit_settings(self) -> None:
-        """Failed servers count, too: during an outage, a large write must not be refused for its size."""
+        """Adopts the size limits that the servers advertise, and warns if only they have ``translate_wan_addrs``.
+
+        Failed servers count, too: during an outage, a large write must not be refused for its size.
+        """
         if not self._has_http:
             return
         servers = [member.tags for member in self.lan.members(SERVER_ROLE) if member.status in (ALIVE, FAILED)]

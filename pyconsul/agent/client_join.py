@@ -19,15 +19,23 @@ from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 OUTAGE_FIRST_SECONDS = 5.0
-"""The first pause of a client agent that has no live server: a restart or a migration is often over by then."""
+"""How long a client agent without a live server waits before its first attempt to join again. A restart or a migration
+of the servers is often over by then.
+"""
 OUTAGE_SECONDS_PER_MEMBER = 2.0
-"""The jitter of each pause. On average half of it applies, so a pool of any size makes one attempt per second."""
+"""The most random delay that each member of the pool adds between two attempts. On average half of it applies, so a
+pool of any size makes one attempt per second.
+"""
 
 
 class ClientJoin:
-    """A client agent's ``retry_join``: at its start, and then whenever it has no live server.
+    """A client agent's use of ``retry_join``: at its start, and then whenever it has no live server.
 
-    All agents lose their servers together, and gossip tells all when one has found a server. So they take turns.
+    Each source of addresses begins with the first join (``RetryJoin``). Then it is idle while the agent has a server,
+    and searches while it has none.
+
+    All agents lose their servers together, and gossip tells all of them when one has found a server. So their attempts
+    are spread over a time that grows with the pool.
     """
 
     def __init__(
@@ -64,22 +72,23 @@ class ClientJoin:
                 search.cancel()
 
     async def _search(self, lookup: str | None) -> None:
-        """The attempts of one source during an outage."""
+        """Keeps trying to join through an auto-join entry, or the plain addresses (None), until it is cancelled."""
         backoff = RetryPolicy(OUTAGE_FIRST_SECONDS, self._interval_seconds)
         for attempt in itertools.count(1):
-            # Failed members count: cut off from this agent, they may still use the same cloud.
+            # Failed members count too: they may only be cut off from this agent, and still use the same cloud API.
             members = sum(member.status != LEFT for member in self._pool.members())
             jitter = RetryPolicy(members * OUTAGE_SECONDS_PER_MEMBER, jitter=1.0)
             await asyncio.sleep(backoff.delay(attempt) + jitter.delay())
             outcome = await self._attempt(lookup)
-            level = logging.WARNING if attempt.bit_count() == 1 else logging.DEBUG  # ever more rarely
+            # Only attempts 1, 2, 4, 8 and so on are warnings, so that a long outage does not fill the log.
+            level = logging.WARNING if attempt.bit_count() == 1 else logging.DEBUG
             self._logger.log(level, "No live server, tried retry_join again", extra=pairs(attempt=attempt, **outcome))
 
     async def _attempt(self, lookup: str | None) -> dict[str, object]:
-        """Returns the fields for the log."""
+        """Makes one attempt to join, and returns its outcome as fields for a log line."""
         addresses = self._first_join.addresses
         if lookup:
-            # A process for each attempt: it is large, and the next turn may be hours away.
+            # Each attempt starts its own lookup process: the process is large, and the next attempt may be hours away.
             async with aclosing(lookups(lookup, LOOKUP_SECONDS)) as results:
                 found = await anext(results)
             if isinstance(found, RetryError) or not found:

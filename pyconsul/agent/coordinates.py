@@ -24,7 +24,7 @@ def node_coordinate(node: str, found: VivaldiCoordinate) -> Coordinate:
 
 
 def coordinates_of_servers(wan: GossipPool) -> dict[str, list[Coordinate]]:
-    """The coordinates of each datacenter's servers that have not left, sorted by node name."""
+    """Returns, by datacenter, the coordinates of the servers that have not left, sorted by node name."""
     known = wan.coordinates()
     found: dict[str, list[Coordinate]] = {}
     for member, server in _servers(wan):
@@ -36,7 +36,10 @@ def coordinates_of_servers(wan: GossipPool) -> dict[str, list[Coordinate]]:
 
 
 def nearest_datacenters(wan: GossipPool, own: str) -> list[str]:
-    """The datacenters with a server that has not left, by the median RTT to their servers. The local one is first."""
+    """Returns the datacenters sorted by the median RTT to their servers, with the local datacenter first.
+
+    Servers that have left do not count.
+    """
     here, known = wan.coordinate(), wan.coordinates()
     distances: dict[str, list[float]] = {own: [-1.0]}
     for member, server in _servers(wan):

@@ -25,7 +25,7 @@ _PROXY_MODES = ("", "direct", "transparent")
 
 
 def validate_definitions(config: RuntimeConfig) -> None:
-    """Raises ConfigError."""
+    """Validates the services and checks of a configuration, and raises ConfigError if any is invalid."""
     services = []
     for given in config.services:
         with _as_config_error(f'Failed to register service "{given.get("name") or ""}"'):
@@ -58,7 +58,10 @@ def _as_config_error(what: str) -> Iterator[None]:
 
 
 def _file_errors(fields: dict[str, Any], service: Service) -> Iterator[str]:
-    """``fields``: those of AGENT_SERVICE that the file gives."""
+    """Yields the errors in a configured service's metadata, weights, address, proxy modes and sidecar.
+
+    ``fields`` are the fields of ``AGENT_SERVICE`` that the configuration file sets.
+    """
     name, why = service.service, service_meta_error(service)
     if why:
         yield f"invalid meta for service {name}: {why}"

@@ -44,9 +44,9 @@ async def register_configured(local: LocalServices, config: RuntimeConfig) -> No
 
 
 def configured_services(config: RuntimeConfig, ports: Mapping[str, int]) -> list[tuple[Service, list[CheckDefinition]]]:
-    """The services with their checks. Raises ConfigError for the first error.
+    """Returns the services of a configuration, each with its checks. Raises ConfigError for the first error.
 
-    ``ports``: the ports of the agent's services, by ID.
+    ``ports`` has the ports of the agent's current services by ID, for assigning ports to sidecars.
     """
     found: list[tuple[Service, list[CheckDefinition]]] = []
     taken = dict(ports)
@@ -65,7 +65,7 @@ def configured_services(config: RuntimeConfig, ports: Mapping[str, int]) -> list
 
 
 def configured_secrets(config: RuntimeConfig) -> dict[str, str]:
-    """The tokens in service definitions, by service ID. A sidecar defaults to that of its service."""
+    """Returns the ACL tokens in service definitions, by service ID. A sidecar defaults to its service's token."""
     found = {}
     for given in map(_normalize_keys, config.services):
         id_ = str(given.get("id") or given.get("name"))
@@ -76,7 +76,7 @@ def configured_secrets(config: RuntimeConfig) -> dict[str, str]:
 
 
 def configured_checks(config: RuntimeConfig) -> list[CheckDefinition]:
-    """The checks that are defined outside of services. Raises ConfigError for the first error."""
+    """Returns the checks that are defined outside of services. Raises ConfigError for the first error."""
     found = []
     for given in config.checks:
         with _as_config_error(f"Failed to register check '{given.get('name') or ''}'"):
@@ -88,12 +88,12 @@ def configured_checks(config: RuntimeConfig) -> list[CheckDefinition]:
 
 
 def given_service(given: Mapping[str, object]) -> dict[str, Any]:
-    """The fields of AGENT_SERVICE that a definition has."""
+    """Parses a service definition from a configuration file, and returns the ``AGENT_SERVICE`` fields that it sets."""
     return read_service(_service_keys(given))
 
 
 def given_check(given: Mapping[str, object]) -> dict[str, Any]:
-    """The fields of AGENT_CHECK that a definition has."""
+    """Parses a check definition from a configuration file, and returns the ``AGENT_CHECK`` fields that it sets."""
     return read_check(_normalize_keys(given))
 
 
@@ -110,13 +110,13 @@ def _as_config_error(what: str) -> Iterator[None]:
 
 
 def _normalize_keys(given: Mapping[str, object]) -> dict[str, Any]:
-    """Removes underscores from keys, because the HTTP API knows all keys without them."""
+    """Returns the mapping with its keys in lower case and without underscores, a form that the HTTP API accepts."""
     return {name.replace("_", "").lower(): value for name, value in given.items()}
 
 
 def _service_keys(given: Mapping[str, object]) -> dict[str, Any]:
     fields = _normalize_keys(given)
-    if fields.get("kind") not in PROXIES:  # other kinds can be registered only over HTTP
+    if fields.get("kind") not in PROXIES:  # Services of other kinds can be registered only over HTTP.
         fields.pop("kind", None)
     if fields.get("weights") is not None:
         fields["weights"] = {"passing": 1, "warning": 1, **_normalize_keys(an_object(fields["weights"]))}
@@ -131,7 +131,8 @@ def _service_keys(given: Mapping[str, object]) -> dict[str, Any]:
         if isinstance(proxy.get("expose"), dict):
             proxy["expose"] = _normalize_keys(proxy["expose"])
         for part, name in ((proxy, "upstreams"), (proxy, "envoyextensions"), (proxy.get("expose"), "paths")):
-            if isinstance(part, dict) and isinstance(part.get(name), dict):  # a single HCL block is not a list
+            # HCL parses a single block as an object, not as a list of one.
+            if isinstance(part, dict) and isinstance(part.get(name), dict):
                 part[name] = [part[name]]
     return fields
 

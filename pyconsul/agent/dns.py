@@ -24,7 +24,7 @@ DNS_PORT = 53
 
 
 class AgentDns:
-    """The DNS interface of an agent, which answers questions from the directory."""
+    """The DNS interface of an agent, which looks up its answers in the backend ``directory``."""
 
     def __init__(self, directory: DnsBackend, api: Api, logger: logging.Logger) -> None:
         times = DnsMetrics(api.metrics, api.config.node_name, api.clock.monotonic)
@@ -53,17 +53,17 @@ class AgentDns:
             raise ConfigError(error_list(errors))
 
     def configure(self, config: RuntimeConfig) -> None:
-        """Raises ConfigError."""
+        """Applies the DNS settings of a configuration. Raises ConfigError if they are invalid."""
         self._server.configure(dns_settings(config))
 
 
 def _seconds(given: float) -> int:
-    """Clamps to the whole seconds that DNS can express."""
+    """Converts a duration to whole seconds within the 32-bit range that DNS can express."""
     return min(max(0, int(given)), 2**32 - 1)
 
 
 def dns_settings(config: RuntimeConfig) -> DnsSettings:
-    """Settings of the DNS interface. Raises ConfigError."""
+    """Returns the DNS server's settings for a configuration. Raises ConfigError for an invalid recursor."""
     dns = config.dns
     try:
         recursors = tuple(join_host_port(*with_default_port(each, DNS_PORT)) for each in dns.recursors)

@@ -1,4 +1,4 @@
-"""``pyconsul.Server``: a server agent inside another program, without signal handlers and without a log of its own.
+"""Provides ``pyconsul.Server``, a server agent inside another program, with no signal handlers or log of its own.
 
 Its log messages go to the loggers below ``agent``, which the program may configure like all others.
 """
@@ -31,7 +31,7 @@ from pyconsul.system.forks import Owner
 from pyconsul.system.work_thread import use_shared_threads
 
 log = logging.getLogger("agent")
-log.addHandler(logging.NullHandler())  # otherwise Python prints warnings on stderr
+log.addHandler(logging.NullHandler())  # Without a handler, Python would print warnings on stderr.
 
 
 class Server:
@@ -140,7 +140,7 @@ class Server:
             await agent.stop()
             raise
         self._stopped = futures.Future()
-        self._stopped.set_running_or_notify_cancel()  # so that a waiter who gives up cannot cancel it
+        self._stopped.set_running_or_notify_cancel()  # A running future cannot be cancelled by a waiter that gives up.
         self._running = asyncio.create_task(self._stop_when_ended(agent, self._stopped))
 
     async def stop(self) -> None:
@@ -157,12 +157,15 @@ class Server:
 
     @staticmethod
     async def _stop_when_ended(agent: ServerAgent, stopped: futures.Future[None]) -> Exception | None:
-        """Returns the exception of a shutdown that was not due to a failure."""
+        """Waits until the agent wants to end, stops it, and completes the future ``stopped``.
+
+        Returns the exception that stopping has raised, unless the agent had already failed for another reason.
+        """
         owner = Owner()
         try:
             try:
                 await agent.ended.wait()
-            finally:  # also when the program's event loop cancels its tasks
+            finally:  # The agent must also stop when the program's event loop cancels all its tasks.
                 if not owner.is_inherited:
                     await agent.stop()
         except Exception as error:
@@ -173,7 +176,7 @@ class Server:
         return None
 
     def _configuration(self) -> RuntimeConfig:
-        """Called again for a reload. Raises ConfigError."""
+        """Loads and validates the server's configuration, initially and at each reload. Raises ConfigError."""
         try:
             config = load(self._arguments)
         except ConfigError as error:
@@ -209,6 +212,6 @@ class Server:
     def __exit__(self, *_: object) -> None:
         thread, self._thread = self._thread, None
         if thread is not None and not self._owner.is_inherited:
-            with suppress(RuntimeError):  # it has stopped by itself, and its event loop is closed
+            with suppress(RuntimeError):  # The server may have stopped by itself, and closed its event loop.
                 self._stop_thread()
             thread.join()

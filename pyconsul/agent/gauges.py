@@ -33,17 +33,21 @@ from pyconsul.telemetry.names import Metric
 from pyconsul.version import CONSUL_API_VERSION
 
 if TYPE_CHECKING:
-    from pyconsul.server.consensus_server import ConsensusServer  # client agents have none
+    # This import is for types only, because client agents do not load the server's modules.
+    from pyconsul.server.consensus_server import ConsensusServer
 
 KIBIBYTE = 1024
 SATURATION_SECONDS_MIN = 1.0
-"""Over a shorter time, as at the start, any server looks saturated."""
+"""The shortest period over which saturation is measured. Over less, as at the start, any server looks saturated."""
 GC_PAUSES_MAX = 256
-"""The most pauses that are sampled in an interval."""
+"""The most garbage collection pauses that are sampled in one metrics interval."""
 
 
 class ProcessGauges:
-    """The gauges of the process, which ``started`` at that Unix time. As a context manager, it measures GC pauses."""
+    """The gauges of the agent's process, such as memory and CPU. As a context manager, it measures GC pauses.
+
+    ``started`` is the Unix time at which the process started.
+    """
 
     def __init__(self, metrics: Metrics, started: float) -> None:
         self._metrics = metrics
@@ -51,7 +55,7 @@ class ProcessGauges:
         self._paused_ns = 0
         self._began_ns = 0
         self._pauses_ns: deque[int] = deque(maxlen=GC_PAUSES_MAX)
-        """Collections run in any thread, and only the event loop may add to a sample."""
+        """GC pauses not yet reported. A collection can run in any thread, but only the event loop may add samples."""
 
     def __enter__(self) -> None:
         gc.callbacks.append(self._on_gc)
@@ -68,9 +72,10 @@ class ProcessGauges:
             self._pauses_ns.append(now_ns - self._began_ns)
 
     def set(self, stalls: StallCounter | None, has_crashed: bool = False) -> None:
-        """Values that the platform does not provide are left out.
+        """Sets the gauges of the process, leaving out those that the platform does not provide.
 
-        ``stalls``: how often the event loop was blocked. ``has_crashed``: whether the agent's last run has.
+        ``stalls`` counts how often the event loop was blocked. ``has_crashed`` says whether the agent's previous run
+        crashed.
         """
         metrics = self._metrics
         usage = resource.getrusage(resource.RUSAGE_SELF)
@@ -93,7 +98,7 @@ class ProcessGauges:
             virtual, resident = memory_bytes()
             files = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - a Path for each of thousands is slow
         except OSError:
-            return  # no /proc, or no descriptor is left
+            return  # The system has no /proc, or the process has no file descriptor left.
         metrics.set(names.ALLOC_BYTES, resident)
         metrics.set(names.PROCESS_RESIDENT, resident)
         metrics.set(names.PROCESS_VIRTUAL, virtual)
@@ -123,14 +128,14 @@ def _count(metrics: Metrics, datacenter: str, counts: Mapping[tuple[Metric, Metr
 
 
 class ServerGauges:
-    """Reads the gauges that only a server has. ``now`` gives monotonic seconds."""
+    """The gauges that only a server has. ``now`` returns monotonic seconds."""
 
     def __init__(self, metrics: Metrics, server: ConsensusServer, now: Callable[[], float]) -> None:
         self._metrics = metrics
         self._server = server
         self._now = now
         self._written: deque[tuple[int, float]] = deque([(0, now())])
-        """Samples of the last index with their times: later entries are younger."""
+        """Samples of the Raft log's last index with their times, from which the oldest entry's age is estimated."""
         self._times = self._read_times()
 
     def set(self) -> None:
@@ -164,13 +169,14 @@ class ServerGauges:
         self._set_capacity_gauges()
         self._set_verification_gauges()
         self._sample_saturation()
-        oldest_seconds = self._oldest_seconds(core.first_index, core.last_index)  # a follower keeps track, too
+        # Only the leader reports the age of the oldest log entry, but a follower must keep the samples for it, too.
+        oldest_seconds = self._oldest_seconds(core.first_index, core.last_index)
         if raft.is_leader:
             metrics.set(names.RAFT_OLDEST_LOG, oldest_seconds * 1000)
             self._set_leader_gauges()
 
     def _read_times(self) -> tuple[float, float, float]:
-        """The seconds that have passed, that the event loop has run, and that entries were being applied."""
+        """Returns three clocks in seconds: elapsed time, the event loop's CPU time, and time spent applying entries."""
         return self._now(), thread_time(), self._metrics.sample(names.RAFT_FSM_APPLY).totals[1] / 1000
 
     def _sample_saturation(self) -> None:
@@ -197,7 +203,10 @@ class ServerGauges:
                 metrics.set(names.TABLE_BYTES, part.size, TABLES[number])
 
     def _set_verification_gauges(self) -> None:
-        """Those of the result are missing until there is one: 0 would claim that all servers agree."""
+        """Sets the gauges of the verification that compares the servers' states.
+
+        The gauges of its result are left out until there is a result, because 0 would claim that all servers agree.
+        """
         metrics, verifier = self._metrics, self._server.verifier
         metrics.set(names.VERIFICATION_OUT_OF_SERVICE, int(verifier.repair.is_quarantined))
         metrics.set(names.VERIFICATION_REPAIRS, verifier.repair.count)

@@ -28,7 +28,7 @@ class AgentHttp:
         self._logger = logger
 
     async def start(self, config: RuntimeConfig) -> None:
-        """Raises ConfigError."""
+        """Mounts the web UI and opens the listeners. Raises ConfigError for an unusable address or certificate."""
         mount_ui(self.api, config, self._logger)
         await self._addresses.open(config)
 
@@ -37,11 +37,11 @@ class AgentHttp:
         self._addresses.configure(config)
 
     def use_certificate(self, pem: str, config: RuntimeConfig) -> None:
-        """Takes the certificate of ``auto_encrypt`` with its key, for HTTPS."""
+        """Serves HTTPS with the certificate and key from ``auto_encrypt``, unless ``tls.https`` has a certificate."""
         self._addresses.use_certificate(pem, config)
 
     def configure(self, config: RuntimeConfig) -> None:
-        """Applies all other settings."""
+        """Applies the HTTP settings of a configuration, apart from TLS, which ``configure_tls`` applies."""
         self.app.configure(config)
         self._server.configured()
 

@@ -28,7 +28,10 @@ PLAINTEXT_RESPONSE = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP reque
 
 
 def _id_of(kind: str, name: str, find: Callable[[str], int]) -> int:
-    """A user or group ID; -1, which changes nothing, if there is no name. Raises ConfigError."""
+    """Resolves a user or group name to its ID. Raises ConfigError if the name is unknown.
+
+    An empty name gives -1, for which ``chown`` changes nothing.
+    """
     if not name:
         return -1
     try:
@@ -39,7 +42,7 @@ def _id_of(kind: str, name: str, find: Callable[[str], int]) -> int:
 
 
 def socket_owner(settings: UnixSockets) -> tuple[int, int, int]:
-    """User, group and mode of sockets. Raises ConfigError."""
+    """Returns the user ID, group ID and mode for Unix sockets. Raises ConfigError if one is invalid."""
     user = _id_of("user", settings.user, lambda name: pwd.getpwnam(name).pw_uid)
     group = _id_of("group", settings.group, lambda name: grp.getgrnam(name).gr_gid)
     try:
@@ -71,7 +74,7 @@ class HttpListeners:
         """The certificate of ``auto_encrypt``; one in ``tls.https`` takes precedence."""
 
     async def open(self, config: RuntimeConfig) -> None:
-        """Raises ConfigError if an address is not available, or a certificate is unusable."""
+        """Listens on all HTTP and HTTPS addresses. Raises ConfigError for an unusable address or certificate."""
         for listen in config.addresses.http:
             await self._open(listen, "http", None, config)
         if config.addresses.https:
@@ -101,7 +104,7 @@ class HttpListeners:
             self._tls.handshakes.maximum = config.limits.http_max_conns_per_client
 
     def use_certificate(self, pem: str, config: RuntimeConfig) -> None:
-        """New connections get this certificate, unless ``tls.https`` has one."""
+        """Presents this certificate to new HTTPS connections, unless ``tls.https`` configures one."""
         self._own_pem = pem
         if pem and self._tls is not None and not config.tls.https.cert_file:
             use_pem(self._tls.context, pem)

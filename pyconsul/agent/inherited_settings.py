@@ -23,7 +23,10 @@ ONLY_SERVERS_TRANSLATE = (
 
 
 def setting_tags(config: RuntimeConfig) -> dict[str, str]:
-    """The gossip tags for these settings. An agent with the defaults has none."""
+    """Returns the gossip tags that advertise ``translate_wan_addrs`` and a server's increased size limits.
+
+    An agent with the default settings has none of these tags.
+    """
     tags = {TRANSLATES_TAG: "1"} if config.translate_wan_addrs else {}
     for name in SIZE_LIMITS if config.server else ():
         if (size := getattr(config.limits, name)) > getattr(default(Limits), name):
@@ -32,7 +35,7 @@ def setting_tags(config: RuntimeConfig) -> dict[str, str]:
 
 
 def with_limits_of_servers(config: RuntimeConfig, tags_of_servers: Sequence[Mapping[str, str]]) -> RuntimeConfig:
-    """Raises each size limit that a client agent's configuration does not set to the largest of the servers."""
+    """Returns a client agent's configuration, with each unset size limit raised to the largest that a server has."""
     sizes = {}
     for name in set(SIZE_LIMITS) - set(config.limits.explicit_sizes):
         advertised = [int(tags[name]) for tags in tags_of_servers if tags.get(name, "").isdecimal()]

@@ -1,4 +1,4 @@
-"""The listener on ``::1`` that goes with one on ``0.0.0.0``. The agent runs without it, too."""
+"""Reports a failure to open the extra listener on ``::1`` that accompanies ``0.0.0.0``. The agent runs without it."""
 
 from __future__ import annotations
 

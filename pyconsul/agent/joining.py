@@ -1,4 +1,8 @@
-"""Joins other agents: once for the command ``join``, repeatedly for ``-retry-join`` and after a restart."""
+"""Joins other agents: once for the command ``join``, and repeatedly for ``-retry-join`` and after a restart.
+
+An entry of ``retry_join`` is a plain address or a lookup: an auto-join entry such as ``provider=…`` or ``exec=…``. How
+client agents find servers again after an outage is in client_join.py.
+"""
 
 from __future__ import annotations
 
@@ -24,18 +28,18 @@ LOOKUP_SECONDS = 60.0
 BOOTSTRAP_LOOKUP_SECONDS = 10.0
 
 Source = Callable[[], Awaitable[Sequence[str]]]
-"""Gives the addresses for one attempt to join."""
+"""A function that returns the addresses for one attempt to join."""
 
 
 def join_error_text(errors: Sequence[str]) -> str:
-    """Consul's error text, including its final line breaks."""
+    """Formats the errors of a join as Consul does, including the final line breaks."""
     count = len(errors)
     head = f"{count} error{'' if count == 1 else 's'} occurred:"
     return head + "".join(f"\n\t* {error}" for error in errors) + "\n\n"
 
 
 def name_conflict_warnings(pool: GossipPool) -> list[str]:
-    """A warning if a node name conflict keeps this agent from being a member; empty if there is none."""
+    """Returns a warning for each other agent that has this agent's node name, and so keeps it from being a member."""
     name = pool.config.name
     return [
         f"The agent at {other} has the node name {name}, too. Start one of the two with another -node"
@@ -57,7 +61,10 @@ async def join_once(pool: GossipPool, address: str) -> list[str]:
 
 @asynccontextmanager
 async def discovery(entry: str, logger: logging.Logger, cluster: str, timeout_seconds: float) -> AsyncIterator[Source]:
-    """The source for ``provider=…`` or ``exec=…``. After an error, which is logged, it has no addresses."""
+    """Yields a function that looks up the addresses of a ``provider=…`` or ``exec=…`` entry.
+
+    If a lookup fails, the function logs the error and returns no addresses.
+    """
 
     async def discover() -> Sequence[str]:
         found = await anext(results)
@@ -73,7 +80,10 @@ async def discovery(entry: str, logger: logging.Logger, cluster: str, timeout_se
 
 
 async def discover_before_bootstrap(config: JoinConfig, logger: logging.Logger) -> list[str]:
-    """The addresses of all lookups in ``retry_join``. The agent's start waits for them, so they get less time."""
+    """Looks up each auto-join entry of ``retry_join`` once, and returns all addresses.
+
+    The agent's start waits for these lookups, so their timeout is shorter than usual.
+    """
 
     async def once(entry: str) -> Sequence[str]:
         async with discovery(entry, logger, "LAN", BOOTSTRAP_LOOKUP_SECONDS) as discover:
@@ -98,13 +108,15 @@ async def rejoin(pool: GossipPool) -> None:
 
 
 class RetryJoin:
-    """Retries joining until one address works. The agent's own does not count while others fail: all servers may have
-    the same list, and the network may not be up yet.
+    """An agent's attempts to join a gossip pool, which are repeated until one address works.
 
-    The plain addresses together and each lookup are sources with attempts of their own, so that a cloud that does not
-    reply delays no other.
+    The agent's own address does not count while others fail: all servers may have the same list, and the network may
+    not be up yet.
 
-    ``retry_max``: the number of retries that all sources get before ``on_exhausted`` is called; 0 for no limit.
+    Each auto-join entry is a source of addresses, and all plain addresses together are another. Sources are retried
+    independently, so that a cloud that does not reply delays no other source.
+
+    ``on_exhausted`` is called when every source has failed ``retry_max`` retries. 0 means no limit.
     """
 
     def __init__(
@@ -172,7 +184,7 @@ class RetryJoin:
             if self._is_over():
                 return
             if self._retry_max and self.knows_other_members():
-                self._retry_max = 0  # for good: they may be reaped later
+                self._retry_max = 0  # The limit is lifted permanently, because the known members may be reaped later.
             if self._retry_max and not joined and attempt > self._retry_max:
                 self._unexhausted.discard(lookup)
                 if self.is_exhausted:
@@ -180,8 +192,8 @@ class RetryJoin:
                     logger.error("Retry join failed", extra=pairs(error=error))
                     self._on_exhausted()
                     return
-            # A linear backoff: at first other hosts are often just starting too, and Consul's 30 s would be felt.
-            # Not for lookups, since clouds limit the rate of requests.
+            # Plain addresses get a linear backoff: other hosts are often just starting too, and Consul's 30 s would be
+            # a noticeable delay. Lookups always wait the full interval, since clouds limit the rate of requests.
             pause = self._interval_seconds if lookup else min(self._interval_seconds, float(attempt))
             error = join_error_text(errors).strip() if addresses else "No servers to join"
             fields = {"cluster": name, "retry_interval": f"{pause:g}s", "error": error}
@@ -192,11 +204,15 @@ class RetryJoin:
                 return
 
     def knows_other_members(self) -> bool:
-        """Whether it has joined in any way. The WAN pool does not tell: a datacenter's servers join it unasked."""
+        """Returns whether the agent has joined the LAN pool in any way, and so knows other members.
+
+        For the WAN pool it returns False: a datacenter's own servers join that pool automatically, so members prove
+        nothing.
+        """
         return self._name == "LAN" and self._pool.count() > 1
 
     def _is_over(self) -> bool:
-        """Whether another source has found the cluster, or has used up the last retry."""
+        """Returns whether retrying can stop, because the cluster was joined by other means or no retry is left."""
         return self.is_exhausted or (self._has_joined and self._pool.has_other_members())
 
 
@@ -218,7 +234,7 @@ def joins(
     logger: logging.Logger,
     on_exhausted: Callable[[], None],
 ) -> Iterator[NamedWork]:
-    """A server's join tasks: ``retry_join``, ``retry_join_wan``, and rejoining after a restart."""
+    """Yields a server's join tasks: ``retry_join``, ``retry_join_wan``, and rejoining after a restart."""
     if config.retry:
         interval, retry_max = config.retry_interval_seconds, config.retry_max
         yield "retry_join", RetryJoin(lan, config.retry, interval, retry_max, logger, on_exhausted).run

@@ -9,13 +9,15 @@ from collections.abc import Callable
 from pyconsul.server.backend import Leaderless
 
 CHECK_SECONDS = 5.0
-"""A reason is logged when two checks in a row find it: an ordinary election is over sooner."""
+"""How often a missing leader is diagnosed. A reason is logged only when it is found twice in a row, because an ordinary
+election is over sooner.
+"""
 
 
 async def log_reasons(
     diagnose: Callable[[], Leaderless | None], logger: logging.Logger, every_seconds: float = CHECK_SECONDS
 ) -> None:
-    """Logs each new reason once. Runs until it is cancelled."""
+    """Logs why the cluster has no leader, once for each new reason. Runs until it is cancelled."""
     before = logged = None
     while True:
         await asyncio.sleep(every_seconds)

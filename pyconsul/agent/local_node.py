@@ -9,12 +9,12 @@ from pyconsul.version import CONSUL_API_VERSION
 
 
 def node_meta(config: RuntimeConfig) -> dict[str, str]:
-    """The configured metadata, plus the network segment, which is always the default one, and the version."""
+    """Returns the node's metadata: the configured keys, the version, and the network segment (always the default)."""
     return a_map({"consul-network-segment": "", "consul-version": CONSUL_API_VERSION, **config.node_meta})
 
 
 def own_node(config: RuntimeConfig, node_id: str) -> Node:
-    """The agent's node. Its address is the one in gossip, as the leader registers it."""
+    """Returns the agent's node record for the catalog. It has the gossip address, which the leader registers too."""
     addresses = config.addresses
     lan = addresses.serf_lan_advertise
     host = lan.host if lan is not None else addresses.advertise

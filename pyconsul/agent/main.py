@@ -65,7 +65,7 @@ START_HINTS = {
     errno.EADDRNOTAVAIL: "this host has no such address: give one of its own (-bind, -client)",
     errno.EACCES: "ports below 1024 and other users' files need privileges: choose others, or run as the owner",
 }
-"""Remedies for errors of the operating system, by errno. A message is searched for this C library's text of each."""
+"""Advice for errors at the start, by errno. A hint applies if the error message contains that errno's ``strerror``."""
 
 DATA_DIR_HINT = "\tTo try things out: -dev. To keep the data: -data-dir DIRECTORY"
 
@@ -88,7 +88,7 @@ def run(argv: Sequence[str]) -> int:
         raise
     except PyconsulError as error:
         _print_error(f"==> {error}")
-        if sys.stderr.isatty():  # scripts get only Consul's message
+        if sys.stderr.isatty():  # Hints are for people. Scripts get only the message that Consul would print.
             from pyconsul.config.key_hints import key_hints
 
             if hint := DATA_DIR_HINT if isinstance(error, NoDataDirError) else key_hints(str(error)):
@@ -135,11 +135,14 @@ def _print_error(text: str) -> None:
 
 
 def _stamp_configuration(argv: Sequence[str]) -> Stamp:
-    """The state of the configuration files before they are read, from which ``auto_reload_config`` counts changes."""
+    """Returns the modification time, size and inode of each configuration file, before the files are read.
+
+    ``auto_reload_config`` detects changes relative to this result.
+    """
     try:
         return stamp_files(files_of(argv))
     except (OSError, PyconsulError):
-        return {}  # reading the configuration reports the error, in Consul's words
+        return {}  # Loading the configuration will report the error, in Consul's words.
 
 
 def _configuration(argv: Sequence[str]) -> RuntimeConfig:
@@ -149,7 +152,7 @@ def _configuration(argv: Sequence[str]) -> RuntimeConfig:
 
 
 def _data_dir(config: RuntimeConfig) -> Path:
-    """The agent's data directory. With ``-dev``, a temporary one that is removed at the end."""
+    """Returns the agent's data directory. With ``-dev``, creates a temporary one, which is removed at exit."""
     if config.dev:
         import tempfile
 
@@ -161,7 +164,7 @@ def _data_dir(config: RuntimeConfig) -> Path:
 
 
 def _agent_class(server: bool) -> type[ServerAgent | ClientAgent]:
-    """Imports only the class that is needed: the other has many modules of its own."""
+    """Returns the class of a server or client agent, without importing the other class and its many modules."""
     if server:
         from pyconsul.agent.server_agent import ServerAgent
 
@@ -213,7 +216,7 @@ class _Process:
         watchdog.start()
         agent.telemetry.stalls = watchdog.stalls
         agent.telemetry.has_crashed = self._crash_marker.was_left
-        # Not add_signal_handler: when the loop is closed, that brings back the default action, which is to die.
+        # loop.add_signal_handler is avoided: closing the loop would restore SIGUSR1's default, which kills the process.
         before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(agent.telemetry.dump, STDERR))
         thread_hook, threading.excepthook = threading.excepthook, partial(self._thread_died, loop)
         try:
@@ -289,13 +292,19 @@ class _Process:
             self._agent.crash(error)
 
     def _thread_died(self, loop: asyncio.AbstractEventLoop, death: threading.ExceptHookArgs) -> None:
-        """Nothing restarts a thread, such as the writer of the log: the agent fails. Called in that thread."""
+        """Fails the agent when a thread dies of an exception. It is called in the dying thread.
+
+        Nothing would restart the thread, which may be the writer of the log, for example.
+        """
         self._forced_exit.arm()
-        threading.__excepthook__(death)  # to stderr
+        threading.__excepthook__(death)  # The default hook prints the traceback on stderr.
         loop.call_soon_threadsafe(self.crash, death.exc_value or death.exc_type())
 
     def _abandon_shutdown(self, seconds_max: float) -> None:
-        """Called in another thread, just before the forced exit."""
+        """Logs that the shutdown takes too long, removes the PID file, and closes the log.
+
+        Another thread calls it just before it forces the process to exit.
+        """
         try:
             code = self._forced_exit.code
             self._logger.error("the shutdown after a failure takes too long, exiting", extra=pairs(code=code))
@@ -304,9 +313,10 @@ class _Process:
             self._logs.stop(seconds_max)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
-        """Handles an exception that nothing has caught. It is logged, since a request may have caused it.
+        """Handles an exception that has reached the event loop uncaught.
 
-        Without memory, though, the event loop itself may have lost a timer, a wake-up or a listener: the agent fails.
+        It is normally only logged, since a request may have caused it. But if memory is short, the event loop itself
+        may have lost a timer, a wake-up or a listener, and so the agent fails.
         """
         found = context.get("exception")
         error = found if isinstance(found, BaseException) else None
@@ -324,7 +334,7 @@ class _Process:
         self._logger.error("Error starting agent", extra=fields)
 
     async def _interruptible(self, starting: object) -> bool:
-        """Starts the agent. Returns False if a signal came first. Raises the errors of the start."""
+        """Awaits the agent's start and raises its errors. Cancels it and returns False on SIGINT or SIGTERM."""
         task = asyncio.ensure_future(starting)  # type: ignore[call-overload]
         signalled = asyncio.ensure_future(self._signals.get())
         try:

@@ -74,14 +74,14 @@ class MemberAgent(AgentOperations):
     """
 
     failure: BaseException | None = None
-    """Why the agent cannot go on. Its owner has to call ``stop``."""
+    """The error that has made the agent fail, or None. Whoever runs the agent then has to call ``stop``."""
     on_failure: Callable[[int], None] | None = None
     """Called with the exit code at a failure before anything else, even before it is logged."""
     _interruptible: tuple[asyncio.Timeout, ...] = ()
-    """The start or leave in progress, which a failure interrupts."""
+    """The cancel scopes of a start or leave in progress, which a failure of the agent interrupts."""
 
     _ROLE: ClassVar[str]
-    """"server" or "client": also the logger's name below the agent's."""
+    """The agent's role, "server" or "client". It is also the name of a child of the agent's logger."""
     _SERVER_ADDED: ClassVar[str]
     _SERVER_REMOVED: ClassVar[str]
     """The log messages for servers that join or leave the LAN pool."""
@@ -141,7 +141,7 @@ class MemberAgent(AgentOperations):
         self._left = False
         self._was_ready = False
         self._certificate_expiry: float | None = None
-        """Of the certificate that was loaded for RPC: a newer file has no effect until a reload."""
+        """When the certificate that was loaded for RPC expires. A newer file has no effect until a reload."""
         self._make_core()
 
     # What servers and clients do differently
@@ -151,7 +151,7 @@ class MemberAgent(AgentOperations):
     def consensus(self) -> ConsensusApi: ...
 
     def _consensus_for_node(self, node: str) -> ConsensusApi:
-        """Returns the state in which another node's services and checks are read."""
+        """Returns the object through which the given node's services and checks are read from the catalog."""
         return self.consensus
 
     @property
@@ -167,7 +167,7 @@ class MemberAgent(AgentOperations):
 
     @property
     def operators(self) -> OperatorApi:
-        """Operator actions. A client agent forwards them to a server instead."""
+        """The operator actions of a server. A client agent has none, and forwards such requests to a server."""
         raise CallerError("this agent is not a server: send the request to a server", 500)
 
     @abstractmethod
@@ -180,7 +180,7 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     def _directory(self) -> DnsBackend:
-        """Creates the directory in which DNS questions are looked up."""
+        """Creates the backend in which DNS questions are looked up."""
 
     @abstractmethod
     async def _start_core(self) -> None:
@@ -192,7 +192,7 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     def _members_event(self, event: GossipEvent) -> None:
-        """Called when a member of the LAN pool changed."""
+        """Handles a gossip event about members of the LAN pool, such as a join or a failure."""
 
     @abstractmethod
     def update_coordinate(self, coordinate: Coordinate) -> None: ...
@@ -203,7 +203,7 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     async def _read_key(self, key: str) -> bytes | None:
-        """The value of a key, by a stale read. Raises PyconsulError."""
+        """Returns the value of a KV key by a stale read, or None if it does not exist. Raises PyconsulError."""
 
     @abstractmethod
     async def _leave_cluster(self) -> list[str]:
@@ -211,10 +211,13 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     async def _why_not_serving(self, node: str) -> str:
-        """As ``why_not_ready`` of server/readiness.py."""
+        """Returns why this agent cannot serve requests, or "" if it can. See ``why_not_ready`` in server/readiness.py.
+
+        If ``node`` is not empty, that node must also be in the catalog as alive.
+        """
 
     def _routes(self) -> Iterable[Route]:
-        """The endpoints of this agent's HTTP API."""
+        """Returns the endpoints of this agent's HTTP API."""
         return ROUTES
 
     @abstractmethod
@@ -223,9 +226,9 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     def _configured(self, config: RuntimeConfig) -> None:
-        """Called after a reload, to apply the settings of this role."""
+        """Applies those settings of a reloaded configuration that are specific to servers or to client agents."""
 
-    # Backend
+    # The methods of the Backend interface (server/backend.py)
 
     @property
     def agent(self) -> MemberAgent:
@@ -237,7 +240,8 @@ class MemberAgent(AgentOperations):
     async def why_not_ready(self) -> str:
         if self._left or self.ended.is_set():
             return LEAVING
-        # The own node counts only at the start: an agent goes on serving when somebody deregisters it.
+        # The agent's node must be in the catalog only until the agent is first ready. If somebody deregisters the node
+        # later, the agent goes on serving.
         reason = await self._why_not_serving("" if self._was_ready else self.node_name)
         self._was_ready |= not reason
         return reason
@@ -245,8 +249,9 @@ class MemberAgent(AgentOperations):
     # Lifecycle
 
     async def start(self) -> None:
-        """Starts the parts in order; ``stop`` stops them in reverse. Raises ConfigError, StorageError, or the
-        ``failure`` of a part that was running already.
+        """Starts the agent's components in order. ``stop`` stops them in reverse.
+
+        Raises ConfigError, StorageError, or the ``failure`` of a component that was already running.
         """
         async with self._until_failure():
             await self._start_parts(self.config)
@@ -260,7 +265,7 @@ class MemberAgent(AgentOperations):
         self.local.state.discards_output = config.discard_check_output
         await self.local.load(self.lan.had_left)
         await register_configured(self.local, config)
-        self._make_http(config)  # DNS uses its cache
+        self._make_http(config)  # This comes before DNS, which uses the HTTP API's cache.
         await self._start_dns(config)
         await self.http.start(config)
         self._watches = AgentWatches(self.http.app, self._logger.getChild("watch"))
@@ -283,7 +288,7 @@ class MemberAgent(AgentOperations):
         self._fail(RetryError(JOIN_EXHAUSTED), 1)
 
     def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
-        """The background tasks that run as long as the agent."""
+        """Yields the name and function of each background task that the agent starts."""
         clock, logger, lan = self._clock, self._logger, self.lan
         yield "preload", lambda: preload_soon(lazy_modules(config), logger)
         yield "telemetry", self.telemetry.run
@@ -307,7 +312,10 @@ class MemberAgent(AgentOperations):
         self.local.sync.status.on_refused = partial(self._tell_refusals, tags)
 
     def _tell_refusals(self, tags: dict[str, str], is_refused: bool) -> None:
-        """An agent that may not write to the catalog can still gossip, so that ``doctor`` learns of it anywhere."""
+        """Sets or removes the gossip tag that says that the servers refuse this agent's syncs.
+
+        An agent that may not write to the catalog can still gossip, so ``doctor`` sees the problem from any agent.
+        """
         if self.lan.running and not self._left:
             self.lan.set_tags({**tags, SYNC_REFUSED_TAG: "1"} if is_refused else tags)
 
@@ -321,7 +329,7 @@ class MemberAgent(AgentOperations):
 
     @cached_property
     def _app(self) -> App:
-        """The agent's one API. A server needs it for its server port, before HTTP starts."""
+        """The agent's single API application. A server needs it for its RPC port, before HTTP starts."""
         api = Api(self, self.config, self._events.buffer, self._clock, self._random, self.metrics)
         api.logs, api.tokens = self.logs, self.tokens
         if self.config.acl.enabled:
@@ -329,7 +337,7 @@ class MemberAgent(AgentOperations):
         return App(api, self._routes())
 
     def _make_http(self, config: RuntimeConfig) -> None:
-        """Raises StorageError."""
+        """Creates the HTTP server without starting it, and loads the stored ACL tokens. Raises StorageError."""
         self.http = AgentHttp(self._app, self._logger)
         self._started.append(self.http.stop)
         if config.acl.enabled:
@@ -337,27 +345,27 @@ class MemberAgent(AgentOperations):
                 self._logger.error(warning)
 
     async def leave(self) -> list[str]:
-        """Leaves the cluster gracefully. Returns warnings, which it has logged; then the process exits.
+        """Leaves the cluster gracefully, and makes the agent end shortly afterwards. Logs and returns warnings.
 
-        Raises the ``failure`` of an agent that fails before that.
+        If the agent fails before it has left, this raises its ``failure``.
         """
         warnings: list[str] = []
         if self._left:
             return warnings
         self._left = True
-        self._join_tasks.cancel()  # a join would undo the leave
+        self._join_tasks.cancel()  # A join would undo the leave.
         self._part_logger.info(f"{self._ROLE} starting leave")
         async with self._until_failure():
             if self.local.sync.ownership.is_left_out:
                 self._logger.warning("Not announcing the leave: the node name belongs to another agent")
             else:
                 warnings = await self._leave_cluster()
-        # The response to the leave request goes out first.
+        # The delay lets the response to the leave request go out before the agent stops.
         asyncio.get_running_loop().call_later(EXIT_DELAY_SECONDS, self.ended.set)
         return warnings
 
     async def stop(self) -> None:
-        """Stops everything that was started, in reverse order. If a part raises, the others are stopped first."""
+        """Stops all started components in reverse order. An exception is raised only after all have been stopped."""
         started, self._started = self._started, []
         async with AsyncExitStack() as parts:
             for stop in (*started, self._tasks.stop):
@@ -368,7 +376,7 @@ class MemberAgent(AgentOperations):
             await stop()
 
     def crash(self, error: BaseException) -> None:
-        """Fails with an unexpected exception, and logs its traceback."""
+        """Makes the agent fail because of an unexpected exception, and logs the traceback."""
         try:
             self._fail(error)
         finally:
@@ -383,7 +391,7 @@ class MemberAgent(AgentOperations):
 
     async def _reload(self, read_configuration: Callable[[], RuntimeConfig]) -> None:
         self._logger.info("Reloading configuration...")
-        config = await asyncio.to_thread(read_configuration)  # slow with many services
+        config = await asyncio.to_thread(read_configuration)  # Reading is slow if there are many services.
         await register_configured(self.local, config)
         expiry = await leaf_expiry(config.tls.internal_rpc.cert_file)
         try:
@@ -397,7 +405,7 @@ class MemberAgent(AgentOperations):
         self.http.configure(config)
         self.tokens.configure(agent_tokens(config))
         self.local.state.discards_output = config.discard_check_output
-        self.local.sync.schedule_full_sync()  # the new tokens may allow what the old ones did not
+        self.local.sync.schedule_full_sync()  # The new ACL tokens may allow writes that the old ones did not.
         self.telemetry.configure(config.telemetry)
         self.dns.configure(config)
         self._watches.configure(config.watches)
@@ -419,13 +427,13 @@ class MemberAgent(AgentOperations):
         self.ended.set()
         for scope in self._interruptible:
             scope.reschedule(0)
-        # The text of any other exception may quote a key or a token.
+        # Only a PyconsulError is logged with its text. Other exceptions may quote a key or a token.
         cause = self.failure if isinstance(self.failure, PyconsulError) else type(self.failure).__name__
         self._logger.error("the agent cannot go on, and stops", extra=pairs(error=cause))
 
     @asynccontextmanager
     async def _until_failure(self) -> AsyncIterator[None]:
-        """Cancels the block when the agent fails. Raises ``failure``, also one from before."""
+        """Cancels the ``with`` block when the agent fails, and raises ``failure``; at once if it has failed already."""
         self._raise_failure()
         try:
             async with asyncio.timeout(None) as scope:
@@ -471,4 +479,4 @@ class MemberAgent(AgentOperations):
 
 
 def _nothing(config: RuntimeConfig) -> None:
-    """Placeholder until the process sets its callback."""
+    """Does nothing. It is the default for the agent's ``on_reload`` callback."""

@@ -32,11 +32,13 @@ def setup_node_id(
     in_raft: bool = False,
     warn: Callable[[str], object] = lambda text: None,
 ) -> str:
-    """The ID to use. ``store`` is None if nothing is stored (``-dev``).
+    """Returns the node ID: the configured one (``given``), else the stored one, else a new one, which it stores.
 
-    ``from_host``: derive the ID from the machine's, so that it stays the same even if the data is lost.
-    ``in_raft``: the agent has Raft data, which know it by its ID, so a damaged file cannot be replaced.
-    Raises ConfigError for an invalid ID, StorageError from the store.
+    - ``store`` is None if nothing is stored, as with ``-dev``.
+    - ``from_host`` derives a new ID from the machine's, so that it stays the same even if the data is lost.
+    - ``in_raft`` says that the agent has Raft data, which refer to its ID, so that a damaged file cannot be replaced.
+
+    Raises ConfigError for an invalid ID, and StorageError if the file cannot be read or written.
     """
     if given:
         return _checked(given, "specified NodeID is invalid")
@@ -62,13 +64,13 @@ def setup_node_id(
 
 
 def check_node_id(given: str) -> None:
-    """Raises ConfigError for a configured ID that is not a UUID."""
+    """Validates a configured node ID, and raises ConfigError if it is not a UUID."""
     if given:
         _checked(given, "specified NodeID is invalid")
 
 
 def uuid_error(text: str) -> str | None:
-    """Consul's message if the text is not a UUID; None if it is."""
+    """Returns Consul's error message if the text is not a UUID, and None if it is."""
     if len(text) != 36:
         return "uuid string is wrong length"
     parts = text.split("-")
@@ -81,7 +83,10 @@ def uuid_error(text: str) -> str | None:
 
 
 def _is_cut_short(text: str) -> bool:
-    """Whether it is nothing, or the beginning of a UUID. Any other text was written by hand, and is not replaced."""
+    """Returns whether a stored node ID is truncated: empty, or only the beginning of a UUID.
+
+    Any other invalid text was written by hand, and is not replaced.
+    """
     return len(text) < len(_ANY_ID) and uuid_error(text + _ANY_ID[len(text) :]) is None
 
 
@@ -93,7 +98,7 @@ def _checked(text: str, what: str) -> str:
 
 
 def read_host_id() -> str | None:
-    """A UUID derived from this machine's ID, without revealing it; None if the machine has no ID."""
+    """Returns a UUID that is derived from this machine's ID without revealing it, or None if there is no such ID."""
     for name in _HOST_ID_FILES:
         try:
             text = Path(name).read_text(encoding="ascii").strip()

@@ -24,7 +24,7 @@ class AgentOperations(ABC):
     """The part of AgentApi (server/backend.py) that needs gossip and the configuration only."""
 
     _NO_WAN: ClassVar[str]
-    """Why there is no WAN pool to join."""
+    """The error message for an operation on the WAN pool if this agent has none."""
 
     config: RuntimeConfig
     node_id: str
@@ -40,7 +40,7 @@ class AgentOperations(ABC):
 
     @abstractmethod
     def _role_stats(self) -> Stats:
-        """The section ``consul`` of ``info``; on servers also ``raft``."""
+        """Returns the section ``consul`` of the agent's statistics, and on servers also the section ``raft``."""
 
     def members(self, wan: bool, role: str | None = None) -> Iterable[MemberInfo]:
         pool = self.wan if wan else self.lan
@@ -53,11 +53,14 @@ class AgentOperations(ABC):
         return self_info(config, self.node_id, debug_config, member_info(own), self.lan.coordinate(), self.stats())
 
     def stats(self) -> Stats:
-        """The sections of ``info``."""
+        """Returns the statistics that ``pyconsul info`` prints, by section."""
         return agent_stats(self.local, self._role_stats(), self.lan, self.wan)
 
     def leaderless(self) -> Leaderless | None:
-        """Rejected: only servers know. A client agent forwards the request to one."""
+        """Returns why the cluster has no leader, which only servers know.
+
+        This default raises CallerError. A client agent forwards the request to a server instead.
+        """
         raise CallerError("this agent is not a server: send the request to a server", 500)
 
     def gossip_warnings(self) -> list[str]:
@@ -90,9 +93,9 @@ class AgentOperations(ABC):
     async def keyring(
         self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
     ) -> list[KeyringResponse]:
-        """Rejected: only servers can change gossip keys."""
+        """Lists or changes the gossip keys, which only servers can do. This default raises CallerError."""
         raise CallerError("keyring operations must run against a server node", 500)
 
     def wan_coordinates(self) -> dict[str, list[Coordinate]]:
-        """The network coordinates of each datacenter's servers, by node name."""
+        """Returns, by datacenter, the network coordinates of its servers, sorted by node name."""
         return {} if self.wan is None else coordinates_of_servers(self.wan)

@@ -29,26 +29,26 @@ EVENT_NAME = EVENT_PREFIX + "_rexec"
 SHELL = "/bin/sh"
 
 JOBS_MAX = 16
-"""Concurrent jobs; further ones are rejected and logged."""
+"""The most jobs that run at once. Further ones are rejected and logged."""
 OUTPUT_PIECE_BYTES = 4096
 OUTPUT_PAUSE_SECONDS = 0.5
-"""Output is written to the store at this size or this age."""
+"""A job's output is written to the KV store when it reaches this size, or has paused for this long."""
 SPEC_TRIES_MAX = 10
 SPEC_RETRY = RetryPolicy(0.2)
-"""The event may be faster than the replication of the job."""
+"""The delay between attempts to read a job, whose event may arrive before its key has been replicated."""
 HEARTBEAT_SECONDS = 1.0
 NOT_STARTED_CODE = 127
 
 
 class Announcement(msgspec.Struct):
-    """The payload of the event."""
+    """The payload of a remote exec event, which says where in the KV store the job is."""
 
     Prefix: str
     Session: str
 
 
 class Job(msgspec.Struct):
-    """What to run. ``Wait``: how long the caller waits for the next heartbeat, in nanoseconds."""
+    """A command or script to run. ``Wait`` is how long the caller waits for the next heartbeat, in nanoseconds."""
 
     Command: str = ""
     Args: list[str] | None = None
@@ -61,7 +61,10 @@ class _SessionGone(Exception):
 
 
 class RemoteExec:
-    """``read_key`` returns a value or None; ``write`` replicates a command. Both raise PyconsulError."""
+    """The runner of the remote exec jobs that user events announce to this node.
+
+    ``read_key`` returns a KV value or None, and ``write`` applies a command through Raft. Both raise PyconsulError.
+    """
 
     def __init__(
         self,
@@ -77,17 +80,20 @@ class RemoteExec:
         self._running = 0
 
     async def receive(self, event: bytes, lamport_time: int, services: dict[str, list[str]]) -> None:
-        """Runs the job that an event announces, if it is meant for this node. ``services``: this node's, with tags."""
+        """Runs the job that an event announces, if the event's filters match this node.
+
+        ``services`` has the tags of this node's services, by service ID.
+        """
         try:
             announced = decode_user_event(event, lamport_time)
             if not concerns(announced, self._node, services):
                 return
-        except DecodeError:  # another program's event
+        except DecodeError:  # An event that cannot be decoded comes from some other program.
             return
         await self._start(announced.payload)
 
     async def _start(self, payload: bytes) -> None:
-        """Errors are logged."""
+        """Runs the job that an event's payload names, unless too many are running. Errors are logged."""
         try:
             announced = msgspec.json.decode(payload, type=Announcement)
         except msgspec.MsgspecError as error:
@@ -131,7 +137,7 @@ class RemoteExec:
         return None
 
     async def _execute(self, job: Job, results: _ResultWriter) -> int:
-        import tempfile  # slow to import
+        import tempfile  # This module is slow to import.
 
         stream = asyncio.StreamReader()
         with tempfile.TemporaryDirectory(prefix="pyconsul-exec-") as folder:
@@ -160,13 +166,13 @@ class _ResultWriter:
             raise _SessionGone
 
     async def output(self, piece: bytes) -> None:
-        """Writes some output. An empty chunk is a heartbeat."""
+        """Writes the next chunk of the job's output to the KV store. An empty chunk is a heartbeat."""
         number, self._pieces = self._pieces, self._pieces + 1
         await self.put(f"out/{number:05x}", piece)
 
 
 async def _copy_output(stream: asyncio.StreamReader, results: _ResultWriter) -> None:
-    """Copies the output in chunks until EOF."""
+    """Copies a job's output to the KV store in chunks until EOF, and sends heartbeats while there is no output."""
     piece, ended = b"", False
     reading = asyncio.ensure_future(stream.read(OUTPUT_PIECE_BYTES))
     try:
@@ -190,7 +196,7 @@ async def _copy_output(stream: asyncio.StreamReader, results: _ResultWriter) -> 
 
 
 def _args(job: Job, folder: Path) -> list[str]:
-    """The job's argument list; a script is written into ``folder``. Raises OSError or ValueError."""
+    """Returns a job's command line, after writing its script, if any, into ``folder``. Raises OSError or ValueError."""
     if job.Script is not None:
         path = folder / "script"
         path.write_bytes(b64decode(job.Script, validate=True))

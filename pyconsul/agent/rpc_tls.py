@@ -19,7 +19,10 @@ _certificates = re.compile(f"{_BEGIN}(?:(?!{_BEGIN}).)*?-----END CERTIFICATE----
 
 
 def server_name(config: RuntimeConfig, datacenter: str = "") -> str:
-    """The name in a datacenter's server certificates, such as ``server.dc1.consul``; by default the local one's."""
+    """Returns the name in a datacenter's server certificates, such as ``server.dc1.consul``.
+
+    The default is the local datacenter.
+    """
     return f"server.{datacenter or config.datacenter}.{config.domain.strip('.')}"
 
 
@@ -40,7 +43,10 @@ def configure_outgoing_tls(dialer: Dialer, config: RuntimeConfig, own_pem: str =
 
 
 def trust_agent_roots(listener: Listener, context: ssl.SSLContext, own_roots: str) -> None:
-    """Trusts the Connect CA's roots for client agents, but never for servers: an operator may replace the roots."""
+    """Makes the RPC listener accept certificates from the Connect CA for client agents.
+
+    Such certificates never identify a server, because an operator may replace that CA's roots.
+    """
     configured = set(context.get_ca_certs(binary_form=True)) - listener.agents_roots
     context.load_verify_locations(cadata=own_roots)
     # Earlier roots stay too: an SSLContext cannot drop them.
@@ -58,7 +64,8 @@ def configure_incoming_tls(listener: Listener, config: RuntimeConfig, own_roots:
     else:
         context, anonymous = incoming_context(part), incoming_context(replace(part, verify_incoming=False))
         if part.verify_incoming and config.certifies_agents:
-            context.verify_mode = ssl.CERT_OPTIONAL  # the listener lets a peer without one only request one
+            # The listener allows a peer without a certificate nothing but to request a certificate.
+            context.verify_mode = ssl.CERT_OPTIONAL
         if listener.tls is None:
             listener.tls = TlsServer(
                 context, listener.admission, listener.refusals, listener.handshake_seconds, for_agents=True

@@ -65,11 +65,13 @@ from pyconsul.telemetry.names import QUERIES_BLOCKING, RPC_FORWARDED
 
 DEV_COORDINATE_SECONDS = 0.1
 LAN_ONLY_TAGS = ("wan_join_port", "ft_fs")
-"""Tags for the LAN pool only. With the second, Consul's servers would request other datacenters' mesh gateways."""
+"""Tags for the LAN pool only. Seeing ``ft_fs`` on the WAN, Consul's servers would request other datacenters' mesh
+gateways.
+"""
 
 
 class ServerAgent(MemberAgent):
-    """A server agent."""
+    """An agent that takes part in Raft, and stores all data of its datacenter."""
 
     _ROLE = "server"
     _SERVER_ADDED, _SERVER_REMOVED = "Adding LAN server", "Removing LAN server"
@@ -136,7 +138,7 @@ class ServerAgent(MemberAgent):
         return self._directory_for(lambda: self.tokens.default, self._cached_lookup)
 
     def _directory_for(self, default: Callable[[], str], cached: CachedLookup | None = None) -> DnsBackend:
-        """Creates a directory for DNS. ``default`` returns the token for questions without one."""
+        """Creates a backend for DNS lookups. ``default`` returns the ACL token for questions that carry none."""
         resolver = self._token_resolver if self.config.acl.enabled else None
 
         def filtered_store(secret: str) -> Store:
@@ -182,7 +184,7 @@ class ServerAgent(MemberAgent):
 
     @cached_property
     def _primary(self) -> Primary | None:
-        """The primary datacenter, if another one is configured; None: this one."""
+        """The connection to the primary datacenter, or None unless another datacenter is configured as the primary."""
         if not self._server.config.names_primary:
             return None
         name, acl = self.config.primary_datacenter, self.config.acl
@@ -232,7 +234,7 @@ class ServerAgent(MemberAgent):
             self._part_logger.info("Waiting to drain RPC traffic", extra=pairs(drain_time=f"{drain:g}s"))
             await asyncio.sleep(drain)
             await self._server.finish_leave()
-        finally:  # a leave after a signal has a time limit
+        finally:  # A leave after a signal is cancelled at its time limit, and must warn in that case, too.
             warnings = [] if leaving.is_removed(self._server.raft) else [leaving.NOT_REMOVED]
             for warning in warnings:
                 self._part_logger.warning(warning)
@@ -259,7 +261,7 @@ class ServerAgent(MemberAgent):
     async def keyring(
         self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
     ) -> list[KeyringResponse]:
-        """Lists or changes the keys of all members of both pools; with ``local_only``, of the LAN pool."""
+        """Lists or changes the gossip keys of all members of both pools, or with ``local_only`` of the LAN pool."""
         pools = [self.lan] if self.wan is None or local_only else [self.wan, self.lan]
         try:
             raw = decode_base64(key)
@@ -311,7 +313,7 @@ class ServerAgent(MemberAgent):
             self.wan_router.redial()
 
     def _make_port(self) -> ServerPort:
-        """Adds what only a server has to the API, and serves it on the server port."""
+        """Adds the features that only servers have to the agent's API, and serves that API on the RPC port."""
         app, api, acl = self._app, self._app.api, self.config.acl
         publisher = Publisher(api)
         app.serve = self._forwarder.serve

@@ -1,4 +1,4 @@
-"""Registers the services of the server port other than Raft and RPC between servers, and configures its TLS."""
+"""Sets up what a server's RPC port serves besides Raft and calls between servers, and configures the port's TLS."""
 
 from __future__ import annotations
 
@@ -39,9 +39,10 @@ from pyconsul.server.tokens import forwarded_secret
 
 
 class ServerPort:
-    """Serves pyconsul's client agents, Consul's agents, and remote datacenters.
+    """The handlers on a server's RPC port for pyconsul's client agents, Consul's agents, and remote datacenters.
 
-    ``app``, ``publisher``: the agent's. ``directory``: where DNS questions of client agents are looked up.
+    ``app`` and ``publisher`` are the agent's own API and change feed publisher. ``directory`` is the backend in which
+    DNS questions of client agents are looked up.
     """
 
     def __init__(
@@ -92,7 +93,10 @@ class ServerPort:
         listener.apply_rules()
 
     async def trust_connect_ca(self, checks: CheckTls) -> None:
-        """Keeps the listener and the checks trusting the Connect CA's roots for client agents, as they are rotated."""
+        """Follows the Connect CA's root rotations, and makes the RPC listener and health checks trust the new roots.
+
+        They trust the roots only if that CA signs the certificates of client agents.
+        """
         server, listener = self._server, self._server.connections.listener
         active = ""
         while True:

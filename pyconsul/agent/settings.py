@@ -29,7 +29,7 @@ from pyconsul.system.log import pairs
 
 
 def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> ServerConfig:
-    """Settings of the consensus server. With ``-dev``, it bootstraps a cluster by itself."""
+    """Returns the settings of the consensus server. With ``-dev``, the server bootstraps a cluster by itself."""
     autopilot = config.autopilot
     given = matching_fields(ServerConfig, config)
     given.update(
@@ -57,7 +57,7 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
 
 
 def bootstrap_entries(config: RuntimeConfig) -> Iterator[ConfigEntry]:
-    """The entries of ``config_entries.bootstrap``. Raises ConfigError."""
+    """Parses and yields the entries of ``config_entries.bootstrap``. Raises ConfigError for an invalid one."""
     for at, given in enumerate(config.config_entries):
         try:
             yield entry_of(dict(given))
@@ -67,14 +67,14 @@ def bootstrap_entries(config: RuntimeConfig) -> Iterator[ConfigEntry]:
 
 
 def agent_tokens(config: RuntimeConfig) -> AgentTokens:
-    """The tokens of the configuration that the agent uses itself."""
+    """Returns the configured ACL tokens that the agent uses itself."""
     return AgentTokens(**matching_fields(AgentTokens, config.acl.tokens))
 
 
 def gossip_config(
     config: RuntimeConfig, tags: dict[str, str], node_id: str, data_dir: Path, logger: Logger, wan: bool
 ) -> GossipConfig:
-    """Settings of the LAN or the WAN pool. In the WAN pool a node is called ``<node>.<datacenter>``.
+    """Returns the settings of the LAN or the WAN pool. In the WAN pool, a node is called ``<node>.<datacenter>``.
 
     A stored keyring takes precedence over the configured key. Raises ConfigError or StorageError.
     """
@@ -116,7 +116,7 @@ def gossip_config(
 def _keyring(
     config: RuntimeConfig, wan: bool, path: Path, logger: Logger
 ) -> tuple[Keyring | None, Callable[[Sequence[bytes]], None] | None]:
-    """The initial keyring, and the function that saves its changes."""
+    """Returns a pool's initial gossip keyring, and the function that saves its changes. Either may be None."""
     given = [config.encrypt_key] if config.encrypt_key else []
     if config.disable_keyring_file or config.dev:
         return (Keyring(given) if given else None), None

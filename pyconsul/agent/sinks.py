@@ -1,6 +1,6 @@
-"""Sends metrics to statsd, statsite and DogStatsD, at the end of each interval.
+"""Sends metrics to statsd, statsite and DogStatsD at the end of each interval.
 
-Each time with a new socket: names are resolved again, and no reconnect logic is needed.
+Each interval uses a new socket, so that host names are resolved again, and no reconnect logic is needed.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Sink(msgspec.Struct, frozen=True):
     by_tcp: bool = False
 
     async def send(self, interval: Interval, naming: Naming, logger: logging.Logger) -> None:
-        """Failures are logged, and the interval is lost."""
+        """Sends one interval's metrics to this sink. A failure is logged, and those metrics are not sent again."""
         lines = (f"{line}\n".encode() for line in self.lines(interval, naming))
         try:
             async with asyncio.timeout(SEND_SECONDS_MAX):
@@ -51,7 +51,7 @@ class Sink(msgspec.Struct, frozen=True):
 
 
 def sinks_of(config: TelemetryConfig) -> list[Sink]:
-    """The configured sinks."""
+    """Returns the configured statsd, statsite and DogStatsD sinks."""
     sinks = []
     if config.statsd_address:
         sinks.append(Sink(config.statsd_address, as_statsd))
@@ -85,7 +85,7 @@ async def _send_datagrams(host: str, port: int, lines: Iterable[bytes]) -> None:
 
 
 def _send_unix(path: str, lines: Iterable[bytes]) -> None:
-    """Sends to a Unix datagram socket, as DogStatsD has one."""
+    """Sends lines of metrics to a Unix datagram socket, such as DogStatsD's."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
         sender.settimeout(SEND_SECONDS_MAX)
         sender.connect(path)

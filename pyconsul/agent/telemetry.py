@@ -22,7 +22,10 @@ from pyconsul.telemetry.naming import Naming
 
 
 def naming_of(config: TelemetryConfig, host: Callable[[], str] = socket.gethostname) -> Naming:
-    """As in Consul, the host name is part of gauge names only if there is a sink, or Prometheus is enabled."""
+    """Returns the rules for naming and filtering metrics.
+
+    As in Consul, the host name is part of gauge names only if there is a sink, or Prometheus is enabled.
+    """
     shared = bool(sinks_of(config)) or config.prometheus_retention_seconds > 0
     return Naming(
         config.metrics_prefix,
@@ -36,10 +39,10 @@ LATE_SECONDS = 0.005
 
 
 class Telemetry:
-    """``metrics`` is the agent's registry. ``set_gauges`` sets all gauges but those of the process.
+    """The agent's registry of metrics (``metrics``), and the loop that sends each interval to the sinks.
 
-    ``stalls``: how often the event loop was blocked; None without a watchdog. ``has_crashed``: whether the agent's last
-    run has.
+    ``set_gauges`` sets all gauges but those of the process. ``stalls`` counts how often the event loop was blocked, and
+    is None without a watchdog. ``has_crashed`` says whether the agent's previous run crashed.
     """
 
     def __init__(
@@ -54,18 +57,18 @@ class Telemetry:
         self._logger = logger
         self._sinks = sinks_of(config)
         self._recent: deque[Interval] = deque(maxlen=RECENT_INTERVALS - 1)
-        """With the current one, the last minute."""
+        """The latest complete intervals. Together with the current interval, they cover the last minute."""
         self._dumping: threading.Thread | None = None
 
     def configure(self, config: TelemetryConfig) -> None:
         self.metrics.naming = naming_of(config)
 
     async def run(self) -> None:
-        """Flushes one interval after the other, until it is cancelled."""
+        """Collects and sends the metrics at the end of each interval, until it is cancelled."""
         with self._process:
-            self._set_gauges()  # for requests before the first interval is over
+            self._set_gauges()  # Requests may read the gauges before the first interval is over.
             while True:
-                # A timer may be a little early, and then there would be an empty interval.
+                # Sleep slightly past the interval: a timer that fires early would cause an empty interval.
                 await asyncio.sleep(INTERVAL_SECONDS - self._clock.wall() % INTERVAL_SECONDS + LATE_SECONDS)
                 with errors_logged(self._logger, "failed to collect metrics"):
                     await self.end_interval()
@@ -78,9 +81,9 @@ class Telemetry:
             await sink.send(interval, self.metrics.naming, self._logger)
 
     def dump(self, descriptor: int) -> None:
-        """Writes the complete intervals of the last minute to a file descriptor, unless a dump is being written.
+        """Writes the last minute's complete metrics intervals to a file descriptor, unless a dump is in progress.
 
-        Its thread does not delay the exit: the descriptor may be a pipe that nobody reads.
+        A daemon thread does the writing, so that a pipe that nobody reads cannot delay the exit.
         """
         if self._dumping is None or not self._dumping.is_alive():
             arguments = descriptor, list(self._recent)

@@ -25,7 +25,7 @@ def mount_ui(api: Api, config: RuntimeConfig, logger: logging.Logger) -> None:
             if ui.dir
             else BuiltFiles(ui.content_path, config.datacenter, service_dashboard=dashboard)
         )
-    except ConfigError as error:  # an unbuilt checkout: everything else works
+    except ConfigError as error:  # A checkout may lack the built UI. The rest of the agent still works.
         logger.error("Cannot serve the web page", extra=pairs(error=error))
         return
     api.ui_path = ui.content_path.encode()

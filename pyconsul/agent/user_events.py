@@ -23,7 +23,7 @@ class UserEvents:
         self, node: str, state: LocalState, read_key: Callable[[str], Awaitable[bytes | None]],
         write: Callable[[Command[bool]], Awaitable[bool]], tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
-        """``read_key`` and ``write`` are for remote exec, whose jobs and results are in the KV store."""
+        """Sets up the event buffer and remote exec, which uses ``read_key`` and ``write`` for its jobs and results."""
         self.buffer = EventBuffer()
         self._node = node
         self._state = state
@@ -40,6 +40,6 @@ class UserEvents:
             self._tasks.start(self._execute(self._remote_exec.receive(event.payload, event.ltime, tags)))
 
     async def _execute(self, job: Awaitable[None]) -> None:
-        """Whatever a job raises must not stop the agent, since any member can send one."""
+        """Runs a remote exec job and logs its exceptions. Any member can send a job, so none may stop the agent."""
         with errors_logged(self._logger, "remote exec failed"):
             await job

@@ -35,7 +35,10 @@ NEEDS_FLAG = (
 
 @redacted_errors()
 def check_before_banner(config: RuntimeConfig) -> None:
-    """Checks whose errors an agent prints as one line, without banner or log. Raises ConfigError."""
+    """Validates the config entries, services and checks of a configuration. Raises ConfigError.
+
+    An agent prints these errors as one line, before it has printed its banner or started its log.
+    """
     for _ in bootstrap_entries(config):
         pass
     validate_definitions(config)
@@ -43,7 +46,7 @@ def check_before_banner(config: RuntimeConfig) -> None:
 
 @redacted_errors()
 def check_after_banner(config: RuntimeConfig) -> None:
-    """Checks whose errors an agent logs as ``Error starting agent``. Raises ConfigError."""
+    """Validates the settings whose errors an agent logs as ``Error starting agent``. Raises ConfigError."""
     check_start(config)
     check_protection(config)
     plans_of(config.watches)
@@ -53,7 +56,10 @@ def check_after_banner(config: RuntimeConfig) -> None:
 
 
 def check_all(config: RuntimeConfig) -> list[str]:
-    """For ``validate``: also the checks that startup does along the way. Returns warnings. Raises ConfigError."""
+    """Validates a configuration for ``pyconsul validate``, and returns warnings. Raises ConfigError.
+
+    This includes what an agent checks only while it starts its components.
+    """
     check_setup(config)
     check_before_banner(config)
     check_node_id(config.node_id)

@@ -22,7 +22,10 @@ FLOOD_JOIN_SECONDS = 60.0
 
 
 class Wan:
-    """The caller starts and stops ``pool``. The WAN router is updated with its servers."""
+    """A server's membership in the WAN gossip pool, which keeps the WAN router's list of servers current.
+
+    The caller starts and stops ``pool``.
+    """
 
     def __init__(
         self, config: GossipConfig, datacenter: str, wan_router: WanRouter, clock: Clock, random: Random, tasks: Tasks,
@@ -35,10 +38,10 @@ class Wan:
         self._logger = logger
 
     def flood_join(self, members: Iterable[Member]) -> None:
-        """Flood-join: joins the servers among these members of the LAN pool to the WAN pool."""
+        """Joins the live servers among these LAN members to the WAN pool, unless they are already alive there."""
         pool = self.pool
         if not pool.running:
-            return  # it is called with all members after the start
+            return  # Once the WAN pool has started, this method is called again with all servers.
         known = {member.name for member in pool.members() if member.status == ALIVE}
         for member in members:
             port = member.tags.get("wan_join_port", "")
@@ -47,7 +50,10 @@ class Wan:
                 self._tasks.start(self._join(f"{name}/{join_host_port(member.address_text, int(port))}"))
 
     async def keep_flood_joining(self, lan: GossipPool) -> None:
-        """Flood-joins now and periodically: no event tells that a join which has failed would work now."""
+        """Joins the LAN pool's servers to the WAN pool, at once and then periodically.
+
+        No event tells when a join that has failed would succeed.
+        """
         while True:
             self.flood_join(lan.members(SERVER_ROLE))
             await asyncio.sleep(FLOOD_JOIN_SECONDS)

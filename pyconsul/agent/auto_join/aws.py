@@ -1,4 +1,4 @@
-"""``provider=aws``: instances of EC2 or tasks of ECS with a tag."""
+"""Finds the addresses for ``provider=aws``: those of the EC2 instances or ECS tasks with a given tag."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from pyconsul.agent.auto_join.retries import TEMPORARY_STATUSES, Retries
 from pyconsul.codec.redact import redact
 
 DESCRIBED_TASKS_MAX = 100
-"""The limit of DescribeTasks."""
+"""The most tasks that one DescribeTasks request may name."""
 
 _is_throttling = re.compile("Throttl|RequestLimitExceeded|TooManyRequests").search
-"""By an error's code: ECS and STS send theirs with status 400."""
+"""Recognizes throttling by the error code, because ECS and STS report it with HTTP status 400."""
 
 
 def addresses(pairs: Mapping[str, str]) -> list[str]:
@@ -53,7 +53,8 @@ def addresses(pairs: Mapping[str, str]) -> list[str]:
             text = "no credentials in the entry, the environment, ~/.aws or the role of this machine"
         except exceptions.ClientError as error:
             said = error.response.get("Error", {})
-            first_line = str(said.get("Message", "")).partition("\n")[0]  # the others repeat the request
+            # The further lines of the error message repeat the request.
+            first_line = str(said.get("Message", "")).partition("\n")[0]
             text = f"{error.operation_name} failed: {said.get('Code')}: {first_line}"
         except (exceptions.ConnectionError, exceptions.ReadTimeoutError) as error:
             text = redact(str(error))
@@ -67,7 +68,10 @@ def _begin_request(context: dict[str, Any], **_: Any) -> None:
 
 
 def _pause_before_retry(response: Any, caught_exception: Any, request_dict: Any, **_: Any) -> float | None:
-    """In place of botocore's retries, which have no limit of time and ignore ``Retry-After``."""
+    """Returns the seconds to wait before retrying an AWS request, or None if it is not retried.
+
+    This hook replaces botocore's own retries, which have no time limit and ignore ``Retry-After``.
+    """
     from botocore import exceptions
 
     retries: Retries = request_dict["context"]["auto_join_retries"]
@@ -87,7 +91,10 @@ def instance_metadata_url() -> str:
 
 
 def own_region() -> str:
-    """That of this task or instance, as in Consul; without a metadata service, that of the environment."""
+    """Returns the AWS region of this ECS task or EC2 instance, from the metadata service as in Consul.
+
+    If that fails, it returns the region from the environment.
+    """
     try:
         with reading("the response"):
             if task_url := os.environ.get("ECS_CONTAINER_METADATA_URI_V4"):
@@ -106,7 +113,7 @@ def _identity_document() -> str:
     try:
         token = metadata(f"{url}/api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "60"}, "PUT")
         headers = {"X-aws-ec2-metadata-token": token}
-    except DiscoveryError:  # version 1 of the service needs no token
+    except DiscoveryError:  # Version 1 of the metadata service needs no token.
         headers = {}
     return metadata(f"{url}/dynamic/instance-identity/document", headers)
 

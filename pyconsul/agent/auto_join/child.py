@@ -1,10 +1,10 @@
-"""The process for the lookups of one entry, which it reads from stdin.
+"""The child process that looks up the addresses of one auto-join entry, which it reads from stdin.
 
-It imports the provider once, since an upgrade may replace the files, and forks a worker for each lookup: at once, and
-then at each signal ``AGAIN``. A worker prints a list of addresses or an error text as JSON. ``END`` and a line with the
-worker's exit code follow.
+It imports the provider once, since an upgrade may replace the files, and forks a worker for each lookup: one at once,
+and then one at each signal ``AGAIN``. A worker prints a list of addresses or an error text as JSON. This process then
+prints ``END`` and a line with the worker's exit code.
 
-Each of these processes leads a process group, which ends with it, or when the agent is gone.
+This process and each worker lead their own process groups. A group is killed when its leader ends or the agent is gone.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ AGAIN = signal.SIGUSR1
 END = b"\0"
 
 LAZY_MODULES = {"aws": ("boto3", "pyconsul.net.outbound.aws"), "k8s": ("yaml",)}
-"""What providers import inside functions."""
+"""The modules that each provider imports inside functions, and that are therefore preloaded."""
 
 
 def main() -> None:
     module, argument, environ, timeout_seconds = json.load(sys.stdin.buffer)
-    os.environ.clear()  # Python's start may have added a locale
+    os.environ.clear()  # Python may have added a locale variable to the environment at its start.
     os.environ.update(environ)
     to_agent = os.dup(1)
     nowhere = os.open(os.devnull, os.O_RDWR)
-    for descriptor in (0, 1, 2):  # what libraries and programs print may hold credentials
+    for descriptor in (0, 1, 2):  # The output of libraries and programs is discarded: it may hold credentials.
         os.dup2(nowhere, descriptor)
     signal.pthread_sigmask(signal.SIG_BLOCK, [AGAIN])
     threading.Thread(target=_end_with_agent, args=(to_agent, None), daemon=True).start()
-    # This log goes nowhere. A lookup that needs a missing module imports it again, and reports the error.
+    # Import errors are not visible here. A lookup that needs a missing module imports it again, and reports the error.
     preload((f"{__package__}.{module}", *LAZY_MODULES.get(module, ())), logging.getLogger("auto-join"))
     while True:
         if (worker := os.fork()) == 0:
@@ -51,10 +51,10 @@ def main() -> None:
 
 
 def _work(to_agent: int, module: str, argument: Any, timeout_seconds: float) -> None:
-    """One lookup. Does not return."""
+    """Runs one lookup in a forked worker, sends the result to the agent, and kills the worker's process group."""
     os.setpgid(0, 0)
     try:
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, [AGAIN])  # programs would inherit the mask
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [AGAIN])  # Child programs would inherit the blocked signal.
         threading.Thread(target=_end_with_agent, args=(to_agent, timeout_seconds), daemon=True).start()
         _print(to_agent, _result(module, argument))
     finally:
@@ -77,7 +77,10 @@ def _print(pipe: int, result: list[str] | str) -> None:
 
 
 def _end_with_agent(pipe: int, timeout_seconds: float | None) -> None:
-    """Waits until the pipe has no reader, since an agent that is killed cannot clean up, or until the timeout."""
+    """Kills this process group when the agent closes its end of the pipe, or after reporting the timeout.
+
+    An agent that is killed cannot clean up its child processes itself.
+    """
     poll = select.poll()
     poll.register(pipe, select.POLLHUP)
     try:

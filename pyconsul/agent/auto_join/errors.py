@@ -1,4 +1,4 @@
-"""Errors of lookups. Those of libraries and programs may repeat credentials, so their texts are not passed on."""
+"""The errors of auto-join lookups. Messages of libraries and programs may hold credentials, and are not passed on."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def no_result_within(timeout_seconds: float) -> str:
 
 
 def scrubbed(message: str, *secrets: str | None) -> str:
-    """A server's message, without the secrets that it was sent."""
+    """Returns a server's error message, shortened and with the given secrets redacted."""
     for word in sorted((word for secret in secrets for word in (secret or "").split()), key=len, reverse=True):
         message = message.replace(word, HIDDEN)
     return message[:MESSAGE_CHARACTERS_MAX]
@@ -34,10 +34,10 @@ def scrubbed(message: str, *secrets: str | None) -> str:
 
 @contextmanager
 def reading(what: str) -> Iterator[None]:
-    """For a block that takes apart a file or a response: turns its errors into a DiscoveryError."""
+    """Turns the errors of a block that parses a file or a response into a DiscoveryError about ``what``."""
     try:
         yield
-    except ConfigError as error:  # of codec.text, which repeats none of the text
+    except ConfigError as error:  # This error comes from codec.text, whose messages quote none of the input.
         raise DiscoveryError(f"{what}: {error}") from None
     except KeyError as error:
         raise DiscoveryError(f"{what}: the field {error} is missing") from None

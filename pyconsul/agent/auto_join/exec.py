@@ -1,4 +1,4 @@
-"""``exec=COMMAND``: the addresses that a program prints."""
+"""Finds the addresses for ``exec=COMMAND`` by running the command and parsing its output."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ _HOST = re.compile(rf"{_LABEL}(?:\.{_LABEL})*\.?(?::\d{{1,5}})?")
 
 
 def addresses(line: str) -> list[str]:
-    """``line``: what follows ``exec=``."""
+    """Runs the command line that follows ``exec=``, and returns the addresses that it prints."""
     program = program_of(line)
     words = output_of(_split(line), program).split()
     for number, word in enumerate(words, 1):
         if not is_address(word):
             raise DiscoveryError(f"word {number} that {program} printed is not an address")
-    # A plain word may also be part of a message, or a secret, which the agent would log.
+    # A bare word counts only if it resolves. It could be part of a message, or a secret that the agent would log.
     found = [word for word in words if not re.fullmatch(_LABEL, word) or _resolves(word)]
     if words and not found:
         raise DiscoveryError(f"no word that {program} printed is an address or the name of a known host")
@@ -37,7 +37,7 @@ def addresses(line: str) -> list[str]:
 
 
 def _split(line: str) -> list[str]:
-    """As in Nomad, the whole command may stand in quotes."""
+    """Splits a command line into arguments. As in Nomad, the whole command may be in quotes."""
     try:
         command = shlex.split(line)
         if len(command) == 1 and not shutil.which(command[0]):
@@ -51,7 +51,8 @@ def _split(line: str) -> list[str]:
 
 def _resolves(name: str) -> bool:
     try:
-        return not name.isdigit() and bool(socket.getaddrinfo(name, None))  # a number would pass for an IP address
+        # getaddrinfo would accept a plain number as an IP address.
+        return not name.isdigit() and bool(socket.getaddrinfo(name, None))
     except OSError:
         return False
 
@@ -66,7 +67,7 @@ def is_address(word: str) -> bool:
 
 
 def output_of(command: Sequence[str], name: str, environ: Mapping[str, str] | None = None) -> str:
-    """The stdout of a program. ``name``: what errors call it."""
+    """Runs a program and returns its stdout. Raises DiscoveryError, which calls the program ``name``."""
     try:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env=environ)
     except OSError as error:

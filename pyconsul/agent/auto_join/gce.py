@@ -1,4 +1,4 @@
-"""``provider=gce``: instances of Google Compute Engine with a network tag."""
+"""Finds the addresses for ``provider=gce``: those of the Google Compute Engine instances with a network tag."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from pyconsul.system.text_files import read_text
 SCOPE = "https://www.googleapis.com/auth/compute.readonly"
 TOKEN_URL = "https://oauth2.googleapis.com/token"
 ZONES_AT_ONCE = 8
-"""There are over a hundred zones."""
+"""How many zones are queried concurrently. There are over a hundred."""
 
 
 def metadata_url() -> str:
@@ -62,7 +62,7 @@ def _items(url: str, token: str, query: dict[str, str]) -> Iterator[Any]:
 
 
 def _from_metadata(path: str, key: str) -> str:
-    """``key``: what the entry can have instead."""
+    """Returns a value from the metadata server. An error names ``key``, the auto-join option that can replace it."""
     try:
         return metadata(f"{metadata_url()}/{path}", {"Metadata-Flavor": "Google"})
     except DiscoveryError as error:
@@ -70,7 +70,7 @@ def _from_metadata(path: str, key: str) -> str:
 
 
 def _access_token(file: str | None) -> str:
-    """From the first source of Google's "application default credentials" that is there."""
+    """Returns an OAuth access token from ``file``, or else from Google's "application default credentials"."""
     folder = os.environ.get("CLOUDSDK_CONFIG") or os.path.expanduser("~/.config/gcloud")  # noqa: PTH111 - never raises
     of_gcloud = f"{folder}/application_default_credentials.json"
     file = file or os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")
@@ -89,18 +89,18 @@ def _access_token(file: str | None) -> str:
 
 
 def _grant(credentials: Any) -> tuple[str, dict[str, str], tuple[str, ...]]:
-    """The URL and the form of the request for an access token, and the secrets in it."""
+    """Returns the URL and the form fields of a request for an access token, and the secrets among those fields."""
     url = credentials.get("token_uri") or TOKEN_URL
     if credentials["type"] == "authorized_user":
         form = {name: credentials[name] for name in ("client_id", "client_secret", "refresh_token")}
         return url, {"grant_type": "refresh_token", **form}, tuple(form.values())
     if credentials["type"] != "service_account":
         raise DiscoveryError("credentials must have the type service_account or authorized_user; or use exec=COMMAND")
-    issued = int(time.time()) - 10  # Google refuses a time in its future
+    issued = int(time.time()) - 10  # Google refuses an issue time that is ahead of its own clock.
     claims = {"iss": credentials["client_email"], "scope": SCOPE, "aud": url, "iat": issued, "exp": issued + 600}
     headers = {"kid": credentials["private_key_id"]} if credentials.get("private_key_id") else None
     try:
         assertion = jwt.encode(claims, credentials["private_key"], "RS256", headers)
-    except (jwt.PyJWTError, ValueError):  # the second: of older versions
+    except (jwt.PyJWTError, ValueError):  # Older versions of PyJWT raise ValueError.
         raise DiscoveryError("the private_key of the credentials is not an RSA key in PEM") from None
     return url, {"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion}, (assertion,)

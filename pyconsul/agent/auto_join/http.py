@@ -31,16 +31,17 @@ def fetch(
     tls: Tls = HOST_TLS,
     proxy: str | None = None,
 ) -> bytes:
-    """The body of an API's response. Redirects are errors.
+    """Sends a request to a cloud API, and returns the response body. Redirects are errors.
 
-    ``secrets``: those in the request. ``proxy``: instead of the environment's.
+    ``secrets`` are the credentials in the request, which are redacted in errors. ``proxy`` overrides the proxy from the
+    environment.
     """
     request = FetchRequest(method, url, _headers(headers), body, tls, follows_redirects=False, proxy=proxy)
     return _send(request, secrets, API_SECONDS, may_be_absent=False)
 
 
 def metadata(url: str, headers: Mapping[str, str] | None = None, method: str = "GET") -> str:
-    """From the metadata service of this machine, which a proxy would not reach."""
+    """Fetches a text from this machine's metadata service, bypassing any proxy, which could not reach it."""
     secrets = tuple(value for name, value in (headers or {}).items() if name.endswith("token"))
     request = FetchRequest(method, url, _headers(headers), tls=HOST_TLS, follows_redirects=False, proxy="")
     return _send(request, secrets, METADATA_SECONDS, may_be_absent=True).decode()
@@ -51,7 +52,10 @@ def _headers(given: Mapping[str, str] | None) -> list[tuple[str, str]]:
 
 
 def _send(request: FetchRequest, secrets: tuple[str, ...], timeout_seconds: float, may_be_absent: bool) -> bytes:
-    """``may_be_absent``: a server that does not respond is not asked again."""
+    """Sends a request, retries temporary failures, and returns the response body. Raises DiscoveryError.
+
+    With ``may_be_absent``, the request is not retried if the server does not respond.
+    """
     retries = Retries()
     while True:
         try:
@@ -68,14 +72,14 @@ def _send(request: FetchRequest, secrets: tuple[str, ...], timeout_seconds: floa
         if pause is None:
             break
         time.sleep(pause)
-    with suppress(ValueError):  # an invalid URL
+    with suppress(ValueError):  # describe_route raises ValueError for an invalid URL.
         if request.proxy is None and (route := describe_route(request.url)):
             why += f"; {route}"
     raise DiscoveryError(f"{request.method} {without_password(request.url).partition('?')[0]}: {why}")
 
 
 def _message(body: bytes) -> str:
-    """Of an error as Kubernetes, Google or OAuth 2 report it, after a colon; empty for any other body."""
+    """Returns ": MESSAGE" for an error response of Kubernetes, Google or OAuth 2, and "" for any other body."""
     try:
         found = json.loads(body)
         error = found.get("error", found)

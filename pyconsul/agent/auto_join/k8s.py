@@ -1,4 +1,4 @@
-"""``provider=k8s``: pods of Kubernetes that are ready."""
+"""Finds the addresses for ``provider=k8s``: those of the selected Kubernetes pods that are ready."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _pods(access: Access, pairs: Mapping[str, str]) -> Iterator[Any]:
 
 
 def pod_address(pod: Any, on_host: bool) -> str | None:
-    """None if the pod is not to be joined."""
+    """Returns the address at which to join a pod, or None if the pod is not ready or has no valid address."""
     status = pod.get("status", {})
     is_ready = all(each["status"] == "True" for each in status.get("conditions") or () if each["type"] == "Ready")
     host: str | None = status.get("hostIP" if on_host else "podIP")
@@ -65,6 +65,7 @@ def pod_address(pod: Any, on_host: bool) -> str | None:
             if port.get("name") == annotation and (number := port.get("hostPort" if on_host else "containerPort")):
                 return join_host_port(host, number)
     try:
-        return join_host_port(host, int(re.sub(r"^0(?=\d)", "0o", annotation), 0))  # a literal of Go
+        # The port is parsed like an integer literal of Go, in which a leading 0 means octal.
+        return join_host_port(host, int(re.sub(r"^0(?=\d)", "0o", annotation), 0))
     except ValueError:
         return None

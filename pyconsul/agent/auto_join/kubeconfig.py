@@ -33,7 +33,10 @@ class Access:
 
 
 def find_access(kubeconfig: str | None) -> Access:
-    """As in Consul, the service account is for when the file cannot be loaded, and ``KUBECONFIG`` is not read."""
+    """Returns the URL and credentials of the Kubernetes API, from a kubeconfig file or the pod's service account.
+
+    As in Consul, the service account is used only if the file cannot be loaded, and ``KUBECONFIG`` is not read.
+    """
     if is_file_content(kubeconfig or ""):
         raise DiscoveryError("kubeconfig must be the path of a file, not its content")
     path = Path(kubeconfig or os.path.expanduser("~/.kube/config")).absolute()  # noqa: PTH111 - never raises
@@ -53,27 +56,28 @@ def find_access(kubeconfig: str | None) -> Access:
 
 def _parse(content: str) -> Any:
     if content.lstrip().startswith("{"):
-        with suppress(ValueError):  # YAML has braces, too
+        with suppress(ValueError):  # A YAML file can begin with a brace, too.
             return json.loads(content)
     try:
         import yaml
     except ModuleNotFoundError:
         raise missing_extra("PyYAML", "k8s") from None
     try:
-        return next((each for each in yaml.safe_load_all(content) if each is not None), None)  # Go reads only one
+        # Only the first YAML document counts, as in Go.
+        return next((each for each in yaml.safe_load_all(content) if each is not None), None)
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         raise DiscoveryError(f"error loading kubeconfig: invalid YAML in line {mark.line + 1 if mark else 1}") from None
 
 
 def _current(config: Any) -> tuple[Any, Any]:
-    """The cluster and the user of the current context."""
+    """Returns the cluster and the user of a kubeconfig's current context."""
 
     def named(kind: str, name: str) -> Any:
         for each in config.get(f"{kind}s") or ():
             if each["name"] == name:
                 return each.get(kind) or {}
-        if kind == "user":  # anonymous
+        if kind == "user":  # A missing user means anonymous access.
             return {}
         raise DiscoveryError(f'error loading kubeconfig: it has no {kind} "{name}"')
 
@@ -82,7 +86,7 @@ def _current(config: Any) -> tuple[Any, Any]:
 
 
 def _access(cluster: Any, user: Any, folder: Path) -> Access:
-    """``folder``: where relative paths start."""
+    """Builds the connection settings from a kubeconfig's cluster and user. Relative paths start in ``folder``."""
 
     def content(section: Any, name: str) -> bytes:
         if section.get(f"{name}-data"):
@@ -92,7 +96,7 @@ def _access(cluster: Any, user: Any, folder: Path) -> Access:
     url, proxy = cluster["server"].rstrip("/"), cluster.get("proxy-url") or None
     if proxy and "://" not in proxy:
         proxy = f"http://{proxy}"
-    if url.startswith("http://"):  # credentials are only sent by TLS
+    if url.startswith("http://"):  # Credentials are never sent without TLS.
         return Access(url, proxy=proxy)
     for name in ("auth-provider", "username", "as"):
         if user.get(name):
@@ -109,7 +113,7 @@ def _access(cluster: Any, user: Any, folder: Path) -> Access:
 
 
 def _run_plugin(plugin: Any, cluster: Any, ca: bytes, folder: Path) -> Any:
-    """The status of the ExecCredential that a credential plugin prints."""
+    """Runs a kubeconfig's credential plugin, and returns the ``status`` of the ExecCredential that it prints."""
     spec: dict[str, Any] = {"interactive": False}
     if plugin.get("provideClusterInfo"):
         spec["cluster"] = {"server": cluster["server"], "certificate-authority-data": base64.b64encode(ca).decode()}
@@ -129,7 +133,7 @@ def _tls_context(cluster: Any, ca: bytes, certificate: bytes, key: bytes) -> ssl
         if cluster.get("insecure-skip-tls-verify") is True:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        elif ca and not pem(ca):  # the host's CAs must not take its place
+        elif ca and not pem(ca):  # An unreadable CA must not cause a fallback to the host's CAs.
             raise ConfigError("the certificate-authority is not in PEM")
         else:
             context = verifying_context(pem(ca))

@@ -1,7 +1,7 @@
-"""Runs lookups in a child process (child.py).
+"""Runs the address lookups of cloud auto-join in a child process (child.py).
 
-Loading a cloud's library would block the event loop and take tens of megabytes for ever, and a thread that waits for a
-cloud could not be cancelled.
+In the agent's own process, loading a cloud's library would block the event loop and permanently take tens of megabytes,
+and a thread that waits for a cloud could not be cancelled.
 """
 
 from __future__ import annotations
@@ -21,17 +21,18 @@ from pyconsul.system.oserrors import exit_text
 from pyconsul.system.processes import StartError, child_process
 
 PROVIDERS = ("aws", "gce", "k8s")
-"""Each is a module of this package with a function ``addresses``."""
+"""The supported providers. Each is a module of this package with a function ``addresses``."""
 GRACE_SECONDS = 2.0
-"""The process ends a lookup at its timeout. If it has not after this much more, it is killed."""
+"""How long after a lookup's timeout the child process is killed, if it has not ended the lookup by itself."""
 
 _CHILD = "import sys; sys.path[:] = sys.argv[1:]; from pyconsul.agent.auto_join.child import main; main()"
 
 
 async def lookups(entry: str, timeout_seconds: float) -> AsyncGenerator[list[str] | DiscoveryError, None]:
-    """Looks an entry up anew for each item: its addresses, or the error. Closing the generator ends the process.
+    """Looks up an auto-join entry at each iteration, and yields its addresses or the error.
 
-    Only for entries of the agent's own configuration, and never for one from the network: it may run a program.
+    Closing the generator ends the child process. An entry may run a program, so it must come from the agent's own
+    configuration, and never from the network.
     """
     while True:
         try:
@@ -48,15 +49,19 @@ async def lookups(entry: str, timeout_seconds: float) -> AsyncGenerator[list[str
 async def _results_of_process(
     module: str, argument: object, timeout_seconds: float
 ) -> AsyncGenerator[list[str] | str, None]:
-    """Addresses or error texts. The last item says why the process is gone."""
-    # By stdin: arguments are public.
+    """Starts a lookup process, and yields addresses or an error text for each lookup.
+
+    The last item is an error text that says why the process has ended.
+    """
+    # The request goes through stdin, because other users can see a process's arguments.
     request = json.dumps([module, argument, dict(os.environ), timeout_seconds]).encode()
     flags = ["-I"] * sys.flags.isolated + ["-S"] * sys.flags.no_site
     command = [sys.executable, *flags, "-c", _CHILD, *map(str, sys.path)]
-    output = asyncio.StreamReader(limit=sys.maxsize)  # providers limit what they read
+    output = asyncio.StreamReader(limit=sys.maxsize)  # The providers already limit how much they read.
     try:
         async with child_process(command, asyncio.StreamReaderProtocol(output), request) as process:
-            with suppress(asyncio.IncompleteReadError, ProcessLookupError):  # the process has ended
+            # Both errors mean that the child process has ended.
+            with suppress(asyncio.IncompleteReadError, ProcessLookupError):
                 while True:
                     async with asyncio.timeout(timeout_seconds + GRACE_SECONDS):
                         printed = await output.readuntil(END)
@@ -73,7 +78,8 @@ async def _results_of_process(
 
 def _decode(printed: bytes, exit_code: int) -> list[str] | str:
     try:
-        result: list[str] | str = json.loads(printed.rpartition(b"\n")[2])  # Python may have warned before it
+        # The result is the last line, because Python may have printed warnings before it.
+        result: list[str] | str = json.loads(printed.rpartition(b"\n")[2])
     except ValueError:
         result = f"the lookup ended without a result: {exit_text(exit_code)}"
     return result

@@ -1,4 +1,4 @@
-"""When a request of a lookup is repeated. The next lookup would come only after ``retry_interval``."""
+"""Decides when a failed request to a cloud API is retried, so that a lookup need not wait for ``retry_interval``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyconsul.system.retry import RetryPolicy
 
 RETRIES_MAX = 4
 INVITED_RETRIES_MAX = 10
-"""If the server says when to come back."""
+"""The most retries if the server's response has a ``Retry-After`` header."""
 SECONDS_MAX = 30.0
 """No retry begins later than this after the first attempt."""
 RETRY = RetryPolicy(0.25, SECONDS_MAX, jitter=0.5)
@@ -19,14 +19,17 @@ TEMPORARY_STATUSES = (408, 429, 500, 502, 503, 504)
 
 
 class Retries:
-    """Of one request, whose first attempt begins now."""
+    """The retry count and deadline of one request. Create it when the first attempt begins."""
 
     def __init__(self) -> None:
         self._deadline = time.monotonic() + SECONDS_MAX
         self._count = 0
 
     def next_pause(self, retry_after: str = "") -> float | None:
-        """The seconds to wait after a temporary failure; None: give up. ``retry_after``: the response's header."""
+        """Returns the seconds to wait after a temporary failure, or None to give up.
+
+        ``retry_after`` is the response's ``Retry-After`` header.
+        """
         asked = _seconds(retry_after)
         self._count += 1
         pause = RETRY.delay(self._count) if asked is None else max(asked, RETRY.first_seconds)
@@ -35,7 +38,7 @@ class Retries:
 
 
 def _seconds(retry_after: str) -> float | None:
-    """The header has seconds or a date."""
+    """Parses a ``Retry-After`` header, which has seconds or a date, into seconds from now. Returns None if invalid."""
     if retry_after.isascii() and retry_after.isdecimal():
         return float(retry_after)
     with suppress(ValueError, OverflowError):

@@ -25,7 +25,7 @@ from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
 
 def debug_config(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
-    """The configuration as a JSON object."""
+    """Returns the configuration as the JSON object ``DebugConfig``, with secrets redacted."""
     rendered: dict[str, Any] = free(
         redact_all(
             {
@@ -47,9 +47,10 @@ def debug_config(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
 
 
 def _same(section: msgspec.Struct, names: str, prefix: str = "") -> dict[str, Any]:
-    """The settings that have Consul's names: ``NodeTTL`` is the field ``node_ttl``, or ``node_ttl_seconds``.
+    """Returns those settings of a section whose field names follow from Consul's ``names``, keyed by these names.
 
-    ``prefix``: prepended to Consul's names.
+    For example, ``NodeTTL`` is the field ``node_ttl`` or ``node_ttl_seconds``. ``names`` is separated by spaces, and
+    ``prefix`` is prepended to each key.
     """
     found = {}
     for name in names.split():
@@ -159,7 +160,8 @@ def _url(address: ListenAddress | None) -> str:
 
 
 def _definitions(config: RuntimeConfig) -> dict[str, Any]:
-    entries = bootstrap_entries(config) if config.server else ()  # only servers use and validate them
+    # Only servers use and validate the bootstrap config entries.
+    entries = bootstrap_entries(config) if config.server else ()
     return {
         "Checks": [render_check(each) for each in config.checks],
         "ConfigEntryBootstrap": [without_secrets(render_entry(each)) for each in entries],
@@ -240,7 +242,7 @@ def _http(config: RuntimeConfig) -> dict[str, Any]:
 
 
 def _auto_config(settings: AutoConfigAuthorization) -> dict[str, Any]:
-    """The servers' settings for ``auto_config``; those of client agents are not supported."""
+    """Renders the servers' settings for ``auto_config``. The settings for client agents are not supported."""
     unserved = UNSERVED["AutoConfig"]
     method = {**unserved["Authorizer"]["AuthMethod"], "Config": method_config(settings)}
     about = {"Enabled": settings.enabled, "ClaimAssertions": list(settings.claim_assertions), "AuthMethod": method}
@@ -269,8 +271,8 @@ def _servers(config: RuntimeConfig) -> dict[str, Any]:
         "ConnectCAConfig": without_secrets(normalize_names(connect.ca_config)),
         "ConnectCAProvider": connect.ca_provider,
         "ConnectEnabled": connect.enabled,
-        "FormatUpgradeDelay": format_seconds(config.format_upgrade_delay_seconds),  # Consul has none
-        "KeyHistory": {  # Consul has none
+        "FormatUpgradeDelay": format_seconds(config.format_upgrade_delay_seconds),  # Consul lacks this key.
+        "KeyHistory": {  # Consul lacks this key.
             **_same(config.key_history, "Enabled ExcludePrefixes MaxAge RequireWrite UpgradeDelay"),
             "MaxSize": config.key_history.max_bytes,
         },

@@ -14,14 +14,15 @@ from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE
 _EMPTY: Mapping[str, Any] = {"string": "", "boolean": False, "integer": 0, "array": [], "object": {}}
 _ALWAYS: Mapping[str, Any] = {"EnterpriseMeta": {}, "Token": HIDDEN}
 _NULL = ("Connect", "Locality", "Proxy")
-"""Rendered as null when they are not set."""
+"""The fields that are rendered as null when they are not set."""
 _INPUT_ONLY = (("Args", "script_args"), ("Namespace", ""), ("ServiceID", ""))
-"""Names and attributes of fields that are input only."""
+"""The name and attribute of each field that a definition may have, but that is not rendered."""
 
 
 def render_watch(watch: Mapping[str, Any]) -> dict[str, Any]:
     rendered: dict[str, Any] = without_secrets(watch)
-    return {**rendered, "key": watch["key"]} if "key" in watch else rendered  # a KV key, not a secret
+    # A watch's ``key`` names a KV key, and must not be redacted as a secret.
+    return {**rendered, "key": watch["key"]} if "key" in watch else rendered
 
 
 def render_check(given: Mapping[str, object]) -> Any:
@@ -42,7 +43,7 @@ def _service(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _all_fields(fields: Iterable[Field], given: Mapping[str, Any]) -> dict[str, Any]:
-    """All fields by their names, with zero values for those that are not in ``given`` (by attribute)."""
+    """Renders all fields under their JSON names, with zero values for those whose attribute is not in ``given``."""
     rendered = {}
     for field in fields:
         if (field.name, field.attribute) not in _INPUT_ONLY:

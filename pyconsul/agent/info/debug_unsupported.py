@@ -9,7 +9,7 @@ from typing import Any
 from pyconsul.codec.redact import HIDDEN
 
 UNLIMITED = sys.float_info.max
-"""JSON has no infinity."""
+"""The value that is shown for an unlimited rate, because JSON has no infinity."""
 
 
 def _all(value: object, names: str) -> dict[str, Any]:

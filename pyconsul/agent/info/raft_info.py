@@ -11,7 +11,7 @@ _STATES = {RaftRole.LEADER: "Leader", RaftRole.CANDIDATE: "Candidate", RaftRole.
 
 
 def raft_stats(server: ConsensusServer, now: float) -> dict[str, str]:
-    """The section ``raft``. ``now``: monotonic seconds."""
+    """Returns the section ``raft`` of the agent's statistics. ``now`` is in monotonic seconds."""
     raft = server.raft
     core = raft.core
     if core.role is RaftRole.LEADER:

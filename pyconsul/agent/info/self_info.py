@@ -16,14 +16,14 @@ from pyconsul.server.backend import MemberInfo
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
 PARTITION_TAG = "ap"
-"""For gossip only: it is not returned by the API."""
+"""The gossip tag of a member's admin partition, which the HTTP API does not return."""
 
 NO_XDS = {
     "SupportedProxies": {"envoy": []},
     "Port": NOT_SERVED,
     "Ports": {"Plaintext": NOT_SERVED, "TLS": NOT_SERVED},
 }
-"""Agents configure no proxies."""
+"""The section ``xDS`` of the response. It lists nothing, because pyconsul's agents configure no proxies."""
 
 
 class DebugConfigCache:
@@ -34,10 +34,13 @@ class DebugConfigCache:
         self._rendered: dict[str, Any] = {}
 
     async def of(self, config: RuntimeConfig, node_id: str) -> dict[str, Any]:
-        """Rendered once, and in a thread: it is slow with many services."""
+        """Returns a configuration's ``DebugConfig``.
+
+        It is rendered only once, and in a thread, because that is slow with many services.
+        """
         if self._config is config:
             return self._rendered
-        from pyconsul.agent.info.debug_config import debug_config  # not needed at startup
+        from pyconsul.agent.info.debug_config import debug_config  # The agent's start does not need this module.
 
         rendered = await asyncio.to_thread(debug_config, config, node_id)
         self._config, self._rendered = config, rendered
@@ -52,7 +55,10 @@ def self_info(
     coordinate: VivaldiCoordinate,
     stats: Stats,
 ) -> dict[str, Any]:
-    """The response. ``rendered``: the ``DebugConfig``. ``own``: this agent's member of the LAN pool."""
+    """Builds the response of ``GET /v1/agent/self``.
+
+    ``rendered`` is the ``DebugConfig``, and ``own`` is this agent's member of the LAN pool.
+    """
     return {
         "Config": {
             "Datacenter": config.datacenter,

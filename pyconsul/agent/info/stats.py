@@ -19,7 +19,7 @@ Stats = dict[str, dict[str, str]]
 
 
 def agent_stats(local: LocalServices, role: Stats, lan: GossipPool, wan: GossipPool | None) -> Stats:
-    """All sections. ``role``: those that differ between servers and clients."""
+    """Returns all sections of the agent's statistics. ``role`` has those that differ between servers and clients."""
     stats: Stats = {
         "agent": local_stats(local.state),
         "build": {"prerelease": "", "revision": "", "version": CONSUL_API_VERSION, "version_metadata": ""},
@@ -35,7 +35,7 @@ def agent_stats(local: LocalServices, role: Stats, lan: GossipPool, wan: GossipP
 
 
 def runtime_stats() -> dict[str, str]:
-    """The section ``runtime``. ``goroutines`` is the number of threads."""
+    """Returns the section ``runtime`` of the agent's statistics. ``goroutines`` is the number of threads."""
     machine = platform.machine()
     return {
         "arch": _ARCHITECTURES.get(machine, machine),
@@ -48,7 +48,7 @@ def runtime_stats() -> dict[str, str]:
 
 
 def local_stats(state: LocalState) -> dict[str, str]:
-    """The section ``agent``."""
+    """Returns the section ``agent`` of the statistics: the numbers of local services and checks."""
     kinds = [check.definition.kind for check in state.checks.values()]
     return {
         "check_monitors": str(kinds.count("script")),

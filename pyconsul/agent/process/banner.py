@@ -17,9 +17,9 @@ LOG_FOLLOWS = "==> Log data will now stream in as it occurs:"
 
 
 def banner(config: RuntimeConfig, node_id: str) -> str:
-    """All lines before the log; the last one is empty. Not printed if the log is in JSON.
+    """Returns the startup banner, which ends with an empty line. It is not printed if the log is in JSON.
 
-    The version is that of the supported Consul API, because scripts read it.
+    Its line ``Version`` has the version of the supported Consul API, because scripts read it.
     """
     tls = config.tls
     segment = "<all>" if config.server else ""
@@ -49,7 +49,7 @@ def banner(config: RuntimeConfig, node_id: str) -> str:
 
 
 def _open_ports(ports: Ports) -> str:
-    """Protocols that are not served show -1, whatever is configured."""
+    """Formats the client ports for the banner. A protocol that is not served shows -1, whatever is configured."""
     served = {name for name, key in keys_of(Ports).items() if key.effect == SERVED}
     return ", ".join(f"{title}: {getattr(ports, name) if name in served else -1}" for name, title in _CLIENT_PORTS)
 

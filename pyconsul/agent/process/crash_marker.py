@@ -1,6 +1,6 @@
-"""Tells an agent whether its last run has crashed, by a file that exists from its start until it stops in order.
+"""Detects whether the agent's last run has crashed, by a file that exists from its start until a clean shutdown.
 
-The file is not written at the failure: a broken disk, the OOM killer and a power loss leave no chance for that.
+Writing a file at the time of the failure would not work after a disk failure, an OOM kill or a power loss.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ FILE_NAME = "running"
 
 
 class CrashMarker:
-    """``was_left``: the last run has not removed the file."""
+    """The file that exists while an agent runs. ``was_left`` is True if the previous run did not remove it."""
 
     def __init__(self, data_dir: Path, logger: logging.Logger) -> None:
         self._path = data_dir / FILE_NAME

@@ -10,10 +10,10 @@ Stamp = dict[str, tuple[int, int, int] | None]
 
 
 class FileWatch:
-    """Tells when files differ from those that the agent has read.
+    """A poller that detects when configuration files differ from those that the agent has read.
 
-    ``names`` lists the files again at each poll, so that new ones in a directory are noticed. ``used`` is their stamp
-    from before the agent read them: a later one would hide a change during the start.
+    ``names`` lists the files again at each poll, so that new files in a directory are noticed. ``used`` is the result
+    of ``stamp_files`` from before the agent read the files. A later result would hide a change during the start.
     """
 
     def __init__(self, names: Callable[[], Iterable[str]], used: Stamp) -> None:
@@ -21,7 +21,10 @@ class FileWatch:
         self._used = self._last = used
 
     def changed(self) -> bool:
-        """Whether a file changed since the last True. Debounced: it must be the same as at the last poll."""
+        """Polls the files, and returns whether any has changed since this method last returned True.
+
+        A change is reported only once two polls in a row have found the files the same.
+        """
         stamp = stamp_files(self._names())
         settled = stamp == self._last
         self._last = stamp
@@ -32,14 +35,15 @@ class FileWatch:
 
 
 def stamp_files(names: Iterable[str]) -> Stamp:
-    """Each file's modification time, size and inode, by its name."""
+    """Returns each file's modification time, size and inode, by its name."""
     return {name: _stamp_of(name) for name in names}
 
 
 def _stamp_of(name: str) -> tuple[int, int, int] | None:
-    """None for a file that is gone, as between the two steps of replacing one.
+    """Returns a file's modification time, size and inode, or None if it is missing or a pipe.
 
-    Also None for a pipe, whose time changes while it is filled, and which cannot be read a second time.
+    A file may be missing for a moment while it is replaced. A pipe's time changes while it is filled, and it cannot be
+    read a second time.
     """
     try:
         found = Path(name).stat()

@@ -13,12 +13,14 @@ from pyconsul.system.failures import FAIL_STOP
 SHUTDOWN_SECONDS_MAX = 4.0
 BEFORE_EXIT_SECONDS_MAX = 1.0
 RESERVE_BLOCKS, RESERVE_BLOCK_BYTES = 32, 32 * 1024
-"""Small blocks stay in the heap when they are freed. The system might not grant a large one again."""
+"""The memory that is reserved for the shutdown after a failure. It is in small blocks, which stay in the heap when they
+are freed. The system might not grant a large block again.
+"""
 PROBE_BYTES = 8 * 1024 * 1024
 
 
 def is_memory_short() -> bool:
-    """Whether the system refuses a few megabytes now, so that any allocation may have failed."""
+    """Returns whether the system refuses to allocate a few megabytes, in which case any allocation may have failed."""
     try:
         mmap.mmap(-1, PROBE_BYTES, flags=mmap.MAP_PRIVATE).close()
     except (OSError, MemoryError):
@@ -27,10 +29,10 @@ def is_memory_short() -> bool:
 
 
 class ForcedExit:
-    """Exits with ``code`` if the process still runs ``SHUTDOWN_SECONDS_MAX`` after ``arm``.
+    """A watchdog thread that ends the process with ``code`` if it still runs ``SHUTDOWN_SECONDS_MAX`` after ``arm``.
 
-    Its thread starts at once: after a failure there may be no memory for one. That thread calls ``before_exit``, with
-    the seconds that it may take.
+    The thread starts at once, because after a failure there may be no memory to start it. Before the exit, it calls
+    ``before_exit`` with the seconds which that callback may take.
     """
 
     def __init__(self, before_exit: Callable[[float], None]) -> None:

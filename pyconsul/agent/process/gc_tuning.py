@@ -1,13 +1,14 @@
 """Keeps Python's garbage collector from blocking the event loop.
 
-A full collection visits every container in memory: 100 ms with 10,000 connections. So after a slow one, the survivors
-are frozen (``gc.freeze``) and never visited again. Reference counting still frees them; only reference cycles among
-them would leak, so nothing that ends may leave one (tests/process/churn/test_cycles.py). They cannot be collected
-later: Python thaws all objects or none, and does not divide a collection into steps.
+A full collection visits every container in memory, which takes 100 ms with 10,000 connections. So after a slow one, the
+survivors are frozen (``gc.freeze``) and never visited again. Reference counting still frees them, but reference cycles
+among them would leak. So nothing that ends, such as a connection or a task, may leave a cycle behind
+(tests/process/churn/test_cycles.py). Such cycles cannot be collected later: Python unfreezes all objects or none, and
+does not divide a collection into steps.
 
-Python starts a collection when the number of containers has grown. While new connections replace old ones it does not
-grow, and the next collection would find all of them at once. So collections also start by time, unless the
-event loop is idle.
+Python starts a collection when the number of containers has grown. While new connections replace old ones, that number
+does not grow, and the next collection would find all new objects at once. So collections also start on a timer, unless
+the event loop is idle.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ YOUNG, FULL = 1, 2
 
 
 class GcPacer:
-    """A callback for ``gc.callbacks``. ``cpu_time``: waiting for a processor does not make a collection slow."""
+    """A callback for ``gc.callbacks`` that times collections, and freezes the survivors of a slow full collection.
+
+    It measures ``cpu_time``, so that waiting for a processor does not make a collection count as slow.
+    """
 
     def __init__(
         self, cpu_time: Callable[[], float] = time.thread_time, freeze: Callable[[], None] = gc.freeze
@@ -36,7 +40,9 @@ class GcPacer:
         self._freeze = freeze
         self._began = self._next_collection = 0.0
         self._young_seconds = 0.0
-        """The time of young collections since the last full one: about what they have added to the next."""
+        """The time spent in young collections since the last full one. It estimates how much their survivors will add
+        to the next full collection.
+        """
 
     def __call__(self, phase: str, info: Mapping[str, Any]) -> None:
         generation = info["generation"]
@@ -59,15 +65,17 @@ class GcPacer:
         return FULL if self._young_seconds > PASS_SECONDS_MAX / 2 else YOUNG
 
     def tick(self) -> None:
-        """Call this often while the event loop has work. It collects once in ``INTERVAL_SECONDS``."""
+        """Collects garbage at most once in ``INTERVAL_SECONDS``. Call it often while the event loop has work."""
         if (now := time.monotonic()) >= self._next_collection:
             self._next_collection = now + INTERVAL_SECONDS
             gc.collect(self.due)
 
 
 def create_task(loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any) -> asyncio.Task[Any]:
-    """A task factory. A cancelled task keeps its CancelledError until somebody asks for it, and with it all its frames:
-    a reference cycle whenever one of them leads to the task's owner. So this asks.
+    """Creates a task that drops its CancelledError when it has been cancelled. It is the event loop's task factory.
+
+    A cancelled task keeps that exception, with all its frames, until its result is retrieved. This is a reference cycle
+    whenever one of the frames refers to the task's owner.
     """
     task = asyncio.Task(work, loop=loop, **options)
     task.add_done_callback(_drop_cancellation)
@@ -81,10 +89,14 @@ def _drop_cancellation(task: asyncio.Task[Any]) -> None:
 
 
 def tune_gc() -> GcPacer:
-    """Call this once everything is loaded. Until then, the collector may be disabled."""
+    """Freezes all current objects, enables the garbage collector, and installs and returns a GcPacer.
+
+    Call it once everything is loaded. Until then, the collector may be disabled.
+    """
     gc.freeze()
     gc.enable()
     pacer = GcPacer()
     gc.callbacks.append(pacer)
-    atexit.register(gc.callbacks.remove, pacer)  # the last collections may come after this module has been cleared
+    # At exit, the last collections may run after Python has cleared this module's globals.
+    atexit.register(gc.callbacks.remove, pacer)
     return pacer

@@ -11,7 +11,7 @@ from importlib.util import find_spec
 from pyconsul.config.runtime_config import RuntimeConfig
 
 OF_ALL_AGENTS = (
-    "cryptography.hazmat.backends.openssl",  # by cryptography itself
+    "cryptography.hazmat.backends.openssl",  # The cryptography package imports this module lazily.
     "ctypes",
     "h2.connection",
     "html",
@@ -30,7 +30,10 @@ OF_SERVERS = ("pyconsul.docker.rules", "pyconsul.docker.scan", "pyconsul.server.
 
 
 def lazy_modules(config: RuntimeConfig) -> Iterator[str]:
-    """Without large libraries that this configuration cannot use. A reload changes none of these conditions."""
+    """Yields the names of the modules to preload, leaving out large libraries that this configuration cannot use.
+
+    A reload changes none of the settings that decide this.
+    """
     yield from OF_ALL_AGENTS
     if find_spec("re2") is not None:
         yield "re2"
@@ -38,5 +41,5 @@ def lazy_modules(config: RuntimeConfig) -> Iterator[str]:
         yield from OF_SERVERS
     if config.server and (config.acl.enabled or config.introductions.enabled):
         yield "jwt"
-    if config.enable_local_script_checks:  # Docker checks
+    if config.enable_local_script_checks:  # Docker checks count as script checks, and need aiohttp.
         yield "aiohttp"

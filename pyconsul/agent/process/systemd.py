@@ -22,7 +22,10 @@ RETRY = RetryPolicy(0.1)
 
 
 class Systemd:
-    """The variables are removed from ``environ``, because they are not meant for programs that the agent starts."""
+    """The sender of the agent's readiness, reload and watchdog notifications to systemd.
+
+    It removes systemd's variables from ``environ``, because they are not meant for programs that the agent starts.
+    """
 
     def __init__(self, environ: MutableMapping[str, str], clock: Clock, logger: logging.Logger) -> None:
         address = environ.pop("NOTIFY_SOCKET", "")
@@ -37,12 +40,12 @@ class Systemd:
         """Notifications not sent yet, in order."""
 
     def ready(self) -> None:
-        """The agent serves requests."""
+        """Tells systemd that the agent is ready to serve requests."""
         self._send("READY=1")
 
     @contextmanager
     def reloading(self) -> Iterator[None]:
-        """The agent is ready again afterwards, even if the new configuration was refused."""
+        """Tells systemd that the agent reloads during the block, and is ready afterwards even if the reload fails."""
         self._send(f"RELOADING=1\nMONOTONIC_USEC={int(self._clock.monotonic() * MICROSECONDS)}")
         try:
             yield
@@ -53,7 +56,7 @@ class Systemd:
         self._send("STOPPING=1")
 
     def start_watchdog(self) -> None:
-        """Reports from the event loop, twice per period. If the loop hangs, systemd restarts the agent."""
+        """Pings systemd's watchdog from the event loop twice per period, so that systemd restarts a hung agent."""
         if self._watchdog_seconds:
             self._timer = asyncio.get_running_loop().call_later(self._watchdog_seconds / 2, self.start_watchdog)
             self._send("WATCHDOG=1")
@@ -69,7 +72,10 @@ class Systemd:
                 self._flush()
 
     def _flush(self) -> None:
-        """Retries later if systemd's socket buffer is full: each notification is issued only once."""
+        """Sends the pending notifications in order.
+
+        If systemd's socket buffer is full, it retries later, because nothing else would repeat a notification.
+        """
         while self._pending:
             state = self._pending[0]
             try:
@@ -79,6 +85,6 @@ class Systemd:
             except BlockingIOError:
                 asyncio.get_running_loop().call_later(RETRY.delay(), self._flush)
                 return
-            except Exception as error:  # it must leave the queue, or no later one is sent
+            except Exception as error:  # A failed notification must leave the queue, or no later one is sent.
                 self._logger.warning("Failed to notify systemd", extra=pairs(state=state.split("\n")[0], error=error))
             self._pending.popleft()

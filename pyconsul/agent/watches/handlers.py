@@ -22,9 +22,9 @@ DEFAULT_HEADERS = [("User-Agent", "pyconsul"), ("Content-Type", "application/jso
 
 
 async def handle(handler: ScriptHandler | HttpHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
-    """``payload``: JSON. Returns when the program or the request has finished. A failure is logged.
+    """Passes a watch's JSON result to its script or HTTP handler, and waits for it to finish. A failure is logged.
 
-    A cancellation leaves the program running, with its pipes closed: it may be in the middle of a deployment.
+    A cancellation closes a script's pipes but leaves it running, because it may be in the middle of a deployment.
     """
     if isinstance(handler, ScriptHandler):
         await _run(handler, payload, index, logger)
@@ -43,7 +43,7 @@ async def _run(script: ScriptHandler, payload: bytes, index: int, logger: loggin
         process, pipes = await start_child(words, output, payload, environ, outlives_caller=True)
         with pipes:
             why = exit_text(await process.wait(), " ".join(script.words))
-            await output.ended.wait()  # its children may keep the pipe open
+            await output.ended.wait()  # The handler's child processes may keep its output open.
     except StartError as error:
         why = str(error)
     if why:

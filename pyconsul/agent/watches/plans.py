@@ -15,12 +15,13 @@ from pyconsul.errors import ConfigError, DecodeError
 HTTP_SECONDS_MAX = 10.0
 _OLD_HANDLER = "'handler' is deprecated: use 'args'"
 _NEVER_FATAL = "agent_service"
-"""Earlier versions started with any watch of this type, so a wrong one is only skipped."""
+"""The watch type whose errors only skip the watch, because earlier versions started with any watch of this type."""
 
 
 class ScriptHandler(msgspec.Struct, frozen=True):
-    """A script handler. ``by_shell``: the single argument, from the deprecated field ``handler``, is a shell
-    command.
+    """A program that a watch runs at each change.
+
+    With ``by_shell``, the only item of ``words`` is a shell command, from the deprecated field ``handler``.
     """
 
     words: tuple[str, ...]
@@ -28,7 +29,7 @@ class ScriptHandler(msgspec.Struct, frozen=True):
 
 
 class HttpHandler(msgspec.Struct, frozen=True):
-    """An HTTP handler."""
+    """An HTTP request that a watch sends at each change."""
 
     url: str
     method: str = "POST"
@@ -38,7 +39,10 @@ class HttpHandler(msgspec.Struct, frozen=True):
 
 
 class WatchPlan(msgspec.Struct, frozen=True):
-    """``given``: the parameters for ``Watch``. ``query``: further query parameters of each request."""
+    """A parsed watch from a configuration file: what to query, and which handler to call.
+
+    ``given`` has the parameters for ``Watch``, and ``query`` further query parameters of each request.
+    """
 
     type: str
     given: dict[str, Any]
@@ -51,7 +55,7 @@ class WatchPlan(msgspec.Struct, frozen=True):
 
 
 def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[WatchPlan], list[str]]:
-    """The plans, and warnings. Raises ConfigError for the first error."""
+    """Parses the configured watches, and returns their plans and warnings. Raises ConfigError for the first error."""
     found, warnings = [], []
     for at, given in enumerate(watches):
         fields = _Fields(given)
@@ -69,7 +73,10 @@ def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[WatchPlan], 
 
 
 class _Fields:
-    """Each field is consumed once; what is left is unknown. A list of one stands for its only item, as in HCL."""
+    """A reader of a watch's fields that removes each field it reads, so that only unknown ones remain in ``left``.
+
+    As in HCL, a list with one item stands for that item.
+    """
 
     def __init__(self, fields: Mapping[str, object]) -> None:
         self.left = {name.lower(): value for name, value in fields.items()}
@@ -104,7 +111,7 @@ def _texts(name: str, value: object) -> list[str]:
 
 
 def _plan(fields: _Fields) -> tuple[WatchPlan, list[str]]:
-    """The plan, and warnings."""
+    """Parses one watch, and returns its plan and warnings. Raises SettingsError."""
     type_ = fields.text("type")
     if not type_:
         raise SettingsError("Watch type must be specified")
@@ -117,12 +124,12 @@ def _plan(fields: _Fields) -> tuple[WatchPlan, list[str]]:
     query = [("dc", datacenter)] if datacenter else []
     query += [("stale", "")] if is_stale else []
     plan = WatchPlan(type_, given | fields.left, tuple(query), token, handler)
-    plan.watch()  # raises SettingsError
+    plan.watch()  # Creating the watch validates its parameters, and raises SettingsError.
     return plan, warnings
 
 
 def _handler(fields: _Fields) -> tuple[ScriptHandler | HttpHandler, list[str]]:
-    """The handler, and warnings."""
+    """Parses a watch's script or HTTP handler, and returns it with warnings. Raises SettingsError."""
     type_ = fields.text("handler_type") or "script"
     if type_ not in ("script", "http"):
         raise SettingsError(f"Handler type '{type_}' not recognized")

@@ -42,7 +42,7 @@ class _LocalResponse(Answer):
         return self._index
 
     def json(self) -> object:
-        """Decodes a list item by item, so that a thread can do it without holding the GIL for long."""
+        """Parses the body as JSON. A list is parsed item by item, so that a thread does not hold the GIL for long."""
         try:
             if self.body.startswith(b"["):
                 return [msgspec.json.decode(item) for item in raw_items(self.body)]
@@ -52,7 +52,7 @@ class _LocalResponse(Answer):
 
 
 class AgentWatches:
-    """``configure`` starts and stops watches; ``stop`` does not wait for their handlers."""
+    """The running watches of an agent. ``configure`` starts and stops them; ``stop`` does not wait for handlers."""
 
     def __init__(self, app: App, logger: logging.Logger) -> None:
         self._app = app
@@ -61,7 +61,10 @@ class AgentWatches:
         self._tasks = Tasks(lambda error: logger.error("a watch has ended", exc_info=error))
 
     def configure(self, watches: Sequence[Mapping[str, object]]) -> None:
-        """Unchanged watches keep running, without another run of their handlers. Raises ConfigError."""
+        """Starts and stops watches to match the configuration. Raises ConfigError if a watch is invalid.
+
+        Unchanged watches keep running, without another run of their handlers.
+        """
         plans, warnings = plans_of(watches)
         missing = list(self._with_tokens(plans))
         unchanged = []
@@ -79,7 +82,10 @@ class AgentWatches:
         self._running = unchanged + started
 
     def _with_tokens(self, plans: list[WatchPlan]) -> Iterator[WatchPlan]:
-        """A watch without a token takes that of the environment. If its file cannot be read, the watch does not run."""
+        """Yields the watch plans, giving the environment's ACL token to those that have none.
+
+        If the environment names a token file that cannot be read, the error is logged and the watch is left out.
+        """
         for plan in plans:
             try:
                 yield msgspec.structs.replace(plan, token=token_of(os.environ, {"token": plan.token}))
@@ -91,7 +97,7 @@ class AgentWatches:
 
 
 class _RunningWatch:
-    """One watch."""
+    """The loop of one watch, which repeats its blocking query and calls the handler at each change."""
 
     def __init__(self, plan: WatchPlan, app: App, logger: logging.Logger) -> None:
         self.plan = plan
