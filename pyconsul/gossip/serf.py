@@ -1,14 +1,7 @@
 """Serf on top of SWIM: distinguishes leaving members from failed ones, and adds tags and events.
 
-User events are in user_events.py, queries in queries.py.
-
-Intents say why a member disappears: one that is dead after a leave intent has left, and any other has failed. A join
-intent cancels a leave intent, which is how a member refutes it. The later Lamport time wins. Force-leave is a leave
-intent on behalf of another member; with prune, that member is also reaped.
-
-A push/pull has each member's latest Lamport time, but does not say that a member is leaving. So a leave intent that
-a push/pull has overtaken *ties* with the known time, and looks like an old one. Such an intent counts only if the
-member's own dead message arrives too, before or after it.
+This module keeps the members, and carries out what intents, push/pulls and SWIM's events mean for them. The rules for a
+member's status are in member_status.py, user events in user_events.py, and queries in queries.py.
 """
 
 from __future__ import annotations
@@ -25,6 +18,12 @@ from pyconsul.gossip.coordinate import distance
 from pyconsul.gossip.coordinates import Coordinates
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member, SwimNode, endpoint_text
+from pyconsul.gossip.member_status import (
+    STATUS_AFTER_LEAVE_INTENT,
+    accepts_join_intent,
+    judge_leave_intent,
+    status_when_dead,
+)
 from pyconsul.gossip.members import Members
 from pyconsul.gossip.messages import STATE_LEFT, Alive, NodeState
 from pyconsul.gossip.name_conflicts import NameConflicts
@@ -68,13 +67,18 @@ class Serf(SerfBase):
         self.config = config
         self.context = context
         self.members = Members()
+        """The members that have not been reaped, including this agent. None of them has the status NONE."""
         self.clock = LamportClock()
+        """The Lamport clock of intents. It has witnessed the ``status_ltime`` of every member."""
         self.leaving = False
+        """Whether this agent has begun to leave. It is never reset, and the agent issues no join intent afterwards."""
         self.recorder = recorder
         self.coordinates = Coordinates(context.random)
         self.name_conflicts = NameConflicts(self)
         self._recent_intents = RecentIntents()
+        """The intents about unknown nodes. No name is both here and in ``members``."""
         self._own_meta = b""
+        """The encoding of ``config.tags`` that SWIM has announced; empty until the first ``set_tags``."""
         self.queues = SerfQueues(
             config.timings.retransmit_mult,
             lambda: len(self.members),
@@ -117,7 +121,7 @@ class Serf(SerfBase):
             return
         intent = JoinIntent(self.clock.time, self.me)
         self.clock.witness(intent.ltime)
-        self._join_intent(intent)
+        self._join_intent(intent.node, intent.ltime)
         self.queues.intents.push(intent.encode())
 
     def begin_leave(self) -> int | None:
@@ -156,7 +160,8 @@ class Serf(SerfBase):
         if isinstance(message, LeaveIntent):
             self._rebroadcast(self.queues.intents, self._leave_intent(message), payload)
         elif isinstance(message, JoinIntent):
-            self._rebroadcast(self.queues.intents, self._join_intent(message, first_hand=True), payload)
+            fresh = self._join_intent(message.node, message.ltime, first_hand=True)
+            self._rebroadcast(self.queues.intents, fresh, payload)
         elif isinstance(message, UserEventMessage):
             fresh = self.events.receive(message.ltime, message.name, message.payload)
             self._rebroadcast(self.queues.events, fresh, payload)
@@ -182,48 +187,42 @@ class Serf(SerfBase):
             if fresh and self.reconnect.settle(intent.node):
                 self._record_gone(intent.node)
             return fresh
-        if member.name == self.me and not self.leaving and intent.ltime >= member.status_ltime:
-            # Also at an equal Lamport time: the sender missed our join intent, and the first one to arrive wins.
+        verdict = judge_leave_intent(member, intent.ltime, member.name == self.me and not self.leaving)
+        if verdict == "accept":
+            self._accept_leave_intent(member, intent)
+        elif verdict == "refute":
             self.context.log(LOGGER, logging.DEBUG, "serf: Refuting an older leave intent")
             self.join_intent()
-            return False
-        if intent.ltime < member.status_ltime:
-            return False
-        if intent.ltime == member.status_ltime and not (member.status == FAILED and member.announced_dead):
-            if member.status == ALIVE:
-                self._change(member, tied_leave_ltime=intent.ltime)
-            return False
-        status = {ALIVE: LEAVING, FAILED: LEFT}.get(member.status, member.status)
-        changed = self._change(member, status=status, status_ltime=intent.ltime)
+        elif verdict == "defer":
+            self._change(member, tied_leave_ltime=intent.ltime)
+        return verdict == "accept"
+
+    def _accept_leave_intent(self, member: Member, intent: LeaveIntent) -> None:
+        changed = self._change(member, status=STATUS_AFTER_LEAVE_INTENT[member.status], status_ltime=intent.ltime)
         if member.status == FAILED:
             self._record_gone(member.name)
             self.context.info(LOGGER, f"serf: EventMemberLeave (forced): {member.name} {member.address_text}")
             self._emit("member-leave", changed)
         if intent.prune:
             self._prune(changed)
-        return True
 
-    def _join_intent(self, intent: JoinIntent, first_hand: bool = False) -> bool:
+    def _join_intent(self, name: str, ltime: int, first_hand: bool = False) -> bool:
         """Returns whether to rebroadcast it. ``first_hand``: it is the member's own message, not from a push/pull."""
-        self.clock.witness(intent.ltime)
-        member = self.members.get(intent.node)
+        self.clock.witness(ltime)
+        member = self.members.get(name)
         if member is None:
-            early = RecentIntent(False, intent.ltime, self.context.now)
-            fresh = self._recent_intents.add(intent.node, early, first_hand)
-            node = self.swim.nodes.get(intent.node)
+            early = RecentIntent(False, ltime, self.context.now)
+            fresh = self._recent_intents.add(name, early, first_hand)
+            node = self.swim.nodes.get(name)
             if fresh and node is not None and node.alive:
                 self.node_joined(node)  # it was pruned before its refutation arrived
             return fresh
-        if member.status == LEFT and not first_hand:
-            return False  # our push/pulls would present the time of its return as that of a leave
-        # On a tie the member's own join intent wins: the sender of the leave intent had not seen it.
-        tie = first_hand and member.status == LEAVING and intent.ltime == member.status_ltime
-        if intent.ltime <= member.status_ltime and not tie:
+        if not accepts_join_intent(member, ltime, first_hand):
             return False
         if member.status == LEAVING:
-            self._emit("member-update", self._change(member, status=ALIVE, status_ltime=intent.ltime))
+            self._emit("member-update", self._change(member, status=ALIVE, status_ltime=ltime))
         else:
-            self._change(member, status_ltime=intent.ltime)
+            self._change(member, status_ltime=ltime)
         return True
 
     def _prune(self, member: Member) -> None:
@@ -287,8 +286,7 @@ class Serf(SerfBase):
         if member is None or member.status not in (ALIVE, LEAVING):
             return
         announced = node.state == STATE_LEFT
-        intended = member.status == LEAVING or (announced and member.tied_leave_ltime == member.status_ltime)
-        status = LEFT if intended else FAILED
+        status = status_when_dead(member, announced)
         changed = self._change(member, status=status, leave_time=self.context.now, announced_dead=announced)
         if status == LEFT:
             self._record_gone(node.name)
@@ -374,7 +372,7 @@ class Serf(SerfBase):
             ltime = remote.status_ltimes.get(name, 0)
             if name in left:
                 self._leave_intent(LeaveIntent(ltime, name))
-            elif self._join_intent(JoinIntent(ltime, name)) and name == self.me and not self.leaving:
+            elif self._join_intent(name, ltime) and name == self.me and not self.leaving:
                 # We missed a leave intent about us, from a peer or from before a restart. Members that have it see us
                 # as leaving until we broadcast a newer join intent.
                 self.join_intent()
