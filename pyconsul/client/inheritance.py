@@ -1,20 +1,24 @@
-"""Who cleans up after a fork: the owner, or if that has ended without doing so, the daemon that it has become.
+"""Decides which process cleans up a session or service registration after a fork.
 
-The owner and its descendants hold the write end of a pipe, until they end or leave the block. But one that executes a
-program or closes its files drops it, too. So the end of the pipe counts only on a straight line of descent: each
-ancestor has forked once, beside no other child, and has ended, and the process that leaves has no child.
+The *owner*, the process that entered the ``with`` block, normally does. But a program may daemonize inside the block:
+it forks, and the owner exits without cleaning up. Then the daemon has to, whereas an ordinary worker process must not.
+
+The owner and its descendants hold the write end of a pipe until they exit or leave the block, so EOF suggests that no
+other process is left. But a process also closes the pipe if it executes a program or closes all its files. So EOF
+counts only on a straight line of descent: each ancestor has forked once, had no other child, and has exited, and the
+process that leaves has no child. ``_Standing`` lists the cases. In doubt, a process leaves the cleanup to the TTL.
 """
 
 from __future__ import annotations
 
 import io
-import math
 import mmap
 import os
 import sys
 import time
 import weakref
 from contextlib import suppress
+from enum import Enum, auto
 from pathlib import Path
 
 from pyconsul.client.http.http1 import is_readable
@@ -77,15 +81,49 @@ class Descriptor:
     __del__ = close
 
 
+class _Standing(Enum):
+    """What a forked process that leaves the ``with`` block knows about the other processes in the block."""
+
+    CLEANED_UP = auto()
+    """The owner has cleaned up, so nothing is left to do."""
+    UNCERTAIN = auto()
+    """This process may have a child, or the line of descent is not straight. So it must not clean up."""
+    OTHERS_RUNNING = auto()
+    """An ancestor still runs, or a process holds the pipe open. A daemon waits briefly for them to exit."""
+    LAST = auto()
+    """All ancestors have exited without cleaning up, so this process has to."""
+
+
 class _Heirs:
-    """What an owner shares with its descendants."""
+    """The pipe and the shared memory through which an owner and its forked descendants observe each other."""
 
     def __init__(self) -> None:
         self.is_cleaned_up = mmap.mmap(-1, 1)
+        """A flag that only the owner sets, before it closes its ends of the pipe."""
         self.children = mmap.mmap(-1, GENERATIONS_MAX)
-        """How many each generation has had: 0, 1, or 2 for more."""
+        """How many children each generation has had: 0, 1, or 2 for possibly more. The owner is generation 0."""
         self.reader, self.writer = map(Descriptor, os.pipe())
+        """The ends of the pipe. Nothing is ever written to it, so it is readable only at EOF."""
         _pipes.add(self)
+
+    def count_fork(self, generation: int) -> None:
+        """Records that this process, which belongs to ``generation``, is about to fork."""
+        if generation < GENERATIONS_MAX:
+            self.children[generation] = 2 if self.children[generation] or _may_have_child() else 1
+
+    def standing(self, ancestors: list[int]) -> _Standing:
+        """Finds out whether this process, which has closed its write end of the pipe, is the last in the block."""
+        if self.is_cleaned_up[0]:
+            return _Standing.CLEANED_UP
+        if _may_have_child():
+            return _Standing.UNCERTAIN
+        # An ancestor can fork or clean up until it exits. So the shared memory must be read after this line.
+        have_exited = is_readable(self.reader.number) and not any(map(_is_running, ancestors))
+        if self.children[: len(ancestors)] != b"\1" * len(ancestors):
+            return _Standing.UNCERTAIN
+        if not have_exited:
+            return _Standing.OTHERS_RUNNING
+        return _Standing.CLEANED_UP if self.is_cleaned_up[0] else _Standing.LAST
 
 
 class Inheritance:
@@ -96,10 +134,13 @@ class Inheritance:
         self._subject = subject
         self._owner = os.getpid()
         self._unix_session = _unix_session()
+        """The owner's Unix session. A descendant in another one has called ``setsid``, and counts as a daemon."""
         self._heirs: _Heirs | None = None
+        """The state shared across forks. Only the owner creates it, at a fork, and ``renounce`` drops it."""
         self._line: list[int] = []
-        """The processes that have forked, from the owner down to this one."""
+        """The IDs of the processes that have forked, from the owner down to this one. An index is a generation."""
         self._has_left = False
+        """Whether this process has left the block. It is never reset, so ``claim`` succeeds at most once."""
         if isinstance(requests.transport, ThreadTransport):  # no event loop survives a fork, to clean up on
             _inheritances[id(self)] = self
 
@@ -113,8 +154,8 @@ class Inheritance:
                 self._heirs = self._heirs or heirs  # another thread may fork, too
         if os.getpid() not in self._line:
             self._line.append(os.getpid())
-        if (shared := self._heirs) is not None and (generation := len(self._line) - 1) < GENERATIONS_MAX:
-            shared.children[generation] = 2 if shared.children[generation] or _may_have_child() else 1
+        if (shared := self._heirs) is not None:
+            shared.count_fork(len(self._line) - 1)
 
     def renounce(self) -> None:
         """For an owner that cleans up, and for a child that is not going to."""
@@ -148,17 +189,12 @@ class Inheritance:
 
     def _is_last(self, heirs: _Heirs, is_daemon: bool) -> bool:
         ancestors = [each for each in self._line if each != os.getpid()]
-        while not heirs.is_cleaned_up[0] and not _may_have_child():
-            has_ended = is_readable(heirs.reader.number) and not any(map(_is_running, ancestors))
-            if heirs.children[: len(ancestors)] != b"\1" * len(ancestors):
-                break
-            if has_ended:
-                return not heirs.is_cleaned_up[0]
+        while (standing := heirs.standing(ancestors)) is _Standing.OTHERS_RUNNING and is_daemon:
             patience_s = OWNER_EXIT_S if os.getppid() == self._owner else DETACH_S
-            if now() >= (_first_left_at.get() + patience_s if is_daemon else -math.inf):
+            if now() >= _first_left_at.get() + patience_s:
                 break
             time.sleep(DETACH_PAUSE_S)
-        return False
+        return standing is _Standing.LAST
 
     def warn(self) -> None:
         warning = (
