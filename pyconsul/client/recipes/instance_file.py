@@ -1,13 +1,13 @@
-"""The files by which the processes of one host share a service instance, such as the workers of a web server.
+"""The file by which the processes of one host share a service instance, such as the workers of a web server.
 
-Each holds a shared lock on the first. The one that can lock it exclusively at its end is the last, and deregisters. It
-has the mark of the registration whose definition the agent has, until that one leaves the instance to the others.
+Each process holds a shared ``flock`` on the file. The one that can lock it exclusively when it leaves is the last, and
+deregisters the instance.
 
-The second tells whether the process of that mark lives: it locks a byte whose offset is part of the mark. Such locks
-are not inherited, so they end with their process. They need their own file: on macOS, they conflict with ``flock``.
-It is empty, and all instances of a user share it, so that each costs only one descriptor.
+The file contains a *mark*, which identifies the process and the service definition that were registered last. When that
+process leaves, it overwrites the mark with ``VACANT``, so that another one registers its own definition. In case it is
+killed, it also locks a byte whose offset is part of the mark (byte_locks.py): if that byte is free, it has died.
 
-Processes of 0.5.0 know only the first file, and write random marks.
+Processes of 0.5.0 take no byte locks, and write random marks.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from __future__ import annotations
 import os
 import socket
 import tempfile
-import threading
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -24,6 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from pyconsul.client.inheritance import Descriptor
+from pyconsul.client.recipes.byte_locks import ByteLocks, is_at, open_own_file
 from pyconsul.client.requests import LOGGER
 from pyconsul.system.forks import PerProcess
 
@@ -35,9 +35,6 @@ HEIRS_OFFSET = 0
 """Forked children share a lock on this byte until they leave the block."""
 
 _offset = PerProcess(lambda: os.urandom(OFFSET.stop - OFFSET.start))
-_locks: dict[Path, Descriptor] = {}
-"""The open files of byte locks. Closing any descriptor of one would release all that this process has in it."""
-_opening = PerProcess(lambda: threading.Lock())
 _instances: weakref.WeakValueDictionary[int, InstanceFile] = weakref.WeakValueDictionary()
 
 
@@ -58,9 +55,13 @@ class InstanceFile:
         self._digest = sha256(repr((socket.gethostname(), agent, definition["ID"])).encode()).hexdigest()[:32]
         self._definition = sha256(repr(definition).encode()).digest()[DEFINITION]
         self.is_usable = bool(agent)
+        """Whether the instance can be shared. Once this is False, it stays so, and ``_file`` is None."""
         self._path = Path()
+        """Where the instance file was last opened; empty before the first ``join``."""
         self._file: Descriptor | None = None
-        self._locks_path = Path()
+        """The instance file while this process has locked it: shared, or exclusively after ``leave`` returned True."""
+        self._byte_locks = ByteLocks(int(self._digest[:12], 16))
+        """The locks that show that this process is alive. A forked child holds one although its ``_file`` is None."""
         _instances[id(self)] = self
 
     @property
@@ -70,10 +71,10 @@ class InstanceFile:
     def join(self) -> bool:
         """Holds a shared lock on the file at the path, creating it if need be. False while the last one deregisters."""
         try:
-            while self.is_usable and not _is_at(self._file, self._path):
+            while self.is_usable and not is_at(self._file, self._path):
                 self._lock_anew()
             if self.is_usable:
-                _open_locks(self._locks_path)
+                self._byte_locks.open()
         except BlockingIOError:
             self.drop()
             return False
@@ -89,8 +90,8 @@ class InstanceFile:
         was_removed = self._file is not None
         self.drop()
         self._path = Path(tempfile.gettempdir(), f"pyconsul-instance-{os.geteuid()}-{self._digest}")
-        self._locks_path = self._path.with_name(f"pyconsul-locks-{os.geteuid()}")
-        self._file = _open(self._path)
+        self._byte_locks.path = self._path.with_name(f"pyconsul-locks-{os.geteuid()}")
+        self._file = open_own_file(self._path)
         fcntl.flock(self._file.number, fcntl.LOCK_SH | fcntl.LOCK_NB)
         if was_removed and not self._read():  # by a cleaner, and the mark with it
             self._write(VACANT)
@@ -100,7 +101,7 @@ class InstanceFile:
         """Marks the file before the request, during which this process may die. If it is open afterwards whose
         definition the agent has, the instance is vacant.
         """
-        self._share_byte(int.from_bytes(_offset.get()))
+        self._byte_locks.share(int.from_bytes(_offset.get()))
         self._write(self._mark)
         try:
             yield
@@ -121,43 +122,16 @@ class InstanceFile:
         """Whether the process whose definition the agent has is gone."""
         mark = self._read()
         if mark.startswith(PREFIX) and mark[OFFSET] != _offset.get():
-            return self._is_free(int.from_bytes(mark[OFFSET]))
+            return self._byte_locks.is_free(int.from_bytes(mark[OFFSET]))
         return mark == VACANT
 
     def _read(self) -> bytes:
         return b"" if self._file is None else os.pread(self._file.number, len(VACANT), 0)
 
-    def _lock_byte(self, operation: str, offset: int) -> bool:
-        """Applies ``LOCK_SH``, ``LOCK_EX`` or ``LOCK_UN`` to this instance's byte. False if the file is not open.
-
-        Raises OSError.
-        """
-        locks = _locks.get(self._locks_path)
-        if locks is None or not locks.is_open:
-            return False
-        import fcntl
-
-        flags = getattr(fcntl, operation) | (0 if operation == "LOCK_UN" else fcntl.LOCK_NB)
-        fcntl.lockf(locks.number, flags, 1, offset ^ int(self._digest[:12], 16))
-        return True
-
-    def _share_byte(self, offset: int) -> None:
-        try:
-            self._lock_byte("LOCK_SH", offset)
-        except OSError as error:  # another process takes this one for dead, which costs a registration
-            LOGGER.info("%s cannot be locked: %s", self._locks_path, error)
-
-    def _is_free(self, offset: int) -> bool:
-        """Whether no other process has locked this byte."""
-        try:
-            return self._lock_byte("LOCK_EX", offset) and self._lock_byte("LOCK_UN", offset)
-        except OSError:
-            return False
-
     def become_heir(self) -> None:
         """In a forked child, which would keep the lock of a parent that was killed."""
         self._close_file()
-        self._share_byte(HEIRS_OFFSET)
+        self._byte_locks.share(HEIRS_OFFSET)
 
     def adopt(self) -> bool:
         """Joins in place of an owner that has ended. False if the heirs of another one remain, or that is unknown."""
@@ -167,7 +141,7 @@ class InstanceFile:
             self.leave(vacates=False)
             self.close()
             self.is_usable = False
-        elif is_joined and self._is_free(HEIRS_OFFSET):
+        elif is_joined and self._byte_locks.is_free(HEIRS_OFFSET):
             return True
         self.drop()
         return False
@@ -193,43 +167,16 @@ class InstanceFile:
     def close(self) -> None:
         """After ``leave``. The last process removes the instance's file."""
         with suppress(OSError):  # as after it has changed its user
-            if _is_at(self._file, self._path):
+            if is_at(self._file, self._path):
                 self._path.unlink()
         self.drop()
 
     def drop(self) -> None:
         """Releases the locks of this process."""
         self._close_file()
-        for offset in (HEIRS_OFFSET, int.from_bytes(_offset.get())):
-            with suppress(OSError):  # where bytes cannot be locked, it has none
-                self._lock_byte("LOCK_UN", offset)
-        self._locks_path = Path()
+        self._byte_locks.release(HEIRS_OFFSET, int.from_bytes(_offset.get()))
 
     def _close_file(self) -> None:
         file, self._file = self._file, None
         if file is not None:
             file.close()
-
-
-def _open_locks(path: Path) -> None:
-    """Opens the file anew if a cleaner has removed it, or a daemon has closed it. Raises OSError."""
-    with _opening.get():
-        locks = _locks.get(path)
-        if locks is not None and not (locks.is_open and _is_at(locks, path)):
-            _locks.pop(path).close()
-        if path not in _locks:
-            _locks[path] = _open(path)
-
-
-def _open(path: Path) -> Descriptor:
-    file = Descriptor(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600))
-    if file.status.st_uid != os.geteuid():
-        file.close()
-        raise PermissionError(f"{path} belongs to another user")
-    return file
-
-
-def _is_at(file: Descriptor | None, path: Path) -> bool:
-    with suppress(FileNotFoundError):
-        return file is not None and os.path.samestat(file.status, path.stat())
-    return False
