@@ -44,7 +44,7 @@ EXEMPT = {
         state/archive/preview:problems_in_consul state/archive/preview:restore_warnings""",
     "copies, joins or discards chunks without looking into them": """
         client/http/http1:FileBody.__iter__ client/http/http1:_recv_in_steps commands/debug:_capture_log
-        commands/doctor:_certificate_expiry
+        probing:_certificate_expiry
         commands/snapshot:download commands/snapshot:upload migration/live:_stop_on_enter
         hint_tools:start_of rpc/consul/grpc_stream:_send rpc/consul/remote_subscription:remote_events
         rpc/forwarding/client_side:ClientRpc.request rpc/forwarding/client_side:HttpExchange._upload

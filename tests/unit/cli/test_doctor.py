@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul_cli.commands import doctor
+from pyconsul_cli import probing
 from pyconsul_cli.diagnostics import DNS_ACCESS, EVERYTHING, SECURE, AgentProbe, agent_notes, find, secured
 from pyconsul_cli.listeners import has_wildcard_listener
 from tests.unit.cli.canned_agent import CannedAgent, Run
@@ -255,9 +255,9 @@ def on_loopback(**changed: Any) -> dict[str, Any]:
 def test_only_listeners_that_the_network_reaches_are_open(
     run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch, changed: dict[str, Any], other: str, expected: Any
 ) -> None:
-    monkeypatch.setattr(doctor, "_allowed", lambda _, scheme, address, port: None if address == other else EVERYTHING)
-    monkeypatch.setattr(doctor, "_certificate_expiry", lambda *_: None)
-    monkeypatch.setattr(doctor, "_self_info_of", lambda *_: None)
+    monkeypatch.setattr(probing, "_allowed", lambda _, scheme, address, port: None if address == other else EVERYTHING)
+    monkeypatch.setattr(probing, "_certificate_expiry", lambda *_: None)
+    monkeypatch.setattr(probing, "_self_info_of", lambda *_: None)
     members = [{"Name": "a", "Addr": "127.0.0.1", "Status": 1, "Tags": {"role": "consul"}}]
     members += [{"Name": "b", "Addr": other, "Status": 1, "Tags": {"role": "node"}}] * bool(other)
     agent.says("GET /v1/agent/self", on_loopback(**changed))

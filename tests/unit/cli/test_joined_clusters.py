@@ -27,7 +27,7 @@ def peers(*ids: str, port: int = 1) -> dict[str, Any]:
 @pytest.fixture(autouse=True)
 def lone_server(closed: CannedAgent, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(joined_clusters, "RECHECK_SECONDS", 0)
-    monkeypatch.setattr("pyconsul_cli.commands.doctor._probe", lambda *_: AgentProbe("a", "", None, {}, {}))
+    monkeypatch.setattr("pyconsul_cli.cluster_facts.probe_agent", lambda *_: AgentProbe("a", "", None, {}, {}))
     stats = {"serf_lan": {"encrypted": "false"}, "serf_wan": {}}
     closed.says("GET /v1/agent/self", {"Member": {"Name": "a"}, "DebugConfig": {"Datacenter": "dc1"}, "Stats": stats})
     closed.says(f"GET {MEMBERS}", [server("a")])

@@ -176,7 +176,7 @@ def test_a_replaced_server_is_not_to_be_started_when_another_one_fails() -> None
 def test_without_a_leader_doctor_recommends_only_what_needs_none(
     run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pyconsul_cli.commands.doctor._probe", lambda *_: AgentProbe("a", "", None, {}, {}))
+    monkeypatch.setattr("pyconsul_cli.cluster_facts.probe_agent", lambda *_: AgentProbe("a", "", None, {}, {}))
     agent.says("GET /v1/status/leaderless", {"Cause": "1 of 2 servers is alive.", "Remedy": "", "Command": ""})
     agent.says("GET /v1/agent/members", [member(LEFT), member(ALIVE) | {"Name": "a", "Addr": "127.0.0.1"}])
     agent.says(f"GET {critical_checks.PATH}", [{"Node": "b", "CheckID": "serfHealth", "ServiceName": ""}])
