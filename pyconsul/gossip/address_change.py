@@ -1,7 +1,8 @@
-"""Tells a server that has moved to another address from a clone of one that still runs.
+"""Distinguishes a server that has moved to another address from a clone of a server that still runs.
 
-Both claim the name and node ID of a member. Raft follows gossip's addresses, so a mistake gives one vote to two
-processes. Every doubt therefore ends in favour of the old address. docs/design/gossip.md, "A server at a new address".
+Both appear as a *rival*: an agent that claims a member's name from another address, here with the same node ID. Raft
+follows gossip's addresses, so accepting a clone would give one vote to two processes. In doubt, the old address
+therefore stays. See docs/design/gossip.md, "A server at a new address".
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from pyconsul.gossip.serf_messages import decode_tags
 from pyconsul.gossip.swim import LOGGER
 
 FAILED_ROUNDS = 5
-"""The old address must fail so many rounds of probes."""
+"""How many rounds of probes the old address must fail before the new one is accepted."""
 ROUNDS_MAX = 30
 ROUND_SECONDS_MIN = 1.0
 NACK_SECONDS = 0.5
@@ -28,16 +29,17 @@ NACK_SECONDS = 0.5
 
 
 def is_same_server(member: Member, claim: Alive) -> bool:
-    """Whether member and claim are both of a server, with the same node ID."""
+    """Returns whether the member and the alive message both describe a server, with the same node ID."""
     old, new = member.tags, decode_tags(claim.meta)
     return old.get("role") == new.get("role") == SERVER_ROLE and bool(old.get("id")) and old["id"] == new.get("id")
 
 
 class _Round(msgspec.Struct):
-    """One probe of the old address by every path, and one ping of the rival.
+    """One round of probes: the old address is pinged by UDP, by TCP and through other members, the new one by UDP.
 
-    ``awaited``: the sequence numbers of the indirect pings without a nack so far; ``awaited_max``: how many may remain.
-    ``is_held``: the old address has accepted the TCP ping, and neither answered nor closed it.
+    ``awaited`` holds the sequence numbers of the indirect pings that have no nack yet. The old address fails the round
+    only if at most ``awaited_max`` of them remain. ``is_held`` says that the old address has accepted the TCP
+    connection, and has neither answered nor closed it.
     """
 
     end: float
@@ -50,12 +52,13 @@ class _Round(msgspec.Struct):
 
 
 class AddressChange:
-    """Probes the address of ``node``, and gives its name to the rival if nothing lives there.
+    """The decision whether a server has moved. It probes the old address, and accepts the new one if the old is dead.
 
-    ``claim``: the rival's latest one.
+    ``node`` is the server's record with the old address, and ``claim`` the latest alive message with the new one.
 
-    Pings name their target, so another member at the old address does not ack. A clone gets no second decision while it
-    runs, so the original can restart. Servers that all move at once have no records of each other, and need no probes.
+    Pings name their target, so a different member at the old address does not ack. A rejected clone gets no second
+    decision while it runs, so the original can restart safely. Servers that all move at once have no records of each
+    other, and need no probes.
     """
 
     def __init__(self, serf: SerfBase, node: SwimNode, claim: Alive, count_rivals: Callable[[str], int]) -> None:
@@ -67,14 +70,14 @@ class AddressChange:
         self._incarnation = node.incarnation
         self._datacenter = serf.members[node.name].tags.get("dc")
         self._seqs: set[int] = set()
-        self._round: _Round | None = None  # None when the decision is made
+        self._round: _Round | None = None  # The round in progress; None once the decision is made.
         self._rounds = 0
         self._failed_rounds = 0
 
     def start(self) -> None:
-        """Begins to probe, unless the datacenter has older agents.
+        """Starts probing, unless the datacenter has live agents of Consul or of pyconsul before 0.4.0.
 
-        Those take a minute to learn an address, so a faster rolling restart would leave them without servers.
+        Such agents take a minute to learn an address, so a faster rolling restart would leave them without servers.
         """
         others = (each for each in self._serf.members.values() if each.name != self._node.name)
         older = [each for each in others if each.status == ALIVE and _is_older_agent(each)]
@@ -95,7 +98,10 @@ class AddressChange:
     # --- replies -----------------------------------------------------------------------------------------------
 
     def ack(self, seq: int) -> None:
-        """An ack of the old address counts however late it is, and by whichever path it comes."""
+        """Handles an ack from the server's old or new address.
+
+        An ack from the old address proves that the new agent is a clone, however late and by whichever path it arrives.
+        """
         if self._round is None:
             return
         if seq in self._seqs:
@@ -104,7 +110,8 @@ class AddressChange:
             self._round.has_rival_acked = True
             swim, node, claim = self._serf.swim, self._node, self.claim
             if self._failed_rounds and claim.incarnation <= node.incarnation:
-                # The rival refutes this. Its claim then outranks all that is still gossiped about the old address.
+                # This dead message makes the agent at the new address raise its incarnation. Its alive message then
+                # overrides everything that is still gossiped about the old address.
                 swim.send(claim.address, claim.port, [Dead(node.incarnation, node.name, swim.me).encode()])
 
     def nack(self, seq: int) -> None:
@@ -142,10 +149,11 @@ class AddressChange:
         return seq
 
     def _witnesses(self) -> tuple[Sequence[Member | SwimNode], int]:
-        """The members to ask for indirect pings, and how many of them must send a nack.
+        """Returns the members to ask for indirect pings, and how many of them must send a nack.
 
-        A server in the LAN pool needs all other servers, failed ones too: those may be beyond a partition, and form a
-        quorum with the original there. Elsewhere no vote is at stake, and one nack shows that this agent is not alone.
+        A server in the LAN pool needs a nack from all other servers, including failed ones, which may be beyond a
+        partition and form a quorum with the original there. For other agents and in the WAN pool no vote is at stake,
+        and one nack shows that this agent is not isolated.
         """
         serf, name = self._serf, self._node.name
         if serf.config.tags.get("role") == SERVER_ROLE and not serf.config.is_wan:
@@ -158,6 +166,7 @@ class AddressChange:
         return others, int(len(serf.members) > 2)
 
     def _end_round(self) -> None:
+        """Evaluates a round of probes, and then accepts the new address, gives up, or begins another round."""
         serf, node, current = self._serf, self._node, self._round
         if (
             current is None
@@ -179,11 +188,15 @@ class AddressChange:
             self._give_up("other members do not confirm that its old address is dead, or several agents claim its name")
         else:
             if has_failed and self._failed_rounds == 1:
-                serf.swim.queue.push(self.claim.encode())  # so that all members probe now, not one after the other
+                # Gossiping the alive message makes all members probe at the same time, not one after the other.
+                serf.swim.queue.push(self.claim.encode())
             self._begin_round()
 
     def _is_claim_sound(self) -> bool:
-        """Of two rivals, each could be admitted by some of the servers."""
+        """Returns whether the alive message is newer than the record, of the same server, and without a competitor.
+
+        If two new addresses claimed the name, each could be accepted by some of the servers.
+        """
         node, member = self._node, self._serf.members.get(self._node.name)
         rivals = self._count_rivals(node.name)
         is_newer = self.claim.incarnation > node.incarnation
@@ -200,5 +213,8 @@ class AddressChange:
 
 
 def _is_older_agent(member: Member) -> bool:
-    """A plain Serf agent has no datacenter, and needs no servers."""
+    """Returns whether the member runs Consul, or pyconsul before 0.4.0.
+
+    A plain Serf agent does not count: it has no datacenter, and needs no servers.
+    """
     return "dc" in member.tags and (format_of(member.tags) or FORMAT_1) < FORMAT_5

@@ -13,11 +13,11 @@ from pyconsul.gossip.serf_messages import META_MAX, decode_tags
 _GONE = {STATE_LEFT: LEFT, STATE_DEAD: FAILED}
 
 MergeCheck = Callable[[Sequence[Member]], str | None]
-"""A reason to refuse these members (their status is LEFT, FAILED or NONE), or None."""
+"""A callback that returns a reason to refuse the given members, or None. Their status is LEFT, FAILED or NONE."""
 
 
 def member_of(node: SwimNode | NodeState, status: int) -> Member:
-    """Raises DecodeError if the node's tags are invalid."""
+    """Converts a SWIM record to a Serf member. Raises DecodeError if the node's tags are invalid."""
     return Member(node.name, node.address, node.port, decode_tags(node.meta), status, node.versions)
 
 
@@ -28,7 +28,7 @@ def reason_to_refuse_name(name: str) -> str | None:
 
 
 def reason_to_refuse(nodes: Sequence[NodeState], check: MergeCheck | None) -> str | None:
-    """The first reason to reject these nodes as members; None if there is none."""
+    """Returns the first reason to reject these nodes as members; None if there is none."""
     members: list[Member] = []
     for node in nodes:
         if len(node.address) not in (4, 16):

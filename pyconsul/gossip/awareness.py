@@ -1,13 +1,14 @@
 """Lifeguard's local health awareness: a member that misses acks suspects itself, and probes more slowly.
 
-Missing nacks, and claims that it has to refute, suggest that its own connection is bad. Acks lower the score again.
+Missing nacks, and accusations that the member has to refute, suggest that its own connection is bad, and raise a score.
+Acks lower the score again.
 """
 
 from __future__ import annotations
 
 
 class Awareness:
-    """``score``: 0 is healthy, up to ``multiplier_max`` - 1."""
+    """This member's health score, which stretches its probes. It ranges from 0 (healthy) to ``multiplier_max`` - 1."""
 
     def __init__(self, multiplier_max: int) -> None:
         self._limit = max(0, multiplier_max - 1)

@@ -12,7 +12,7 @@ class Cipher:
         self.encrypt = self._aes.encrypt
 
     def decrypt(self, nonce: bytes, sealed: bytes, associated: bytes | None) -> bytes | None:
-        """None if authentication fails: another key encrypted it, or it was modified."""
+        """Decrypts a message. Returns None if it was encrypted with another key or has been modified."""
         try:
             return self._aes.decrypt(nonce, sealed, associated)
         except InvalidTag:

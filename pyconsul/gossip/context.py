@@ -1,6 +1,7 @@
-"""Shared by all parts of the core: the current time, randomness, timers, and the effects to carry out.
+"""The state that all parts of the gossip core share: the current time, randomness, timers and pending effects.
 
-The core does no IO. Its driver calls a method with the time, then takes ``effects`` and carries them out.
+The core does no IO. It emits *effects*, which describe the IO to do. Its driver calls a method with the current time,
+and then carries out the ``effects``.
 """
 
 from __future__ import annotations
@@ -19,12 +20,12 @@ from pyconsul.system.clock import Random
 T = TypeVar("T")
 
 AT_ONCE = 64
-"""Members or timers that are handled before yielding to other work."""
+"""How many members or timers are handled in one step, before other work gets a turn."""
 PAUSE = 0.005
 
 
 class Datagram(msgspec.Struct, frozen=True):
-    """Send ``data`` to the address, 4 or 16 bytes, from the gossip port."""
+    """A request to the driver to send ``data`` from the gossip port. ``address`` is an IP address of 4 or 16 bytes."""
 
     address: bytes
     port: int
@@ -32,10 +33,11 @@ class Datagram(msgspec.Struct, frozen=True):
 
 
 class OpenStream(msgspec.Struct, frozen=True):
-    """Connect, send ``message`` (encoded by ``encode_stream``, in a thread if it is long), read one message; then call
-    ``stream_reply`` or ``stream_failed`` with ``id``. ``deadline``: monotonic seconds, for all of it.
+    """A request to the driver to open a TCP connection, send ``message`` and read one reply.
 
-    Call ``stream_connected`` before waiting for the reply.
+    The driver encodes the message with ``encode_stream``, in a thread if it is long. It calls the core's
+    ``stream_connected`` before waiting for the reply, and afterwards ``stream_reply`` or ``stream_failed``, each with
+    ``id``. ``deadline`` limits the whole exchange, in monotonic seconds.
     """
 
     id: int
@@ -46,7 +48,7 @@ class OpenStream(msgspec.Struct, frozen=True):
 
 
 class WriteLog(msgspec.Struct, frozen=True):
-    """``logger`` is ``memberlist`` or ``serf``; ``level`` as in ``logging``."""
+    """A line for the driver to log. ``logger`` is ``memberlist`` or ``serf``, and ``level`` is as in ``logging``."""
 
     logger: str
     level: int
@@ -54,8 +56,9 @@ class WriteLog(msgspec.Struct, frozen=True):
 
 
 class AppendToSnapshot(msgspec.Struct, frozen=True):
-    """Append lines to Serf's snapshot, the file of known members. ``sync``: fsync them. ``rewrite``: replace the
-    file.
+    """A request to the driver to append lines to Serf's snapshot, the file of known members.
+
+    With ``sync``, the lines are fsynced. With ``rewrite``, they replace the file's content.
     """
 
     lines: tuple[str, ...]
@@ -64,16 +67,16 @@ class AppendToSnapshot(msgspec.Struct, frozen=True):
 
 
 class BroadcastDone(msgspec.Struct, frozen=True):
-    """The broadcast with this token was transmitted to its limit, or replaced by a newer one."""
+    """A notice that the broadcast with this token has reached its retransmit limit, or was replaced or dropped."""
 
     token: int
 
 
 class GossipEvent(msgspec.Struct, frozen=True):
-    """An event for the application.
+    """A membership change or user event, to be delivered to the application.
 
-    ``kind``: member-join, member-leave, member-failed, member-update, member-reap (with ``members``), or user (with
-    ``name``, ``payload``, ``ltime``). ``flaps``: the joining member had failed only a moment ago.
+    ``kind`` is member-join, member-leave, member-failed, member-update or member-reap, which set ``members``; or user,
+    which sets ``name``, ``payload`` and ``ltime``. ``flaps`` says that the joining member had failed only a moment ago.
     """
 
     kind: str
@@ -85,7 +88,7 @@ class GossipEvent(msgspec.Struct, frozen=True):
 
 
 class QueryReply(msgspec.Struct, frozen=True):
-    """A response to our own query. ``ack``: only confirms that the query was received."""
+    """A response to a Serf query of this member. With ``ack``, it only confirms that the query was received."""
 
     query_id: int
     sender: str
@@ -94,13 +97,13 @@ class QueryReply(msgspec.Struct, frozen=True):
 
 
 class QueryDone(msgspec.Struct, frozen=True):
-    """Our own query has ended; later responses are ignored."""
+    """A notice that a Serf query of this member has timed out. Later responses are ignored."""
 
     query_id: int
 
 
 class KeyringChanged(msgspec.Struct, frozen=True):
-    """The current keys, primary key first. Write them to the keyring file."""
+    """A request to the driver to write the changed keys to the keyring file. The primary key comes first."""
 
     keys: tuple[bytes, ...]
 
@@ -119,7 +122,7 @@ Effect = (
 
 
 class Timer:
-    """A pending call. Cancelled ones stay in the heap until their time."""
+    """A scheduled callback. A cancelled timer stays in the heap until it reaches the top."""
 
     __slots__ = ("callback", "when")
 
@@ -132,7 +135,7 @@ class Timer:
 
 
 class GossipContext:
-    """``now`` is monotonic seconds and never goes back."""
+    """The clock, timers and effect queue of one gossip core. ``now`` is in monotonic seconds, and never decreases."""
 
     def __init__(self, random: Random, metrics: GossipMetrics | None = None) -> None:
         self.metrics = metrics or GossipMetrics()
@@ -164,7 +167,7 @@ class GossipContext:
         return effects
 
     def token(self) -> int:
-        """A unique ID for a stream or broadcast."""
+        """Returns a unique ID for a stream or broadcast."""
         self._tokens += 1
         return self._tokens
 
@@ -175,7 +178,10 @@ class GossipContext:
         return timer
 
     def every(self, interval: float, callback: Callable[[], None]) -> None:
-        """Calls ``callback`` regularly, the first time after a random part of the interval. 0 or less: never."""
+        """Calls ``callback`` every ``interval`` seconds, the first time after a random fraction of the interval.
+
+        An interval of 0 or less disables the timer.
+        """
         if interval <= 0:
             return
 
@@ -186,20 +192,20 @@ class GossipContext:
         self.after(self.random.random() * interval, fire)
 
     def in_steps(self, items: Sequence[T], work: Callable[[T], None], begin: int = 0) -> None:
-        """Calls ``work`` with the first items now, and with the others after pauses."""
+        """Calls ``work`` for each item in batches: the first batch at once, and each further one after a pause."""
         for item in items[begin : begin + AT_ONCE]:
             work(item)
         if begin + AT_ONCE < len(items):
             self.after(PAUSE, lambda: self.in_steps(items, work, begin + AT_ONCE))
 
     def deadline(self) -> float | None:
-        """When to call ``run_due`` next."""
+        """Returns when to call ``run_due`` next."""
         while self._heap and self._heap[0][2].callback is None:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
 
     def run_due(self) -> None:
-        """Runs some of the timers that are due. Thousands may be: ``deadline`` is then not in the future."""
+        """Runs up to ``AT_ONCE`` due timers. If more are due, ``deadline`` tells the driver to call again at once."""
         left = AT_ONCE
         while left and self._heap and self._heap[0][0] <= self.now:
             timer = heapq.heappop(self._heap)[2]

@@ -31,7 +31,7 @@ PAYLOAD_VERSION = 1
 
 
 class VivaldiCoordinate(msgspec.Struct, frozen=True):
-    """All in seconds, ``error`` without unit (0 is certain)."""
+    """A member's network coordinate. All values are in seconds, except ``error``, which has no unit (0 is certain)."""
 
     vector: tuple[float, ...] = (0.0,) * DIMENSIONS
     error: float = ERROR_MAX
@@ -40,19 +40,22 @@ class VivaldiCoordinate(msgspec.Struct, frozen=True):
 
     @property
     def valid(self) -> bool:
-        """Whether it has our dimension, and all numbers are finite."""
+        """Whether the vector has the expected number of dimensions, and all numbers are finite."""
         return len(self.vector) == DIMENSIONS and all(
             map(math.isfinite, (*self.vector, self.error, self.adjustment, self.height))
         )
 
     def encode(self) -> bytes:
-        """The coordinate as acks carry it."""
+        """Serializes the coordinate as the payload of an ack."""
         body = {"Adjustment": self.adjustment, "Error": self.error, "Height": self.height, "Vec": list(self.vector)}
         return bytes((PAYLOAD_VERSION,)) + pack(body)
 
 
 def decode_coordinate(payload: bytes) -> VivaldiCoordinate | None:
-    """None for an empty payload or another version. Raises DecodeError when it is bad or not finite."""
+    """Parses the coordinate in an ack's payload. Returns None if the payload is empty or has another version.
+
+    Raises DecodeError if the coordinate is malformed or not finite.
+    """
     if not payload or payload[0] != PAYLOAD_VERSION:
         return None
     body = unpack_map(payload[1:])
@@ -72,14 +75,14 @@ def raw_distance(a: VivaldiCoordinate, b: VivaldiCoordinate) -> float:
 
 
 def distance(a: VivaldiCoordinate, b: VivaldiCoordinate) -> float:
-    """Estimated round-trip time in seconds."""
+    """Returns the estimated round-trip time between two coordinates, in seconds."""
     total = raw_distance(a, b)
     adjusted = total + a.adjustment + b.adjustment
     return adjusted if adjusted > 0 else total
 
 
 class CoordinateClient:
-    """This member's own coordinate. ``resets``: how often it became invalid and was reset."""
+    """The estimator of this member's coordinate. ``resets`` counts how often an invalid coordinate was reset."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
@@ -92,7 +95,10 @@ class CoordinateClient:
         self._latencies.pop(node, None)
 
     def update(self, node: str, other: VivaldiCoordinate, seconds: float) -> None:
-        """Records a round trip to a node at ``other``. Raises DecodeError for implausible values."""
+        """Adjusts this member's coordinate after a round trip to ``node``, whose coordinate is ``other``.
+
+        Raises DecodeError for implausible values.
+        """
         if not other.valid:
             raise DecodeError("bad coordinate")
         if not (0 <= seconds <= ROUND_TRIP_MAX):
@@ -131,7 +137,7 @@ class CoordinateClient:
         return msgspec.structs.replace(mine, vector=vector, height=height)
 
     def _direction(self, to: Sequence[float], start: Sequence[float]) -> tuple[list[float], float]:
-        """Unit vector and distance; a random direction when both are at the same place."""
+        """Returns the unit vector and the distance from ``start`` to ``to``. Equal points get a random direction."""
         difference = [a - b for a, b in zip(to, start, strict=True)]
         length = math.hypot(*difference)
         if length > ZERO:
@@ -148,9 +154,9 @@ class CoordinateClient:
         self.coordinate = msgspec.structs.replace(self.coordinate, adjustment=adjustment)
 
     def _apply_gravity(self) -> None:
-        """Gravity: keeps the whole cluster from drifting away together."""
+        """Pulls the coordinate towards the origin, so that the cluster's coordinates do not drift away together."""
         origin = VivaldiCoordinate()
         estimate = distance(origin, self.coordinate)
         pull = estimate / GRAVITY_RHO
-        # Multiplied, because a power raises OverflowError where a product just becomes infinite.
+        # The square is written as a product, because ``**`` raises OverflowError where a product becomes infinite.
         self.coordinate = self._apply_force(self.coordinate, -pull * pull, origin)

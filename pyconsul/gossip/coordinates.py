@@ -23,7 +23,7 @@ class Coordinates:
         return self._client.resets
 
     def observe(self, name: str, payload: bytes, seconds: float, is_member: bool) -> None:
-        """Records a probe's ack: its ``payload`` and round-trip time. Raises DecodeError."""
+        """Updates the coordinates from an ack's ``payload`` and its round-trip time. Raises DecodeError."""
         other = decode_coordinate(payload)
         if other is None:
             return

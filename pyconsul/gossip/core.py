@@ -47,11 +47,14 @@ from pyconsul.gossip.swim import LOGGER, Swim, SwimConfig, push_pull_interval
 from pyconsul.system.clock import Random
 
 NO_MEMBERS = PushPull(False, ()).encode()
-"""A state that tells nothing. A peer answers it with its own, and learns nothing of the sender."""
+"""An empty push/pull. A peer responds with its own members, and learns nothing about the sender."""
 
 
 class _OwnPushPull(msgspec.Struct, frozen=True):
-    """A push/pull that waits for its reply. ``guarded``: it has the sentinel."""
+    """A push/pull that this member has sent, and whose reply is pending.
+
+    ``guarded`` says that it contains the sentinel records, which make an agent of Consul refuse it (foreign.py).
+    """
 
     peer: Endpoint
     join: bool
@@ -61,10 +64,14 @@ class _OwnPushPull(msgspec.Struct, frozen=True):
 
 
 class GossipCore:
-    """``snapshot_lines``: the content of Serf's snapshot from before a restart; None: no snapshot is written.
+    """The state machine of one gossip member: it takes packets and the time, and emits the IO to perform.
 
-    ``restored_nodes`` are the members to try first after a restart: name to ``ip:port``, without this member;
-    ``restored_any``: whether the snapshot had any member, this one included; ``had_left``: whether it ends in a leave.
+    ``snapshot_lines`` is the content of Serf's snapshot from before a restart. With None, no snapshot is written. Three
+    attributes describe that snapshot:
+
+    - ``restored_nodes`` maps the names of the other members, which are tried first after a restart, to ``ip:port``.
+    - ``restored_any`` says whether the snapshot had any live member, including this one.
+    - ``had_left`` says whether the snapshot ends with a leave.
     """
 
     def __init__(
@@ -170,7 +177,8 @@ class GossipCore:
     def open_join(self, now: float, address: bytes, port: int, ignore_old_events: bool) -> OpenStream:
         """Starts a push/pull with another member, to join its cluster.
 
-        It has the sentinel even for a former member: that may have moved to a cluster of Consul meanwhile.
+        With ``keeps_apart``, the message has the sentinel records that Consul refuses. Even a former member gets them,
+        because it may have moved to a cluster of Consul meanwhile.
         """
         self.context.enter(now)
         peer = normal_address(address), port
@@ -182,7 +190,7 @@ class GossipCore:
         return stream
 
     def _end_push_pull(self, stream: int) -> _OwnPushPull | None:
-        """Returns None if the stream has no push/pull in progress."""
+        """Removes and returns the stream's pending push/pull, if it has one, and records its duration."""
         pending = self._push_pulls.pop(stream, None)
         if pending is not None:
             self.context.metrics.push_pulls.add((self.context.now - pending.began) * 1000)
@@ -197,7 +205,7 @@ class GossipCore:
         return OpenStream(self.context.token(), *peer, message, self.context.now + self.swim.timings.stream_timeout)
 
     def stream_connected(self, now: float, stream: int) -> None:
-        """The peer's host has accepted the connection. It does so for a paused process, too."""
+        """Records that the peer's host has accepted a TCP connection, which it does even for a paused process."""
         self.context.enter(now)
         self.context.metrics.tcp_connects.total += stream in self._push_pulls
         self.serf.name_conflicts.stream_changed(stream, is_open=True)
@@ -205,7 +213,7 @@ class GossipCore:
     def stream_reply(self, now: float, stream: int, message: StreamMessage) -> OpenStream | None:
         """Handles the response on a stream. Raises PeerError if either side refuses the other.
 
-        Returns the stream that completes a join, if one is needed.
+        Returns a further stream to open if the join has to be repeated, and otherwise None.
         """
         self.context.enter(now)
         if stream == self._reading:
@@ -224,7 +232,8 @@ class GossipCore:
             raise PeerError(f"unexpected answer to a push/pull: {type(message).__name__}")
         self._merge(message, pending.join, pending.ignore_old_events)
         if pending.guarded and may_be_consul(pending.peer, message.nodes):
-            # It has refused the sentinel. But it has no servers of Consul, or we would have refused it, too.
+            # An agent of Consul refuses a join with the sentinel records, so the join is repeated without them. That is
+            # safe: if the peer knew servers of Consul, the merge above would have failed.
             return self._open_push_pull(msgspec.structs.replace(pending, guarded=False))
         return None
 
@@ -237,17 +246,17 @@ class GossipCore:
             self.mixing.read_done(())
 
     def _merge(self, state: PushPull, join: bool, ignore_old_events: bool) -> None:
-        """Raises PeerError, DecodeError."""
+        """Merges a peer's push/pull. Raises PeerError if it is refused, and DecodeError if it is invalid."""
         if self.swim.config.keeps_apart and (servers := consul_servers(state.nodes)):
             self.mixing.seen(state.nodes)
-            if not join:  # the merge check judges a join
+            if not join:  # A join is refused by the pool's merge check, which ``merge`` runs.
                 raise PeerError(server_refusal(servers[0].name))
         self.merger.merge(state, join, ignore_old_events)
 
     # --- streams that others open ------------------------------------------------------------------------------
 
     def doubtful_joiner(self, message: PushPull) -> Endpoint | None:
-        """The address of a joining agent that may be about to rejoin servers of Consul. Raises DecodeError.
+        """Returns the address of a joining agent that may be about to rejoin servers of Consul. Raises DecodeError.
 
         The driver should delay ``serve``, and read the agent's members meanwhile.
         """
@@ -258,7 +267,7 @@ class GossipCore:
         return endpoint_of(node) if config.allowed is None or config.allowed(node.address) else None
 
     def serve(self, now: float, message: StreamMessage) -> bytes | None:
-        """The response to a stream's message, None to close it without one. Raises DecodeError."""
+        """Handles a peer's message on a stream. Returns the response, or None to send none. Raises DecodeError."""
         self.context.enter(now)
         if isinstance(message, Ping):
             if message.node and message.node != self.swim.me:
@@ -275,7 +284,8 @@ class GossipCore:
             except PeerError as error:
                 # The protocol has no rejection message: the other side decides by itself.
                 self.context.log(LOGGER, logging.ERROR, f"memberlist: Failed push/pull merge: {error}")
-                # Outside a join it checks nothing, and would take all our members.
+                # The peer runs its merge check only for a join. Otherwise it would accept all our members, so it gets
+                # an empty state.
                 return self.swim.state(True, to_stranger=True) if message.join else NO_MEMBERS
             return reply
         raise DecodeError(f"unexpected {type(message).__name__} as first message of a stream")

@@ -114,7 +114,10 @@ TEXT_MAP = MessageFieldKind(
 
 
 class MessageField(NamedTuple):
-    """``wire``: the key. ``omit``: left out when it has the zero value."""
+    """One field of a message: its msgpack key ``wire``, its attribute ``name``, and its type.
+
+    With ``omit``, the field is not encoded if it has the zero value.
+    """
 
     wire: str
     name: str
@@ -123,7 +126,7 @@ class MessageField(NamedTuple):
 
 
 class MapMessage(msgspec.Struct, frozen=True):
-    """Base of everything whose body is one map. Subclasses list FIELDS in ascending order of their keys."""
+    """The base of messages that are one msgpack map. Subclasses list FIELDS in ascending order of their keys."""
 
     FIELDS: ClassVar[tuple[MessageField, ...]] = ()
 
@@ -137,7 +140,7 @@ class MapMessage(msgspec.Struct, frozen=True):
 
     @classmethod
     def from_map(cls, body: dict[Any, Any]) -> Self:
-        """Raises DecodeError when a field has a wrong type or is out of range."""
+        """Builds the message from a decoded map. Raises DecodeError if a field has a wrong type or is out of range."""
         values: dict[str, Any] = {}
         for wire, name, kind, _ in cls.FIELDS:
             raw = body.get(wire.encode())

@@ -1,4 +1,4 @@
-"""The filters of queries: lists of names, and regular expressions for tags."""
+"""The filters that select which members answer a Serf query: lists of names, and regular expressions for tags."""
 
 from __future__ import annotations
 
@@ -12,10 +12,8 @@ from pyconsul.gossip.msgpack_codec import pack, unpack_map, unpack_prefix
 NAMES = b"\0"
 TAG = b"\1"
 COST_MAX = 2048
-"""The budget of a query's filters: their bytes plus their patterns' instructions.
-
-A query has up to 1,024 bytes, an ordinary pattern 10 instructions, one with a Unicode class 1,200.
-"""
+"""The limit for a query's filters: the sum of their bytes and of the RE2 instructions of their patterns. A query has up
+to 1,024 bytes. An ordinary pattern compiles to 10 instructions, and one with a Unicode class to 1,200."""
 
 
 def node_filter(names: Sequence[str]) -> bytes:
@@ -23,15 +21,16 @@ def node_filter(names: Sequence[str]) -> bytes:
 
 
 def tag_filter(tag: str, expression: str) -> bytes:
-    """A filter for a tag. Raises DecodeError for an invalid expression."""
+    """Encodes a filter that matches a tag against a regular expression. Raises DecodeError for an invalid one."""
     Pattern(expression)
     return TAG + pack({"Expr": expression, "Tag": tag})
 
 
 def matches(filters: Sequence[bytes], name: str, tags: dict[str, str]) -> bool:
-    """Whether a member with this name and these tags passes all filters.
+    """Returns whether a member with this name and these tags passes all filters.
 
-    Raises DecodeError; OverBudgetError, the same on all members, if the query is too expensive and must be dropped.
+    Raises DecodeError for an invalid filter. Raises OverBudgetError if the filters are too expensive; the cost is the
+    same on all members, so they all drop the query.
     """
     left = COST_MAX - sum(map(len, filters))
     tag_patterns: list[tuple[Pattern, str]] = []

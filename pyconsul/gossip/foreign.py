@@ -1,17 +1,19 @@
 """Recognizes the agents of Consul in a LAN pool, and makes them refuse a join.
 
-Consul's client agents may join our servers, but the servers of the two cannot work together. Source:
+Consul's client agents may join pyconsul's servers, but the servers of the two cannot work together. See
 docs/design/gossip.md, "Clusters of Consul stay apart".
 
-How our agents hide their members from a cluster of Consul (core.py, swim.py, pool/exchanges.py):
+pyconsul's agents hide their members from a cluster of Consul as follows (core.py, swim.py, pool/exchanges.py):
 
-- Each join, rejoin and reconnect has the sentinel. If the reply shows an agent of Consul without servers, the join is
-  repeated without it. That is how ``pyconsul migrate -agents`` gives agents other servers.
+- Each join, rejoin and reconnect contains the *sentinel*, a fake member that Consul refuses. If the reply shows an
+  agent of Consul without servers, the join is repeated without the sentinel. That is how ``pyconsul migrate -agents``
+  moves agents to other servers.
 - A peer that knows servers of Consul gets the sentinel in reply to a join, and an empty state in reply to a periodic
   push/pull. Nothing of its state is merged.
-- The ack to an agent that is no member carries no gossip.
-- The join of an unknown agent that has ``restarted_alone`` is held, and is refused if it finds its former servers
-  meanwhile. Serf flushes its snapshot only with a later change, so an agent that was killed may not be recognized.
+- An ack to an agent that is not a member carries no gossip.
+- The join of an unknown agent that has ``restarted_alone`` is delayed, and is refused if the agent finds its former
+  servers meanwhile. Serf flushes its snapshot only with a later change, so an agent that was killed may not be
+  recognized.
 """
 
 from __future__ import annotations
@@ -27,9 +29,9 @@ from pyconsul.version import BUILD_MARK, BUILD_TAG
 SERVER_ROLE, CLIENT_ROLE = "consul", "node"
 SENTINEL = "pyconsul"
 SENTINEL_ID = "servers of Consul and pyconsul cannot share a cluster; see pyconsul migrate"
-"""Consul quotes it in its refusal."""
+"""The node ID of the sentinel member. It is a sentence, because Consul quotes the ID when it refuses the join."""
 LONE_STATE_MAX = 4096
-"""Bytes of Serf's state of an agent that has just started."""
+"""The largest Serf state, in bytes, that is expected in the push/pull of an agent that has just started."""
 
 Endpoint = tuple[bytes, int]
 
@@ -38,18 +40,19 @@ _OURS = BUILD_MARK.encode()
 
 
 def is_ours(tags: Mapping[str, str]) -> bool:
-    """Whether it is an agent of pyconsul rather than of Consul."""
+    """Returns whether the tags belong to an agent of pyconsul rather than of Consul."""
     return tags.get("build", "").endswith(BUILD_MARK)
 
 
 def role_in_consul(node: NodeState | Alive) -> str:
-    """The tag ``role`` of an agent of Consul; empty for all others."""
-    if _OURS in node.meta:  # much faster than decoding, and a state has thousands of records
+    """Returns the ``role`` tag of an agent of Consul. The result is empty for pyconsul, and for invalid tags."""
+    # Searching the bytes is much faster than decoding the tags, and a push/pull has thousands of records.
+    if _OURS in node.meta:
         return ""
     try:
         return decode_tags(node.meta).get("role", "")
     except DecodeError:
-        return ""  # admission reports it
+        return ""  # The admission check reports invalid tags.
 
 
 def living(nodes: Iterable[NodeState]) -> list[NodeState]:
@@ -57,13 +60,13 @@ def living(nodes: Iterable[NodeState]) -> list[NodeState]:
 
 
 def consul_servers(nodes: Iterable[NodeState]) -> list[NodeState]:
-    """The living servers of Consul among them."""
+    """Returns the nodes that are alive or suspect servers of Consul."""
     role = SERVER_ROLE.encode()
     return [node for node in living(nodes) if role in node.meta and role_in_consul(node) == SERVER_ROLE]
 
 
 def has_servers(nodes: Iterable[NodeState]) -> bool:
-    """Whether a server is alive among them, of Consul or ours. Raises DecodeError."""
+    """Returns whether any node is an alive or suspect server, of Consul or pyconsul. Raises DecodeError."""
     return any(decode_tags(node.meta).get("role") == SERVER_ROLE for node in living(nodes))
 
 
@@ -79,25 +82,29 @@ def server_refusal(name: str) -> str:
 
 
 def sentinel_records(address: bytes, port: int) -> list[bytes]:
-    """Records for a push/pull with which every agent of Consul refuses the join, and no agent of pyconsul.
+    """Returns push/pull records that make every agent of Consul refuse the join, but no agent of pyconsul.
 
-    They name one dead member twice. Consul takes that for two members with one node ID; ours compare the names.
-    Incarnation 0: a real member with this name has a later one, and stays.
+    The records list one dead member twice. Consul takes that for two members with one node ID, whereas pyconsul
+    compares the names. Their incarnation is 0, so they cannot override a real member of the same name.
     """
     return [NodeState(SENTINEL, address, port, _SENTINEL_META, 0, STATE_DEAD, VERSIONS).body()] * 2
 
 
 def may_be_consul(peer: Endpoint, nodes: Iterable[NodeState]) -> bool:
-    """Whether the peer that sent these records may be an agent of Consul. It may advertise another address."""
+    """Returns whether the peer that sent these records may be an agent of Consul.
+
+    A peer may advertise another address than ``peer``. If no record has that address, any live node may be the peer.
+    """
     alive = living(nodes)
     own = [node for node in alive if endpoint_of(node) == peer]
     return any(_OURS not in node.meta for node in own or alive)
 
 
 def restarted_alone(state: PushPull) -> NodeState | None:
-    """The sender, if it is a client agent of Consul that knows nobody yet, but was in a cluster before its start.
+    """Returns the sender of a push/pull if it is a restarted client agent of Consul that knows no other member yet.
 
-    Only Serf's snapshot makes the Lamport clock of such an agent exceed 1. Raises DecodeError.
+    A Lamport clock above 1 shows that such an agent was in a cluster before, because the value can only come from
+    Serf's snapshot. Raises DecodeError.
     """
     if len(state.nodes) != 1 or not 0 < len(state.user_state) <= LONE_STATE_MAX:
         return None

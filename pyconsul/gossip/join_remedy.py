@@ -1,4 +1,4 @@
-"""The remedy for a join that reached the wrong pool or the wrong port, from the error of pyconsul or Consul."""
+"""Suggests a fix for a join that reached the wrong pool or port, based on the error text of pyconsul or Consul."""
 
 from __future__ import annotations
 
@@ -12,12 +12,15 @@ _FAILED = re.compile(r"Failed to join (\[[\w:.%]+\]|[\d.]+):(\d+): (.*)")
 _URL = re.compile(r"https?://(\[[\w:.%]+\]|[\w.-]+)")
 _WRONG_DATACENTER = re.compile(r"part of wrong datacenter '([\w-]+)'")
 _HTTP = re.compile(r"message type 72 |msgType \(72\)")
-"""The H of ``HTTP/1.1``, read as the type of a gossip message."""
+"""Matches the error for a join to an HTTP port: the H of ``HTTP/1.1`` is read as gossip message type 72."""
 _NO_GOSSIP = re.compile(r"message type \d|msgType|msgpack|EOF|reset by peer|read tcp .{0,200} i/o timeout")
 
 
 class JoinRemedy(NamedTuple):
-    """``text`` introduces the join to try instead: of ``host``, without a port, in the WAN or the LAN pool."""
+    """The join to try instead of a failed one: ``host``, without a port, in the WAN or the LAN pool.
+
+    ``text`` is the explanation that precedes the suggested command.
+    """
 
     text: str
     host: str
@@ -25,7 +28,10 @@ class JoinRemedy(NamedTuple):
 
 
 def join_remedy(error: str, wan: bool) -> JoinRemedy | None:
-    """``wan``: the pool that was to be joined. None if the error has another cause."""
+    """Returns a fix for a join error, or None unless the cause is a wrong pool, a wrong port or a URL.
+
+    ``wan`` says whether the failed join was meant for the WAN pool.
+    """
     for host, port, reason in _FAILED.findall(error):
         if remedy := _of_reason(host.strip("[]"), int(port), reason, wan):
             return remedy

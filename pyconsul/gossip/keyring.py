@@ -28,7 +28,7 @@ class NoKeyError(DecodeError):
 
 
 def parse_key(text: str) -> bytes:
-    """A key from base64. Raises ConfigError."""
+    """Decodes a gossip key from base64. Raises ConfigError if it is invalid."""
     try:
         key = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -59,7 +59,7 @@ class Keyring:
 
     @property
     def primary(self) -> bytes:
-        """Raises CallerError when the ring is empty."""
+        """The key that encrypts. Raises CallerError if the keyring is empty."""
         for key in self._ciphers:
             return key
         raise CallerError("Keyring is empty (encryption not enabled)", 500)
@@ -79,13 +79,13 @@ class Keyring:
         self._ciphers = {key: self._ciphers[key], **self._ciphers}
 
     def remove(self, key: bytes) -> None:
-        """Nothing happens if the key is absent."""
+        """Removes a key if it is installed. Raises CallerError for the primary key."""
         if self._ciphers and key == self.primary:
             raise CallerError("Removing the primary key is not allowed", 500)
         self._ciphers = {other: cipher for other, cipher in self._ciphers.items() if other != key}
 
     def encrypt(self, plain: bytes, associated: bytes, version: int, nonce: Callable[[int], bytes]) -> bytes:
-        """``nonce(n)`` gives n unpredictable bytes."""
+        """Encrypts a message with the primary key. ``nonce(n)`` must return n unpredictable bytes."""
         if version == 0:
             padding = 16 - len(plain) % 16
             plain += bytes((padding,)) * padding
@@ -94,7 +94,7 @@ class Keyring:
         return bytes((version,)) + fresh + sealed
 
     def decrypt(self, body: bytes, associated: bytes) -> bytes:
-        """Raises DecodeError if no key decrypts it."""
+        """Decrypts a message by trying each key. Raises DecodeError if it is malformed or no key fits."""
         if not body or body[0] not in OVERHEAD:
             raise DecodeError("unsupported encryption version")
         version = body[0]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class LamportClock:
-    """``time``: the time of the next message. The first one is 1."""
+    """A logical clock. ``time`` is the timestamp for the next message, and starts at 1."""
 
     def __init__(self) -> None:
         self.time = 1
@@ -13,6 +13,6 @@ class LamportClock:
         self.time += 1
 
     def witness(self, seen: int) -> None:
-        """Another member used this time, so ours must be later from now on."""
+        """Advances the clock past a timestamp that was seen in a message."""
         if seen >= self.time:
             self.time = seen + 1

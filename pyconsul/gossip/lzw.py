@@ -1,7 +1,10 @@
-"""LZW as in GIF: codes packed from the lowest bit, 8 bit literals, codes of 9 to 12 bits, 256 clears, 257 ends.
+"""LZW compression, which memberlist uses for packets and streams.
 
-The encoder writes the codes that Go's compress/lzw writes, so packets equal those of Consul's agents byte for byte.
-Both directions are linear in the number of codes. ``pause`` is called about every thousand, to let other threads run.
+The variant is that of GIF: literals have 8 bits, and codes of 9 to 12 bits are packed from the lowest bit. Code 256
+clears the table, and 257 ends the data. The encoder writes the same codes as Go's compress/lzw, so packets equal those
+of Consul's agents byte for byte.
+
+Both directions take linear time. They call ``pause`` about every thousand codes, to let other threads run.
 """
 
 from __future__ import annotations
@@ -15,10 +18,10 @@ END = 257
 WIDTH_MAX = 12
 CODE_MAX = (1 << WIDTH_MAX) - 1
 PAUSE_EVERY_BYTES = 2048
-"""Bytes of input between two pauses."""
+"""How many bytes of input are processed between two calls of ``pause``."""
 CODES_AT_ONCE = 64
 _NO_BYTE = 256
-"""Follows the last byte. No string goes on with it, so the last code is written."""
+"""An end marker after the encoder's input. It matches no table entry, which forces the last code to be written."""
 _LOW_256_BITS = (1 << 256) - 1
 _LITERALS = [bytes((value,)) for value in range(256)]
 
@@ -27,12 +30,12 @@ Pause = Callable[[], None]
 
 
 def no_pause() -> None:
-    """For short inputs, which need no pause."""
+    """Does nothing. This is the default ``pause`` callback, for inputs too short to hold up other threads."""
 
 
 def compress(data: bytes, pause: Pause = no_pause) -> bytes:
     output = bytearray()
-    bits, count = CLEAR, 9  # what is not in the output yet
+    bits, count = CLEAR, 9  # The bits that are not in ``output`` yet, and their number.
     width = 9
     high = END
     table: dict[int, int] = {}
@@ -65,9 +68,13 @@ def compress(data: bytes, pause: Pause = no_pause) -> bytes:
 
 
 def decompress(data: bytes, size_max: int, pause: Pause = no_pause) -> bytes:
-    """Raises DecodeError on bad codes or a missing end code, OverBudgetError beyond ``size_max`` bytes of output."""
+    """Decompresses LZW data.
+
+    Raises DecodeError for an invalid code or a missing end code, and OverBudgetError if the output exceeds ``size_max``
+    bytes.
+    """
     pieces: list[bytes] = []
-    table = [*_LITERALS, b"", b""]  # CLEAR and END have no text
+    table = [*_LITERALS, b"", b""]  # The two empty entries stand for the codes CLEAR and END.
     last = b""
     size = position = paused_at = 0
     width = 9

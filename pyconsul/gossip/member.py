@@ -26,10 +26,11 @@ def normal_address(address: bytes) -> bytes:
 
 
 def address_text(address: bytes) -> str:
-    """The address in its usual notation; bytes of an invalid length in hex."""
+    """Formats a packed IP address in its usual notation, or in hex if its length is invalid."""
     address = normal_address(address)
     if len(address) == 4:
-        return f"{address[0]}.{address[1]}.{address[2]}.{address[3]}"  # ipaddress takes five times as long
+        # Formatting with the ``ipaddress`` module takes five times as long.
+        return f"{address[0]}.{address[1]}.{address[2]}.{address[3]}"
     return str(ipaddress.ip_address(address)) if len(address) == 16 else address.hex()
 
 
@@ -38,9 +39,10 @@ def endpoint_text(address: bytes, port: int) -> str:
 
 
 class SwimNode:
-    """SWIM's record of a member. ``state``: one of the STATE constants; ``state_change``: monotonic seconds.
+    """SWIM's record of a member.
 
-    Every change ends with ``update``.
+    ``state`` is one of the STATE constants, and ``state_change`` the monotonic time at which it last changed. Call
+    ``update`` after changing any field, to refresh the cached encoding.
     """
 
     __slots__ = ("_encoded", "address", "incarnation", "meta", "name", "port", "state", "state_change", "versions")
@@ -57,14 +59,14 @@ class SwimNode:
         self._encoded = b""
 
     def update(self, incarnation: int, state: int, now: float) -> None:
-        """Also encodes the record, since each member that joins asks for all of them."""
+        """Sets the incarnation and the state, and caches the encoded record, since every join needs all records."""
         self.incarnation = incarnation
         if state != self.state:
             self.state, self.state_change = state, now
         self._encoded = self._encode()
 
     def encoded(self) -> bytes:
-        """The record in a push/pull."""
+        """Returns the record, serialized for a push/pull."""
         return self._encoded or self._encode()
 
     def _encode(self) -> bytes:
@@ -93,10 +95,14 @@ class SwimNode:
 
 
 class Member(msgspec.Struct, frozen=True):
-    """A member as Serf knows it. ``status_ltime``: Lamport time of the last intent that counted. ``leave_time``:
-    monotonic seconds when it left or failed. ``announced_dead``: SWIM's dead message about it was its own, which a
-    member that crashes never sends. ``tied_leave_ltime``: Lamport time of a leave intent that did not count, because
-    ``status_ltime`` had that value already."""
+    """A member as Serf knows it.
+
+    - ``status_ltime`` is the Lamport time of the last accepted join or leave intent.
+    - ``leave_time`` is when the member left or failed, in monotonic seconds.
+    - ``announced_dead`` says that the member sent SWIM's dead message itself, which it never does in a crash.
+    - ``tied_leave_ltime`` is the Lamport time of a leave intent that was deferred because it equalled ``status_ltime``
+      (member_status.py).
+    """
 
     name: str
     address: bytes
@@ -119,5 +125,5 @@ class Member(msgspec.Struct, frozen=True):
 
     @property
     def all_versions(self) -> tuple[int, ...]:
-        """Protocol min, max and current, then the same for the delegate; 0 if unknown."""
+        """The lowest, highest and current protocol version of memberlist, and then of Serf; 0 where unknown."""
         return tuple(self.versions[:6].ljust(6, b"\0"))

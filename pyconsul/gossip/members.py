@@ -8,7 +8,10 @@ from pyconsul.gossip.member import Member
 
 
 class Members(dict[str, Member]):
-    """Change it by ``members[name] = member`` and ``del members[name]`` only."""
+    """A dict of members by name, with an index by role.
+
+    Only ``members[name] = member`` and ``del members[name]`` update the index, so do not change it in other ways.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -34,5 +37,5 @@ class Members(dict[str, Member]):
             del self._by_role[role]
 
     def of_role(self, role: str) -> Collection[Member]:
-        """The members with this ``role`` tag, in the order in which they got it."""
+        """Returns the members with this ``role`` tag, in the order in which they got it."""
         return self._by_role.get(role, {}).values()

@@ -17,10 +17,12 @@ from pyconsul.gossip.swim import LOGGER, Swim
 from pyconsul.system.limits import limit_reached
 
 WAITING_MAX = 128 * 1024
-"""The most node records in all pending merges."""
+"""The limit for the number of node records in all pending merges together."""
 
 
 class Merger:
+    """A queue of received push/pulls, which take turns to be merged one step at a time."""
+
     def __init__(self, swim: Swim, context: GossipContext) -> None:
         self._swim = swim
         self._context = context
@@ -32,7 +34,7 @@ class Merger:
         return bool(self._pending)
 
     def merge(self, remote: PushPull, join: bool, ignore_old_events: bool) -> None:
-        """Merges a push/pull: at once if it is small, else in steps. ``join``: one of the two joins the other.
+        """Merges a push/pull, at once if it is small and otherwise in steps. ``join`` says that it is part of a join.
 
         Raises PeerError if versions are incompatible, the merge is vetoed, or too many are pending: then nothing was
         merged. Raises DecodeError if the user state is invalid.
@@ -56,7 +58,7 @@ class Merger:
     def _resume(self) -> None:
         """Runs one step of the merge that has waited longest."""
         steps, size = self._pending.popleft()
-        finished = True  # also after an unexpected exception, which must not hold up the other merges
+        finished = True  # An unexpected exception also ends this merge, so that it does not hold up the others.
         try:
             finished = next(steps, steps) is steps
         except PeerError as error:

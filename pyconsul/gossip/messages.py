@@ -31,7 +31,7 @@ class GossipMessage(MapMessage, frozen=True):
 
 
 class Ping(GossipMessage, frozen=True):
-    """``node``: the target's name. The source fields say where the ack goes; old peers leave them out."""
+    """A probe of the member named ``node``. The source fields say where to send the ack; old peers omit them."""
 
     TYPE = PING
     FIELDS = (
@@ -50,7 +50,7 @@ class Ping(GossipMessage, frozen=True):
 
 
 class IndirectPing(GossipMessage, frozen=True):
-    """A request to ping ``target`` on our behalf; ``port`` 0 means the helper's own port."""
+    """A request to ping ``target`` on the sender's behalf. ``port`` 0 means the receiver's own port."""
 
     TYPE = INDIRECT_PING
     FIELDS = (
@@ -75,7 +75,7 @@ class IndirectPing(GossipMessage, frozen=True):
 
 
 class Ack(GossipMessage, frozen=True):
-    """``payload``: the answering Serf node's coordinate, empty in relayed and TCP acks."""
+    """The response to a ping. ``payload`` is the responder's network coordinate; relayed and TCP acks have none."""
 
     TYPE = ACK
     FIELDS = (MessageField("Payload", "payload", BYTES), MessageField("SeqNo", "seq", U32))
@@ -105,7 +105,7 @@ class Suspect(GossipMessage, frozen=True):
 
 
 class Dead(GossipMessage, frozen=True):
-    """``node == sender`` means that the node left gracefully."""
+    """A claim that ``node`` is dead. If the node itself is the ``sender``, it has left gracefully."""
 
     TYPE = DEAD
     FIELDS = (
@@ -120,7 +120,10 @@ class Dead(GossipMessage, frozen=True):
 
 
 class Alive(GossipMessage, frozen=True):
-    """``versions``: protocol min, max, current, then the delegate's three. ``port`` 0 means the receiver's own."""
+    """A claim that ``node`` is alive at this address. ``port`` 0 means the receiver's own port.
+
+    ``versions`` holds the lowest, highest and current protocol version of memberlist, and then of Serf.
+    """
 
     TYPE = ALIVE
     FIELDS = (
@@ -199,7 +202,7 @@ class NodeState(MapMessage, frozen=True):
 
 
 class PushPull(msgspec.Struct, frozen=True):
-    """The whole state of a member, on streams only."""
+    """A member's full view of the pool: all its node records, and Serf's state. It is only sent over TCP."""
 
     TYPE: ClassVar[int] = PUSH_PULL
 
@@ -212,7 +215,7 @@ class PushPull(msgspec.Struct, frozen=True):
 
 
 def encode_push_pull(join: bool, records: list[bytes], user_state: bytes) -> bytes:
-    """``records``: the bodies of NodeStates."""
+    """Serializes a push/pull message. ``records`` are NodeStates that are already serialized."""
     return b"".join((b"\x06", PushPullHeader(len(records), len(user_state), join).body(), *records, user_state))
 
 
@@ -225,11 +228,12 @@ _BY_TYPE: dict[int, type[SimpleMessage]] = {
 
 
 _CLAIMS = frozenset((SUSPECT, ALIVE, DEAD))
-_CACHED_SIZE_MAX = 1024  # bytes of a message; the cache holds 2048 of them, mostly far smaller
+# The largest message, in bytes, whose decoding is cached. The cache holds 2048 messages, most of them far smaller.
+_CACHED_SIZE_MAX = 1024
 
 
 def decode_simple(data: bytes) -> SimpleMessage | UserMessage:
-    """A message that is not a wrapper. Raises DecodeError; an unknown type byte is one."""
+    """Parses a single message whose outer layers have been removed. Raises DecodeError, also for an unknown type."""
     if not data:
         raise DecodeError("empty message")
     kind = data[0]
@@ -245,7 +249,8 @@ def decode_simple(data: bytes) -> SimpleMessage | UserMessage:
 
 @lru_cache(maxsize=2048)
 def _decode_claim(data: bytes) -> SimpleMessage:
-    """Cached, because every claim arrives in many copies. Messages are immutable, so the copies can share one
-    object.
+    """Parses an alive, suspect or dead message.
+
+    The result is cached, because gossip delivers many copies. Messages are immutable, so they can share one object.
     """
     return _BY_TYPE[data[0]].from_body(data[1:])

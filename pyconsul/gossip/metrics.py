@@ -7,7 +7,7 @@ from pyconsul.telemetry.metrics import Count, Metrics, Sample
 
 
 class GossipMetrics:
-    """``network``: ``lan`` or ``wan``. Without ``metrics``, the values are exported nowhere."""
+    """The metrics of one pool, whose ``network`` is ``lan`` or ``wan``. Without ``metrics``, none is exported."""
 
     def __init__(self, metrics: Metrics | None = None, network: str = "lan") -> None:
         def count(metric: names.Metric) -> Count:

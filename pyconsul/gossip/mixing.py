@@ -1,11 +1,11 @@
-"""Notices that this LAN pool has been mixed with a cluster of Consul, and when that has ended.
+"""Detects that this LAN pool has been mixed with a cluster of Consul, and when the two are separate again.
 
-Our agents ignore Consul's servers, but Consul's client agents tell each side of the other. A claim about such a server
-may be stale, so it only gives leads: addresses whose members a server then reads. Source: docs/design/gossip.md,
-"Clusters of Consul stay apart".
+pyconsul's agents ignore Consul's servers, but Consul's client agents gossip each cluster's members to the other. An
+alive message about a server of Consul may be stale, so it only provides *leads*: the addresses of its sender and of
+that server. A server of pyconsul then reads the member list of each lead.
 
-The leads are the claim's sender and that server. The pool is mixed as long as the members of a lead include both a
-server of Consul and the reader. The pauses between reads grow with the pool, like the push/pull interval.
+The pool is mixed as long as such a list includes both a server of Consul and the reader. The pauses between reads grow
+with the pool, like the push/pull interval. See docs/design/gossip.md, "Clusters of Consul stay apart".
 """
 
 from __future__ import annotations
@@ -30,18 +30,20 @@ from pyconsul.gossip.swim import push_pull_interval
 
 LEADS_MAX = 8
 TRIES = 3
-"""How often a lead is read without a finding before it is dropped: it may hear of this server a little later."""
+"""How often a peer's member list must show no mix before the peer is dropped. It may learn of this server late."""
 RECHECK_PROBES = 10
-"""Probe intervals between two reads while the pool is mixed, and between two claims that are relayed."""
+"""The pause, in probe intervals, between reads of a member list while the pool is mixed, and between relayed claims."""
 LOG_SECONDS = 60.0
 NAMED_MAX, NAMED_CHARACTERS_MAX = 5, 60
 REMEDY = 'To part them, follow "Separate two clusters" in docs/reference/recovery.md'
 
 
 class Mixing:
-    """``read`` asks a peer for its members; the answer goes to ``read_done``. One read runs at a time.
+    """The detector that reads peers' member lists to find out whether the pool is mixed with a cluster of Consul.
 
-    ``warning``: one sentence on who is mixed, and one with the remedy; empty while the pool is not mixed.
+    The callback ``read`` requests a peer's members, and the response must be passed to ``read_done``. One read runs at
+    a time. ``warning`` names the agents involved and the remedy, in a sentence each; it is empty unless the pool is
+    mixed.
     """
 
     def __init__(self, serf: Serf, read: Callable[[Endpoint], None]) -> None:
@@ -50,11 +52,14 @@ class Mixing:
         self._context = serf.context
         self._read = read
         self._leads: dict[Endpoint, int] = {}
-        """The remaining tries of each. The first is the one that is being read."""
+        """The peers whose member lists are to be read, each with its remaining tries. The first is being read."""
         self._relayed_at = self._logged_at = -math.inf
 
     def heard(self, claim: Alive, source: Endpoint) -> None:
-        """Takes an alive claim that was refused. It is relayed to our servers, because nobody of ours gossips it."""
+        """Handles a refused alive message: if it is about a server of Consul, starts checking for a mix.
+
+        The message is also relayed to pyconsul's servers, because pyconsul's agents do not gossip it.
+        """
         if role_in_consul(claim) != SERVER_ROLE:
             return
         self._follow([(normal_address(source[0]), source[1]), endpoint_of(claim)])
@@ -66,11 +71,11 @@ class Mixing:
                 self._serf.swim.send(server.address, server.port, [claim.encode()])
 
     def seen(self, nodes: Sequence[NodeState]) -> None:
-        """Takes the members of a peer whose state was refused."""
+        """Starts checking for a mix if a refused push/pull lists both this agent and servers of Consul."""
         self._follow(map(endpoint_of, self._servers_beside_us(nodes)))
 
     def read_done(self, nodes: Sequence[NodeState]) -> None:
-        """Takes the members of the first lead; none if it did not answer."""
+        """Evaluates a peer's member list, and schedules the next read. ``nodes`` is empty if the read has failed."""
         lead = next(iter(self._leads))
         if servers := self._servers_beside_us(nodes):
             self._leads[lead] = TRIES
@@ -105,7 +110,7 @@ class Mixing:
         return push_pull_interval(probes * swim.timings.probe_interval, len(swim.order))
 
     def _servers_beside_us(self, nodes: Sequence[NodeState]) -> list[NodeState]:
-        """Consul's servers among these members, if this agent is among them too."""
+        """Returns Consul's servers among ``nodes``, provided that this agent is among the nodes too."""
         me = self._serf.swim.nodes[self._serf.me]
         listed = any(node.name == me.name and node.meta == me.meta for node in living(nodes))
         return consul_servers(nodes) if listed else []
@@ -123,7 +128,7 @@ class Mixing:
 
 
 def _listed(names: Sequence[str]) -> str:
-    """The first names, and how many follow. The warning must fit into a header."""
+    """Joins the first few names and counts the rest, so that the warning fits into an HTTP header."""
     count = 1
     while count < min(len(names), NAMED_MAX) and len(", ".join(names[: count + 1])) <= NAMED_CHARACTERS_MAX:
         count += 1

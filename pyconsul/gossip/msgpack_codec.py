@@ -34,7 +34,7 @@ def pack(value: object) -> bytes:
 
 
 def unpack_prefix(data: bytes) -> tuple[Any, bytes]:
-    """The first object of ``data`` and the bytes after it. Raises DecodeError."""
+    """Decodes the first object of ``data``, and returns it with the remaining bytes. Raises DecodeError."""
     try:
         value = msgpack.unpackb(
             data, raw=True, strict_map_key=False, ext_hook=_no_extension, max_array_len=LIST_LENGTH_MAX
@@ -47,7 +47,7 @@ def unpack_prefix(data: bytes) -> tuple[Any, bytes]:
 
 
 def unpack_map(data: bytes) -> dict[Any, Any]:
-    """The map at the start of ``data``; what follows is ignored, as peers do. Raises DecodeError."""
+    """Decodes the map at the start of ``data``, and ignores trailing bytes as peers do. Raises DecodeError."""
     value, _ = unpack_prefix(data)
     if not isinstance(value, dict):
         raise DecodeError(f"expected a msgpack map, got {type(value).__name__}")
@@ -55,7 +55,7 @@ def unpack_map(data: bytes) -> dict[Any, Any]:
 
 
 def raw_at(data: bytes | bytearray, position: int) -> tuple[int, int] | None:
-    """The start and end offsets of the string at ``position``; None if its length has not arrived yet.
+    """Returns the start and end offsets of the string at ``position``; None if its length has not arrived yet.
 
     Raises DecodeError if the value is not a string.
     """
@@ -117,12 +117,12 @@ class StreamingUnpacker:
         return value
 
     def read_bytes(self, count: int) -> bytes | None:
-        """The bytes after the last map; nothing can be read after them."""
+        """Returns the ``count`` raw bytes after the last map, or None until they have arrived. No read may follow."""
         end = self._map_begin + count
         return bytes(self._data[self._map_begin : end]) if len(self._data) >= end else None
 
     def everything(self) -> bytearray:
-        """All bytes received so far."""
+        """Returns all bytes received so far."""
         return self._data
 
 
@@ -145,7 +145,7 @@ class Cursor:
             raise DecodeError(f"bad msgpack: {error}") from None
 
     def scalar(self) -> Any:
-        """A number, a string, a boolean or nil."""
+        """Reads a number, a string, a boolean or nil. Raises DecodeError for a list or a map."""
         position = self._unpacker.tell()
         if position < len(self._data) and _is_container(self._data[position]):
             raise DecodeError("expected a single msgpack value, got a list or a map")
@@ -155,7 +155,7 @@ class Cursor:
         self._call("skip")
 
     def is_nil(self) -> bool:
-        """True, and consumed, when the next object is nil."""
+        """Returns whether the next object is nil, and consumes it if so."""
         position = self._unpacker.tell()
         if position < len(self._data) and self._data[position] == 0xC0:
             self._call("skip")

@@ -1,7 +1,7 @@
-"""Tracks agents that claim the name of a member from another address.
+"""Tracks *rivals*: agents that claim the name of a member from another address.
 
-Such a rival is no member, so the failure detector does not probe it. It is pinged here, and forgotten when it is
-silent. The servers are told of it, so that each of them can name the conflict. docs/design/gossip.md, "Name conflicts".
+A rival is not a member, so the failure detector does not probe it. This module pings it, and forgets it when it stops
+responding. The servers are informed, so that each can report the conflict. See docs/design/gossip.md, "Name conflicts".
 """
 
 from __future__ import annotations
@@ -19,17 +19,18 @@ from pyconsul.system.limits import limit_reached
 
 PING_SECONDS = 1.0
 FIRST_PINGS = 3
-"""How many pings a claim gets for its first ack. Most that get none are outdated: the node has moved."""
+"""How often a conflicting address is pinged for its first ack. A silent one is usually a node's former address."""
 MISSED_PINGS_MAX = 10
 REPEAT_PINGS = 60
-"""After so many pings, the two agents tell the servers again, which may have been restarted."""
+"""After this many acked pings, two agents with one name inform the servers again, which may have restarted."""
 RIVALS_MAX = 256
 
 
 class _Rival(msgspec.Struct):
-    """``seq``: of all pings to it. ``pings_left``: until it is forgotten, unless it acks.
+    """An agent that claims a member's name from another address.
 
-    ``change``: decides whether it is the same server at a new address. A rival gets only one such decision.
+    All pings to it use the sequence number ``seq``. It is forgotten after ``pings_left`` more pings without an ack.
+    ``change`` decides whether it is the same server at a new address; that is decided only once for each rival.
     """
 
     claim: Alive
@@ -40,14 +41,14 @@ class _Rival(msgspec.Struct):
 
 
 class NameConflicts:
-    """The rivals that this member has heard of, its own included."""
+    """The known agents that claim a member's name from another address, including those that claim this member's."""
 
     def __init__(self, serf: SerfBase) -> None:
         self._serf = serf
         self._rivals: dict[tuple[str, bytes, int], _Rival] = {}
 
     def add(self, claim: Alive) -> None:
-        """Records an alive message that was rejected for its address."""
+        """Records an alive message that was rejected because its name belongs to another address."""
         key = claim.node, claim.address, claim.port
         if (rival := self._rivals.get(key)) is not None:
             if claim.incarnation > rival.claim.incarnation:
@@ -79,7 +80,7 @@ class NameConflicts:
             change.nack(nack.seq)
 
     def stream_changed(self, stream: int, is_open: bool) -> None:
-        """A stream of this member was accepted by its peer, or has ended."""
+        """Tells the probes of moved servers that an outgoing TCP connection was accepted, or has ended."""
         for change in self._changes():
             change.stream_changed(stream, is_open)
 
@@ -95,13 +96,16 @@ class NameConflicts:
             rival.change.start()
 
     def rivals(self, running: bool = False) -> Iterator[tuple[str, str]]:
-        """Name and address of each rival. ``running``: only of those that have acked."""
+        """Yields name and address of each agent that claims a member's name; with ``running``, only if it has acked."""
         for key, rival in self._rivals.items():
             if (rival.acks or not running) and self._is_rival(*key):
                 yield key[0], endpoint_text(*key[1:])
 
     def _is_rival(self, name: str, address: bytes, port: int) -> bool:
-        """It is none any more when it has got the name, or when the member is reaped."""
+        """Returns whether the name belongs to a member at another address.
+
+        The conflict ends when this address takes over the name, or when the member is reaped.
+        """
         member = self._serf.members.get(name)
         return member is not None and (member.address, member.port) != (address, port)
 
@@ -121,7 +125,10 @@ class NameConflicts:
         self._serf.context.after(PING_SECONDS, lambda: self._ping(key))
 
     def _tell_servers(self, claims: list[Alive]) -> None:
-        """The claim of a clone is not gossiped on. A server that gets it rejects it, too, and so knows the rival."""
+        """Sends conflicting alive messages directly to all live servers, because rejected messages are not gossiped.
+
+        Each server rejects the conflicting message too, and thereby learns of the conflict.
+        """
         serf = self._serf
         for server in serf.members.of_role(SERVER_ROLE):
             node = serf.swim.nodes.get(server.name)

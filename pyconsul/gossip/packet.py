@@ -17,13 +17,14 @@ from pyconsul.gossip.lzw import Pause, compress, decompress, no_pause
 from pyconsul.gossip.messages import COMPOUND, COMPRESS, HAS_CRC, HAS_LABEL, SimpleMessage, UserMessage, decode_simple
 from pyconsul.gossip.msgpack_codec import pack, raw_at
 
-PACKET_BUDGET = 1400  # bytes of an outgoing datagram
+PACKET_BUDGET = 1400  # The size in bytes up to which an outgoing datagram is filled.
 COMPOUND_HEADER = 2
 COMPOUND_ENTRY = 2
 COMPOUND_PARTS_MAX = 255
-RECEIVED_MAX = 16 * 1024  # bytes of an incoming one, also decompressed; Serf's longest message has 9 KiB
+# The size limit of an incoming datagram, also after decompression. Serf's longest message has 9 KiB.
+RECEIVED_MAX = 16 * 1024
 COMPRESS_HEAD = pack({"Algo": 0, "Buf": b""})[:-1]
-COMPRESS_SIZE_MIN = 64  # smaller messages never get shorter: the wrapper alone takes 16 bytes
+COMPRESS_SIZE_MIN = 64  # Compression never shortens smaller messages: its wrapper alone takes 16 bytes.
 
 
 class Security(msgspec.Struct):
@@ -47,7 +48,7 @@ class Security(msgspec.Struct):
 
     @property
     def overhead(self) -> int:
-        """Bytes that label and encryption add to a datagram, at most."""
+        """The largest number of bytes that the label and encryption add to a datagram."""
         sealed = OVERHEAD[self.version] if self.enabled and self.verify_outgoing else 0
         return sealed + (2 + len(self.label) if self.label else 0)
 
@@ -57,7 +58,7 @@ def add_label(data: bytes, label: bytes) -> bytes:
 
 
 def strip_label(data: bytes, label: bytes) -> bytes:
-    """What follows the label. Raises DecodeError unless the label is the expected one (empty: none)."""
+    """Removes a packet's label. Raises DecodeError unless it equals ``label``, which is empty if none is expected."""
     if not data:
         raise DecodeError("empty packet")
     found = b""
@@ -88,7 +89,7 @@ def add_compression(data: bytes, pause: Pause = no_pause) -> bytes:
 
 
 def compressed_part(body: bytes | bytearray) -> bytes | None:
-    """The compressed bytes of a compress message, given without its type byte; None if it is incomplete.
+    """Extracts the LZW data from a compress message without its type byte. Returns None if the message is incomplete.
 
     Raises DecodeError. Only the canonical encoding of the map is accepted, so that a peer cannot add anything to it.
     """
@@ -107,13 +108,16 @@ def remove_compression(body: bytes, size_max: int) -> bytes:
 
 
 def make_compound(messages: Sequence[bytes]) -> bytes:
-    """One packet of several messages, at most 255."""
+    """Combines up to 255 messages into one compound message."""
     lengths = b"".join(len(message).to_bytes(2, "big") for message in messages)
     return b"".join((bytes((COMPOUND, len(messages))), lengths, *messages))
 
 
 def split_compound(body: bytes) -> list[bytes]:
-    """The complete parts; ``body`` begins after the type byte. Raises DecodeError when the table is cut short."""
+    """Splits a compound message, given without its type byte, into its parts. Truncated parts are dropped.
+
+    Raises DecodeError if the table of lengths is truncated.
+    """
     if not body or len(body) < 1 + 2 * body[0]:
         raise DecodeError("compound message cut short")
     position = 1 + 2 * body[0]
@@ -128,7 +132,7 @@ def split_compound(body: bytes) -> list[bytes]:
 
 
 class Packet(msgspec.Struct, frozen=True):
-    """What a datagram held: its messages in order, and what was wrong with parts of it."""
+    """A decoded datagram: its valid messages in order, and the errors of its invalid parts."""
 
     messages: list[SimpleMessage | UserMessage]
     errors: list[DecodeError]
@@ -147,7 +151,7 @@ def open_packet(data: bytes, security: Security) -> bytes:
 
 
 def decode_packet(data: bytes, security: Security) -> Packet:
-    """All messages of a datagram. Raises DecodeError when nothing can be read; bad parts of a compound are listed."""
+    """Decodes a datagram. Raises DecodeError if nothing can be read; otherwise the result lists any invalid parts."""
     if len(data) > RECEIVED_MAX:
         raise OverBudgetError(f"datagram of {len(data)} bytes")
     data = open_packet(data, security)
@@ -167,7 +171,10 @@ def decode_packet(data: bytes, security: Security) -> Packet:
 
 
 def encode_packet(messages: Sequence[bytes], security: Security, crc: bool, compression: bool) -> bytes:
-    """One datagram. ``crc``: the destination is known to understand checksums (its protocol max is at least 5)."""
+    """Encodes messages as one datagram.
+
+    ``crc`` adds a checksum. Set it only if the destination is known to support protocol version 5 or later.
+    """
     data = messages[0] if len(messages) == 1 else make_compound(messages)
     if compression and len(data) >= COMPRESS_SIZE_MIN:
         shorter = add_compression(data)

@@ -57,6 +57,8 @@ class _Relay:
 
 
 class Prober:
+    """SWIM's failure detector. It probes the other members in turn, and answers and relays their pings."""
+
     def __init__(self, swim: Swim) -> None:
         self._swim = swim
         self._context: GossipContext = swim.context
@@ -73,7 +75,7 @@ class Prober:
     # --- our own probes ----------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Begins the next probe, unless one is still in progress (an unhealthy member takes longer)."""
+        """Begins the next probe, unless one is in progress: probes last longer while this member is unhealthy."""
         if self._probe is not None:
             return
         target = self._next_target()
@@ -100,7 +102,7 @@ class Prober:
         interval = swim.awareness.scale(self._timings.probe_interval)
         ping = Ping(target.name, self._next_seq(), config.address, config.name, config.port)
         probe = _Probe(target, ping, context.now, context.now + interval)
-        # The timers come first: a probe that nothing finishes would be the last one.
+        # The timers are set before anything can raise, because a probe that never finishes would block all later ones.
         context.after(self._timings.probe_timeout, lambda: self._probe_indirectly(probe))
         context.after(interval, lambda: self._finish(probe))
         self._probe = probe
@@ -113,7 +115,7 @@ class Prober:
             swim.send_with_gossip(target.address, target.port, ping.encode())
 
     def _probe_indirectly(self, probe: _Probe) -> None:
-        """No ack in time: sends indirect pings through other members, and tries TCP."""
+        """Pings the target through other members and over TCP, if the direct ping has not been acked in time."""
         if self._probe is not probe:
             return
         probe.direct = False
@@ -135,6 +137,7 @@ class Prober:
             self._context.emit(OpenStream(probe.stream, target.address, target.port, message, probe.deadline))
 
     def _finish(self, probe: _Probe) -> None:
+        """Ends a probe that has got no UDP ack, and suspects the target unless it has answered over TCP."""
         if self._probe is not probe:
             return
         self._end(probe)
@@ -176,7 +179,7 @@ class Prober:
             probe.nacks_missing -= 1
 
     def stream_reply(self, stream: int, ack: object) -> bool:
-        """True when the stream was one of ours."""
+        """Handles the reply to a TCP ping. Returns whether the stream belongs to the probe in progress."""
         probe = self._probe
         if probe is None or probe.stream != stream:
             return False
@@ -196,7 +199,7 @@ class Prober:
         ack = Ack(ping.seq, swim.delegate.ack_payload()).encode()
         node = swim.nodes.get(ping.source_node)
         if node is not None and node.dead and (node.address, node.port) == (address, port):
-            # It is alive and has missed its dead message: send that, so that it refutes.
+            # The sender is alive, but does not know that it was declared dead. Telling it lets it refute that.
             accusation = Dead(node.incarnation, node.name, swim.me).encode()
             swim.send(address, port, [ack, accusation], crc=node.protocol_max >= 5)
             return

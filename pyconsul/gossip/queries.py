@@ -43,9 +43,10 @@ RELAYS_MAX = 5
 
 
 class QueryOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """``filters``: see gossip/filters.py; none selects all members. ``timeout``: seconds, 0 for the default.
+    """The options of a Serf query.
 
-    ``relay_factor``: through how many other members each response is relayed as well.
+    ``filters`` select the members that respond (filters.py); without any, all do. ``timeout`` is in seconds, or 0 for
+    the default. Each response is sent directly, and also through ``relay_factor`` other members.
     """
 
     filters: tuple[bytes, ...] = ()
@@ -67,6 +68,8 @@ class _OpenQuery(msgspec.Struct):
 
 
 class Queries:
+    """The part of Serf that sends queries, collects their responses, and answers the queries of other members."""
+
     def __init__(self, serf: SerfBase) -> None:
         self._serf = serf
         self._context = serf.context
@@ -82,7 +85,7 @@ class Queries:
     # --- sending -----------------------------------------------------------------------------------------------
 
     def default_timeout(self) -> float:
-        """In seconds: long enough for the query to reach all members and for the responses to come back."""
+        """Returns a timeout in seconds that lets a query reach all members, and their responses come back."""
         alive = sum(member.status == ALIVE for member in self._serf.members.values())
         timings = self._serf.config.timings
         return timings.gossip_interval * TIMEOUT_MULT * retransmit_limit(1, max(1, alive))
@@ -139,9 +142,10 @@ class Queries:
     # --- receiving ---------------------------------------------------------------------------------------------
 
     def receive(self, query: SerfQuery) -> bool:
-        """Returns whether to rebroadcast the query, even if its filters exclude this member.
+        """Handles a query, and returns whether to rebroadcast it.
 
-        Raises OverBudgetError if the filters are too expensive: then it is dropped.
+        A query is rebroadcast even if its filters exclude this member. Raises OverBudgetError if the filters are too
+        expensive, which drops the query.
         """
         self.clock.witness(query.ltime)
         if query.ltime < self._minimum or (
@@ -167,7 +171,7 @@ class Queries:
         except OverBudgetError:
             raise
         except (DecodeError, CallerError) as error:
-            # Other members may understand it, so it is still rebroadcast.
+            # Other members may understand the query, so it is still rebroadcast.
             self._context.warn("serf", f"serf: Failed to process query {query.name!r}: {error}")
         return not query.flags & QUERY_NO_BROADCAST
 
@@ -187,7 +191,7 @@ class Queries:
                 serf.swim.send_user(node.address, node.port, relay)
 
     def _internal(self, query: SerfQuery) -> bytes | None:
-        """The response to one of Serf's internal queries; None if there is none to send."""
+        """Executes one of Serf's internal queries, and returns the response, or None if there is none to send."""
         if query.name == "_serf_conflict":
             return self._conflict(query.payload.decode("utf-8", "surrogateescape"))
         operation = query.name.removeprefix(INTERNAL)

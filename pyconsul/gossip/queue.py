@@ -10,7 +10,7 @@ from pyconsul.system.limits import limit_reached
 
 
 def retransmit_limit(multiplier: int, members: int) -> int:
-    """How often one message is sent by one member: enough for an epidemic to reach all."""
+    """Returns how often each member sends a broadcast, so that it reaches all members of a pool of this size."""
     return multiplier * math.ceil(math.log10(members + 1))
 
 
@@ -34,9 +34,10 @@ def _sort_key(item: _Broadcast) -> _SortKey:
 
 
 class BroadcastQueue:
-    """``finished(token)`` is called when a message queued with a token was sent to its limit, replaced or pruned.
+    """The messages that wait to be gossiped, each until it reaches the retransmit limit.
 
-    ``size_max``: bytes of all messages; those sent most often go first when there are more.
+    ``finished(token)`` is called when a message with a token has reached the limit, or was replaced or dropped. If the
+    messages exceed ``size_max`` bytes in total, those that were sent most often are dropped.
     """
 
     def __init__(
@@ -47,7 +48,7 @@ class BroadcastQueue:
         self._finished = finished
         self._size_max = size_max
         self.size = 0
-        # A sorted list is the fastest at this size, hundreds at most: moving pointers costs little.
+        # The queue has hundreds of entries at most. At that size a sorted list is fastest, since inserting is cheap.
         self._order: list[_SortKey] = []
         self._by_number: dict[int, _Broadcast] = {}
         self._by_name: dict[str, _Broadcast] = {}
@@ -57,7 +58,7 @@ class BroadcastQueue:
         return len(self._order)
 
     def push(self, message: bytes, name: str | None = None, token: int | None = None) -> None:
-        """A message with a name invalidates the queued one of that name, which is out of date."""
+        """Queues a message. If it has a ``name``, it replaces the outdated message that is queued under that name."""
         self._numbers += 1
         item = _Broadcast(message, name, token, self._numbers)
         if name is not None:
@@ -75,7 +76,7 @@ class BroadcastQueue:
             self._drop_last()
 
     def fetch(self, overhead: int, limit: int) -> list[bytes]:
-        """Messages that fit into ``limit`` bytes, each costing its length and ``overhead``; counts them as sent."""
+        """Returns messages that fit into ``limit`` bytes, with ``overhead`` added to each, and counts them as sent."""
         order = self._order
         if not order:
             return []
@@ -84,8 +85,8 @@ class BroadcastQueue:
         transmits = order[0][0]
         position = 0
         while order:
-            # The longest message that fits, among those with this transmit count, is right after the bound. Nothing
-            # before it fits, because the free space only shrinks.
+            # The search finds the longest message with this transmit count that still fits. It can start at the
+            # previous position, because the free space only shrinks.
             fits = free - overhead
             if fits <= 0:
                 break
@@ -110,7 +111,7 @@ class BroadcastQueue:
         return [item.message for item in taken]
 
     def prune(self, length_max: int) -> int:
-        """Drops those sent most often until ``length_max`` are left; returns how many."""
+        """Drops the most often sent messages until at most ``length_max`` remain. Returns how many were dropped."""
         dropped = 0
         while len(self._order) > length_max:
             self._drop_last()

@@ -24,7 +24,11 @@ class RecentIntents:
         self._by_name: dict[str, RecentIntent] = {}
 
     def add(self, name: str, intent: RecentIntent, first_hand: bool = False) -> bool:
-        """Returns whether the intent is new. ``first_hand``: it is the node's own message, not from a push/pull."""
+        """Stores an intent if it supersedes the known one and is within the limits. Returns whether it was stored.
+
+        ``first_hand`` marks a node's own join intent, as opposed to one from a push/pull. It also supersedes a leave
+        intent with the same Lamport time.
+        """
         known = self._by_name.get(name)
         if known is None:
             if len(self._by_name) >= INTENTS_MAX or len(name) > NAME_MAX:

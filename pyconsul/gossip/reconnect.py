@@ -16,7 +16,7 @@ from pyconsul.system.clock import Random
 
 
 class ReconnectTarget(msgspec.Struct, frozen=True):
-    """``address``: 4 or 16 bytes."""
+    """A member to reconnect to. ``address`` is a packed IP address of 4 or 16 bytes."""
 
     name: str
     address: bytes
@@ -24,9 +24,10 @@ class ReconnectTarget(msgspec.Struct, frozen=True):
 
 
 class Reconnect:
-    """This member is the first to join its own list, so its own name is never tried.
+    """The members that are missing since this agent's restart, and the choice of whom to reconnect to.
 
-    ``unseen``: those that were members before the restart, and not since. It includes those that have left.
+    ``unseen`` names all nodes that were members before the restart and not since, including those that have left. This
+    agent never tries its own name, because it is the first to join its own member list.
     """
 
     def __init__(self, restored: Restored) -> None:
@@ -46,7 +47,7 @@ class Reconnect:
         return self._missing.pop(name, None) is not None
 
     def misses(self, name: str) -> ReconnectTarget | None:
-        """Where to try it; None if it is not missing."""
+        """Returns the address of a member that is missing since the restart, or None if it is not missing."""
         return self._missing.get(name)
 
     def give_up(self) -> list[str]:
@@ -57,7 +58,10 @@ class Reconnect:
         return names
 
     def target(self, members: Iterable[Member], random: Random) -> ReconnectTarget | None:
-        """A random member to try now, or None: the whole cluster tries about one at a time."""
+        """Picks a random failed or missing member to reconnect to, or returns None to skip this turn.
+
+        Turns are skipped at random, so that the whole cluster makes about one attempt per such member and interval.
+        """
         alive: set[tuple[bytes, int]] = set()
         gone: list[ReconnectTarget] = []
         for member in members:

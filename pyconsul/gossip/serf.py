@@ -53,13 +53,13 @@ from pyconsul.gossip.user_events import SeenEvents
 
 LOGGER = "serf"
 MESSAGE_SIZE_MAX = 10 * 1024
-"""Bytes of one message. Serf allows events of 9 KiB at most, by default far less."""
+"""The size limit of a received message, in bytes. Serf allows events of 9 KiB at most, by default far less."""
 INTENTS_AT_ONCE = 512
 FLAP_SECONDS = 60.0
 
 
 class Serf(SerfBase):
-    """The members and their states; the Delegate of Swim."""
+    """The Serf layer of a gossip member. It tracks each member's status, and implements ``SwimDelegate``."""
 
     def __init__(
         self, config: SerfConfig, context: GossipContext, recorder: Recorder | None, restored: Restored
@@ -90,7 +90,7 @@ class Serf(SerfBase):
         self.reconnect: Reconnect
 
     def attach(self, swim: Swim) -> None:
-        """Completes the initialization: Serf and Swim refer to each other."""
+        """Completes the initialization. This is a separate step because Serf and Swim refer to each other."""
         self.swim = swim
         self.events = SeenEvents(self.context, self.recorder, self.config.timings.event_size_max)
         self.queries = Queries(self)
@@ -100,13 +100,13 @@ class Serf(SerfBase):
         self.queries.restore(self._restored.query_clock)
 
     def remembers(self, name: str) -> bool:
-        """Whether it is a member, in any status, or was one before our restart."""
+        """Returns whether the node is a member in any status, or is still missing since this agent's restart."""
         return name in self.members or self.reconnect.misses(name) is not None
 
     # --- local operations --------------------------------------------------------------------------------------
 
     def set_tags(self, tags: dict[str, str]) -> None:
-        """Raises ConfigError when they take more than 512 bytes."""
+        """Sets this member's tags, and announces any change. Raises ConfigError if they take more than 512 bytes."""
         meta = encode_tags(tags)
         if len(meta) > META_MAX:
             raise ConfigError(f"Encoded length of tags exceeds limit of {META_MAX} bytes")
@@ -116,7 +116,10 @@ class Serf(SerfBase):
             self.swim.announce(meta)
 
     def join_intent(self) -> None:
-        """Broadcasts a join intent: after a join, and to refute a leave intent. It would undo our own leave."""
+        """Broadcasts a join intent for this member, after a join or to refute a leave intent.
+
+        Does nothing once this member is leaving, because the intent would undo the leave.
+        """
         if self.leaving:
             return
         intent = JoinIntent(self.clock.time, self.me)
@@ -125,13 +128,17 @@ class Serf(SerfBase):
         self.queues.intents.push(intent.encode())
 
     def begin_leave(self) -> int | None:
-        """First half of leaving; the other is ``Swim.leave``. Returns the token of the broadcast, if there is one."""
+        """Broadcasts this member's leave intent. ``Swim.leave`` must follow to complete the leave.
+
+        Returns the token of the broadcast, or None if no other member is alive.
+        """
         self.leaving = True
         if self.recorder is not None:
             self.recorder.leave()
         return self._send_leave_intent(self.me, prune=False)
 
     def force_leave(self, name: str, prune: bool) -> int | None:
+        """Broadcasts a leave intent on behalf of another member. With ``prune``, that member is also reaped."""
         return self._send_leave_intent(name, prune)
 
     def _send_leave_intent(self, name: str, prune: bool) -> int | None:
@@ -146,13 +153,13 @@ class Serf(SerfBase):
         return token
 
     def fire_event(self, name: str, payload: bytes) -> None:
-        """Raises CallerError when it is too large."""
+        """Delivers a user event locally and broadcasts it. Raises CallerError if it is too large."""
         self.queues.events.push(self.events.fire(name, payload))
 
     # --- messages from peers -----------------------------------------------------------------------------------
 
     def user_message(self, payload: bytes) -> None:
-        """Raises DecodeError."""
+        """Handles a Serf message from a peer, and rebroadcasts new intents, events and queries. Raises DecodeError."""
         if len(payload) > MESSAGE_SIZE_MAX:
             raise OverBudgetError(f"Serf message of {len(payload)} bytes")
         self.context.metrics.serf_received.add(len(payload))
@@ -207,7 +214,10 @@ class Serf(SerfBase):
             self._prune(changed)
 
     def _join_intent(self, name: str, ltime: int, first_hand: bool = False) -> bool:
-        """Returns whether to rebroadcast it. ``first_hand``: it is the member's own message, not from a push/pull."""
+        """Handles a join intent. Returns whether it was accepted, and so is worth rebroadcasting.
+
+        ``first_hand`` says that the intent is the member's own broadcast, and was not derived from a push/pull.
+        """
         self.clock.witness(ltime)
         member = self.members.get(name)
         if member is None:
@@ -215,7 +225,7 @@ class Serf(SerfBase):
             fresh = self._recent_intents.add(name, early, first_hand)
             node = self.swim.nodes.get(name)
             if fresh and node is not None and node.alive:
-                self.node_joined(node)  # it was pruned before its refutation arrived
+                self.node_joined(node)  # The member was pruned before its refutation arrived.
             return fresh
         if not accepts_join_intent(member, ltime, first_hand):
             return False
@@ -226,7 +236,7 @@ class Serf(SerfBase):
         return True
 
     def _prune(self, member: Member) -> None:
-        """Erases the member. One that is only leaving may still refute, so it gets the time for that."""
+        """Erases a member after a force-leave with prune. A member that is only leaving first gets time to refute."""
         if member.status != LEAVING:
             self._erase(member)
             return
@@ -351,7 +361,7 @@ class Serf(SerfBase):
     def merge_state(self, state: bytes, ignore_old_events: bool) -> Iterator[None]:
         """Merges Serf's part of a push/pull, yielding between steps. Raises DecodeError.
 
-        ``ignore_old_events``: user events from before our join are not delivered.
+        With ``ignore_old_events``, user events from before this member's join are not delivered.
         """
         remote = yield from read_state(state)
         for clock, time in (
@@ -368,7 +378,8 @@ class Serf(SerfBase):
         for count, name in enumerate([*left, *stayed]):
             if count and not count % INTENTS_AT_ONCE:
                 yield
-            # Use the leave intent's own Lamport time: a refutation is barely later, and must stay later.
+            # The Lamport time of a left member is used unchanged. The member's refutation may be only one tick later,
+            # and must still win.
             ltime = remote.status_ltimes.get(name, 0)
             if name in left:
                 self._leave_intent(LeaveIntent(ltime, name))
@@ -402,7 +413,8 @@ class Serf(SerfBase):
     def reap(self) -> None:
         """Reaps failed and left members after their timeouts, and stale intents about unknown nodes.
 
-        The leave intent of a member that is stuck in leaving is broadcast again, because only its refutation ends that.
+        Also repeats the leave intent of each leaving member. A running member that has missed the intent would
+        otherwise never refute it, and would stay in that status.
         """
         now = self.context.now
         timings = self.config.timings
@@ -422,11 +434,11 @@ class Serf(SerfBase):
         self._recent_intents.forget_before(now - timings.recent_intent_timeout)
 
     def _erase_unchanged(self, member: Member) -> None:
-        if self.members.get(member.name) is member:  # it may have come back meanwhile
+        if self.members.get(member.name) is member:  # The member may have come back since it expired.
             self._erase(member)
 
     def reconnect_target(self) -> ReconnectTarget | None:
-        """The member to reconnect to now, if any."""
+        """Returns the member to reconnect to now, if any."""
         target = self.reconnect.target(self.members.values(), self.context.random)
         if target is not None:
             self.context.info(

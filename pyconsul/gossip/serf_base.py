@@ -1,4 +1,4 @@
-"""What Serf shares with its parts: queries, name conflicts and changes of address."""
+"""Serf's settings, and the fields that queries, name conflicts and address changes use without importing serf.py."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from pyconsul.gossip.timings import Timings
 
 
 class SerfConfig(msgspec.Struct, kw_only=True):
-    """``reconnect_timeout_of(member, default)``: seconds until a failed or left member is reaped."""
+    """The settings of the Serf layer.
+
+    ``reconnect_timeout_of(member, default)`` returns the seconds until a failed or left member is reaped.
+    """
 
     tags: dict[str, str]
     timings: Timings
@@ -27,7 +30,7 @@ class SerfConfig(msgspec.Struct, kw_only=True):
 
 
 class SerfBase:
-    """The base of ``Serf``, which sets the fields."""
+    """The fields of ``Serf`` that its components may use. They are declared here, and assigned by ``Serf``."""
 
     config: SerfConfig
     context: GossipContext

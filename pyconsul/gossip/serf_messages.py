@@ -73,7 +73,7 @@ class JoinIntent(SerfMessage, frozen=True):
 
 
 class UserEventMessage(SerfMessage, frozen=True):
-    """``coalesce``: receivers may drop all but the newest event of a name."""
+    """The broadcast of a user event. With ``coalesce``, receivers may drop all but the newest event of a name."""
 
     TYPE = USER_EVENT
     FIELDS = (
@@ -90,7 +90,10 @@ class UserEventMessage(SerfMessage, frozen=True):
 
 
 class SerfQuery(SerfMessage, frozen=True):
-    """``filters`` are encoded, see filters.py; ``timeout`` is in nanoseconds; responses go to ``address``:``port``."""
+    """The broadcast of a query, whose responses go to ``address`` and ``port``.
+
+    ``filters`` are encoded as in filters.py, and ``timeout`` is in nanoseconds.
+    """
 
     TYPE = QUERY
     FIELDS = (
@@ -168,7 +171,7 @@ class MemberState(MapMessage, frozen=True):
 
 
 class ConflictResponse(msgspec.Struct, frozen=True):
-    """``member`` None: the node is not known here."""
+    """The response to a name conflict query: the member that has the name, or None if the responder knows none."""
 
     TYPE: ClassVar[int] = CONFLICT_RESPONSE
 
@@ -186,7 +189,7 @@ class KeyRequest(SerfMessage, frozen=True):
 
 
 class KeyResponse(SerfMessage, frozen=True):
-    """``keys`` and ``primary_key`` are base64, for key listings only."""
+    """A member's response to a keyring query. Only a listing sets ``keys`` and ``primary_key``, in base64."""
 
     TYPE = KEY_RESPONSE
     FIELDS = (
@@ -265,7 +268,7 @@ def _slot_map(slot: EventSlot) -> dict[str, Any]:
 
 
 def decode_state(data: bytes) -> SerfState:
-    """The user state of a push/pull. Raises DecodeError."""
+    """Parses Serf's part of a push/pull. Raises DecodeError."""
     reading = read_state(data)
     while True:
         try:
@@ -276,7 +279,7 @@ def decode_state(data: bytes) -> SerfState:
 
 
 def read_state(data: bytes) -> Generator[None, None, SerfState]:
-    """``decode_state`` as a generator that yields now and then, because the state may be large."""
+    """Parses Serf's part of a push/pull, yielding between steps because it may be large. Raises DecodeError."""
     if not data or data[0] != PUSH_PULL:
         raise DecodeError("push/pull state is not of type 2")
     cursor = Cursor(data[1:])
@@ -349,7 +352,7 @@ def _read_event(cursor: Cursor) -> tuple[str, bytes]:
 
 
 def encode_tags(tags: dict[str, str]) -> bytes:
-    """The Meta of a member. Keys are sorted, so equal tags always have equal bytes."""
+    """Serializes tags for memberlist's Meta field. Keys are sorted, so equal tags always have equal bytes."""
     return bytes((TAG_MAGIC,)) + pack(dict(sorted(tags.items())))
 
 
@@ -357,12 +360,16 @@ _decode_plain_tags = msgspec.msgpack.Decoder(dict[str, str]).decode
 
 
 def decode_tags(meta: bytes) -> dict[str, str]:
-    """Invalid UTF-8 is replaced. Meta without the magic byte is the value of tag ``role``. Raises DecodeError."""
+    """Parses the tags in memberlist's Meta field, replacing invalid UTF-8. Raises DecodeError.
+
+    If the field does not begin with the magic byte, all of it is the value of the tag ``role``.
+    """
     if not meta or meta[0] != TAG_MAGIC:
         return {"role": meta.decode("utf-8", "replace")}
     try:
         return _decode_plain_tags(meta[1:])
-    except (msgspec.DecodeError, UnicodeDecodeError):  # the lenient decoder takes ten times as long
+    # The lenient decoder is only the fallback, because it takes ten times as long.
+    except (msgspec.DecodeError, UnicodeDecodeError):
         tags: dict[str, str] = TEXT_MAP.load(unpack_map(meta[1:]))
         return {valid_text(key): valid_text(value) for key, value in tags.items()}
 
@@ -387,7 +394,7 @@ _MAPPED: dict[int, type[SerfMessage]] = {
 
 
 def decode_serf(data: bytes) -> AnySerfMessage:
-    """Any Serf message. Raises DecodeError; an unknown type byte is one."""
+    """Parses a Serf message of any type. Raises DecodeError, also for an unknown type byte."""
     if not data:
         raise DecodeError("empty Serf message")
     kind = data[0]

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pyconsul.gossip.queue import BroadcastQueue
 
 QUEUE_SIZE_MAX = 2 * 1024 * 1024
-"""The most bytes in each queue."""
+"""The size limit of each queue, in bytes."""
 USER = b"\x08"
 """SWIM's type byte of a message for Serf."""
 
@@ -19,7 +19,7 @@ class SerfQueues:
         )
 
     def fetch(self, overhead: int, limit: int) -> list[bytes]:
-        """Messages for SWIM that fit into ``limit`` bytes, each costing its length and ``overhead``."""
+        """Returns broadcasts, as SWIM user messages, that fit into ``limit`` bytes with ``overhead`` added to each."""
         messages: list[bytes] = []
         for queue in (self.intents, self.queries, self.events):
             for message in queue.fetch(overhead + 1, limit):

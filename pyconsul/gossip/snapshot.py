@@ -17,9 +17,12 @@ SIZE_PER_NODE = 256
 
 
 class Restored(msgspec.Struct):
-    """``nodes``: name to ``ip:port`` of those that were alive; ``failed``: of those that had failed and not left. The
-    clocks are the last ones written, 0 if none. ``gone``: the names of those that had left, or were reaped.
-    ``has_left``: the last run ended with a leave."""
+    """The state that was read from Serf's snapshot after a restart.
+
+    ``nodes`` and ``failed`` map the names of the alive and the failed members to ``ip:port``. ``gone`` names the
+    members that had left or were reaped. The clocks are the last ones written, or 0. ``has_left`` says that this
+    member's last run ended with a leave.
+    """
 
     nodes: dict[str, str]
     clock: int = 0
@@ -35,7 +38,7 @@ def _number(text: str) -> int:
 
 
 def parse_endpoint(text: str) -> tuple[bytes, int] | None:
-    """The address, 4 or 16 bytes, and the port of ``ip:port`` or ``[ip]:port``; None: it is neither."""
+    """Parses ``ip:port`` or ``[ip]:port`` into an address of 4 or 16 bytes and a port. Returns None for other text."""
     host, colon, port = text.rpartition(":")
     if not (colon and port.isascii() and port.isdigit() and len(port) <= 5 and 0 < int(port) < 65536):
         return None
@@ -47,9 +50,10 @@ def parse_endpoint(text: str) -> tuple[bytes, int] | None:
 
 
 def replay(lines: Iterable[str], rejoin_after_leave: bool) -> Restored:
-    """Replays the lines. Invalid ones are skipped: comments, a torn last line, and garbage from a power loss.
+    """Rebuilds the members and clocks from the lines of a snapshot.
 
-    Garbage must not be taken for a host name: its lookup would delay the rejoin.
+    Comments, a torn last line and garbage from a power loss are skipped. Only IP addresses are accepted: looking up
+    garbage as a host name would delay the rejoin.
     """
     state = Restored({})
     for line in lines:
@@ -79,7 +83,7 @@ def replay(lines: Iterable[str], rejoin_after_leave: bool) -> Restored:
 
 
 class Recorder:
-    """Decides what is written to the snapshot and when; emits Record effects.
+    """The part of Serf that decides what to write to the snapshot, and emits ``AppendToSnapshot`` effects.
 
     Membership is synced, because after a power loss there may be no other record of it. Clocks are not: they are
     learned from the first peer that responds.
@@ -102,21 +106,24 @@ class Recorder:
             self._write(f"alive: {name} {endpoint}", sync=True)
 
     def failed(self, name: str, endpoint: str) -> None:
-        """It may come back. The first line is for readers that do not know the second one, such as Serf."""
+        """Records that a member has failed, with its address, because it may come back.
+
+        A ``not-alive`` line comes first, for readers such as Go's Serf that do not know ``failed`` lines.
+        """
         if not self._left and "\n" not in name:
             self._nodes.pop(name, None)
             self._failed[name] = endpoint
             self._write(f"not-alive: {name}", f"failed: {name} {endpoint}", sync=True)
 
     def gone(self, name: str) -> None:
-        """It left, or was reaped."""
+        """Records that a member has left or was reaped."""
         if not self._left and (name in self._nodes or name in self._failed):
             self._nodes.pop(name, None)
             self._failed.pop(name, None)
             self._write(f"not-alive: {name}", sync=True)
 
     def clock(self, time: int) -> None:
-        """``time``: of the member clock; the last one used is written."""
+        """Records the last used Lamport time of intents, if it has advanced. ``time`` is the next unused one."""
         if time - 1 > self._clock:
             self._clock = time - 1
             self._write(f"clock: {self._clock}")
@@ -132,7 +139,7 @@ class Recorder:
             self._write(f"query-clock: {ltime}")
 
     def leave(self) -> None:
-        """Records a graceful leave. After this only clocks are written."""
+        """Records this member's graceful leave. Afterwards, only the clock of intents is written."""
         self._left = True
         self._context.emit(AppendToSnapshot(("leave",), sync=True))
 

@@ -31,7 +31,7 @@ from pyconsul.gossip.messages import (
 from pyconsul.gossip.msgpack_codec import StreamingUnpacker
 from pyconsul.gossip.packet import Security, add_compression, add_label, compressed_part
 
-MESSAGE_MAX = 20 * 1024 * 1024  # encrypted body, user state, user message
+MESSAGE_MAX = 20 * 1024 * 1024  # The size limit of an encrypted body, a decompressed one, and a user message.
 USER_STATE_MAX = 8 * 1024 * 1024
 NODES_MAX = 64 * 1024
 RECEIVED_MAX = 2 * MESSAGE_MAX
@@ -40,7 +40,8 @@ COMPRESSED_MAX = 64 * 1024
 RECORDS_BETWEEN_PAUSES = 256
 RATIO_MAX = 16
 RATIO_FREE = 16 * 1024
-"""Against decompression bombs: a ratio above 16 is accepted only below 16 KiB. A large cluster's state has 4."""
+"""The decompressed size up to which any compression ratio is accepted. Above it, ``RATIO_MAX`` guards against
+decompression bombs. The state of a large cluster has a ratio of 4."""
 
 NOT_ENCRYPTED = "Encryption is configured but remote state is not encrypted"
 NOT_CONFIGURED = "Remote state is encrypted and encryption is not configured"
@@ -59,7 +60,10 @@ class StreamError(DecodeError):
 def encode_stream(
     message: bytes, security: Security, initiator: bool, compression: bool, pause: Pause = no_pause
 ) -> bytes:
-    """All bytes of one direction. Only the initiator sends the label; both authenticate it."""
+    """Wraps a message for a TCP stream in compression, encryption and the label, as configured.
+
+    Only the ``initiator`` of the connection sends the label, but encryption authenticates it in both directions.
+    """
     data = add_compression(message, pause) if compression and len(message) <= COMPRESSED_MAX else message
     if security.ring is not None and security.enabled and security.verify_outgoing:
         # The overhead of version 1 is fixed; that of version 0 depends on the padding.
@@ -70,9 +74,10 @@ def encode_stream(
 
 
 class StreamDecoder:
-    """Feed it what arrives; ``feed`` returns the message once it is complete. Raises StreamError.
+    """An incremental parser for one message on a TCP stream.
 
-    ``initiator``: the bytes come from the side that opened the connection, so they begin with the label, if any.
+    ``feed`` returns the message once it is complete, and raises StreamError for invalid input. ``initiator`` says that
+    the bytes come from the side that opened the connection, so they begin with the label, if any.
     """
 
     def __init__(self, security: Security, initiator: bool) -> None:
@@ -84,7 +89,7 @@ class StreamDecoder:
 
     @property
     def started(self) -> bool:
-        """True when at least one byte came."""
+        """Whether at least one byte has been received."""
         return self._received > 0
 
     def feed(self, data: bytes, pause: Pause = no_pause) -> StreamMessage | None:
@@ -102,6 +107,7 @@ class StreamDecoder:
             raise StreamError(str(error)) from None
 
     def _begin(self, pause: Pause) -> StreamMessage | None:
+        """Checks the label and the encryption of the buffered bytes. Returns the message if it is complete."""
         buffer = self._buffer
         label = self._security.label
         if self._label_expected:
@@ -146,7 +152,7 @@ class StreamDecoder:
 
 
 def _decode_complete(data: bytes, pause: Pause) -> StreamMessage:
-    """A message that must be complete, since its wrapper was."""
+    """Parses a decrypted or decompressed message. Raises StreamError if it is incomplete, since no more can follow."""
     if not data:
         raise StreamError("empty stream message")
     message = _Body(data[0]).feed(data[1:], pause)
@@ -156,7 +162,7 @@ def _decode_complete(data: bytes, pause: Pause) -> StreamMessage:
 
 
 class _Body:
-    """The message after its type byte."""
+    """An incremental parser for the part of a stream message after its type byte."""
 
     def __init__(self, kind: int) -> None:
         if kind not in (PING, ACK_TYPE, PUSH_PULL, USER, COMPRESS, ERR):

@@ -8,7 +8,7 @@ from pyconsul.gossip.timings import Timings
 
 
 def bounds(timings: Timings, members: int) -> tuple[int, float, float]:
-    """The expected confirmations, and the minimum and maximum timeout in seconds, for a cluster of this size.
+    """Returns the expected confirmations, and the shortest and longest suspicion timeout in seconds, for a pool size.
 
     With the LAN defaults and 4 to 10 members, the timeout is 24 s without a confirmation, 11.4 s with one, and 4 s with
     two. A smaller pool has too few members to confirm, so the minimum applies from the start.
@@ -22,7 +22,7 @@ def bounds(timings: Timings, members: int) -> tuple[int, float, float]:
 
 
 class Suspicion:
-    """One suspicion of one member. ``deadline``: when it is declared dead, in monotonic seconds."""
+    """The suspicion of one member. ``deadline`` is when the member will be declared dead, in monotonic seconds."""
 
     def __init__(self, accuser: str, expected: int, shortest: float, longest: float, now: float) -> None:
         self._accusers = {accuser}
@@ -41,7 +41,10 @@ class Suspicion:
         return self.confirmations < self._expected
 
     def confirm(self, accuser: str) -> bool:
-        """Returns True for a new confirmation: the deadline came nearer, and it should be rebroadcast."""
+        """Counts another member's confirmation of the suspicion, which moves the deadline closer.
+
+        Returns True if the confirmation was new and still needed, so that it should be rebroadcast.
+        """
         if not self.lacks_confirmations or accuser in self._accusers:
             return False
         self._accusers.add(accuser)

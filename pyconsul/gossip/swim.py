@@ -53,15 +53,16 @@ from pyconsul.gossip.timings import Timings
 LOGGER = "memberlist"
 MEMBERS_MAX = 64 * 1024
 CLAIMS_SIZE_MAX = 32 * 1024 * 1024
-"""The most bytes of queued claims; more than one claim about every member takes."""
+"""The size limit of the broadcast queue, in bytes. It has room for one claim about every member."""
 DRAWS_MAX = 64
-"""Random members are drawn this often. If that finds too few, as when most have failed, all are searched."""
+"""How many random draws ``random_nodes`` makes. If too few succeed, as when most nodes have failed, it scans all."""
 
 
 class SwimConfig(msgspec.Struct, kw_only=True):
-    """``address``: the advertised one, 4 or 16 bytes. ``allowed(address)``: filters member addresses; None allows all.
+    """The settings of the SWIM layer.
 
-    ``compression``: for outgoing messages; incoming ones may always be compressed.
+    ``address`` is the advertised IP address, of 4 or 16 bytes. ``allowed(address)`` says whether a member may have an
+    address; None allows all. ``compression`` applies to outgoing messages; incoming ones may always be compressed.
     """
 
     name: str
@@ -76,7 +77,7 @@ class SwimConfig(msgspec.Struct, kw_only=True):
 
 
 class SwimDelegate(Protocol):
-    """The layer above: Serf. It is called from within the core's entry points, and may call back."""
+    """The callbacks from SWIM to Serf. They run within the core's entry points, and may call SWIM in turn."""
 
     def node_joined(self, node: SwimNode) -> None: ...
 
@@ -87,13 +88,13 @@ class SwimDelegate(Protocol):
     def name_conflict(self, node: SwimNode, claim: Alive) -> None: ...
 
     def is_contested(self, name: str) -> bool:
-        """Whether a running agent claims this member's name from another address."""
+        """Returns whether a running agent claims this member's name from another address."""
 
     def refuse_alive(self, node: NodeState) -> str | None:
-        """A reason to ignore this claim that a node is alive."""
+        """Returns a reason to ignore the claim that this node is alive, or None to accept it."""
 
     def refuse_merge(self, nodes: Sequence[NodeState]) -> str | None:
-        """A reason not to join with the cluster that has these nodes."""
+        """Returns a reason not to join the cluster that has these nodes, or None to allow the join."""
 
     def user_message(self, payload: bytes) -> None: ...
 
@@ -110,14 +111,17 @@ class SwimDelegate(Protocol):
 
 
 def push_pull_interval(interval: float, members: int) -> float:
-    """Large clusters exchange their state less often, as each exchange is larger."""
+    """Scales the push/pull interval up for pools of more than 32 members, whose exchanges are larger."""
     if members <= 32:
         return interval
     return interval * (math.ceil(math.log2(members) - math.log2(32)) + 1)
 
 
 class Swim:
-    """The node records, this member's included. ``order``: the same records in probe order."""
+    """The SWIM layer of a gossip member, which keeps a record of every node, including itself.
+
+    ``nodes`` holds the records by name, and ``order`` the same records in probe order.
+    """
 
     def __init__(self, config: SwimConfig, context: GossipContext, delegate: SwimDelegate) -> None:
         self.config = config
@@ -145,7 +149,7 @@ class Swim:
         return self.config.name
 
     def announce(self, meta: bytes) -> None:
-        """Broadcasts an alive message with this Meta. At the start, and whenever Meta changes."""
+        """Broadcasts this member's alive message with the encoded tags ``meta``, at the start and when they change."""
         self.incarnation = _next_incarnation(self.incarnation)
         config = self.config
         self.alive(Alive(self.incarnation, config.name, config.address, config.port, meta, VERSIONS), own=True)
@@ -175,6 +179,10 @@ class Swim:
     # --- claims ------------------------------------------------------------------------------------------------
 
     def alive(self, claim: Alive, own: bool = False) -> None:
+        """Handles an alive claim: accepts, ignores or refutes it, or reports a name conflict.
+
+        ``own`` marks the claim that this member has just made about itself.
+        """
         is_me = claim.node == self.me
         if is_me and self.leaving:
             return
@@ -186,7 +194,7 @@ class Swim:
         node = self.nodes.get(claim.node)
         known = node is not None and (node.address, node.port) == (claim.address, port)
         if known and node is not None and not is_me and claim.incarnation <= node.incarnation:
-            return  # the common case, a duplicate: not worth decoding the tags
+            return  # Most claims are duplicates, so they are dropped before their tags are decoded.
         if not own:
             candidate = NodeState(
                 claim.node, claim.address, port, claim.meta, claim.incarnation, STATE_ALIVE, claim.versions
@@ -238,10 +246,13 @@ class Swim:
             self.delegate.node_updated(node)
 
     def move(self, node: SwimNode, claim: Alive) -> None:
-        """Accepts a claim that was rejected only for its address. The member fails at the old one, and joins again."""
+        """Moves a member to the address in ``claim``, an alive message that was rejected only for that address.
+
+        The member is declared failed at its old address, and joins again at the new one.
+        """
         old, new = endpoint_text(node.address, node.port), endpoint_text(claim.address, claim.port)
         self.context.info(LOGGER, f"memberlist: {node.name} has moved to {new}, no acks received from {old}")
-        if node.name not in self.nodes:  # forget_gone has dropped it meanwhile
+        if node.name not in self.nodes:  # ``forget_gone`` may have dropped the record meanwhile.
             self._insert(node)
         self._dead(Dead(node.incarnation, node.name, self.me), None)
         self._accept_alive(node, claim, claim.port)
@@ -262,7 +273,7 @@ class Swim:
         return False
 
     def _may_take_over(self, node: SwimNode) -> bool:
-        """A name whose owner left, or is dead for long enough, may be claimed from another address."""
+        """Returns whether another address may take the node's name: the node has left, or has been dead long enough."""
         if node.state == STATE_LEFT:
             return True
         reclaim = self.timings.dead_node_reclaim_time
@@ -325,23 +336,24 @@ class Swim:
             running[1].cancel()
 
     def dead(self, claim: Dead, source: tuple[bytes, int] | None = None) -> None:
-        """``source``: where the datagram with the claim came from."""
+        """Handles a claim that a member is dead or has left. ``source`` is the origin of the datagram, if any."""
         node = self.nodes.get(claim.node)
         if node is not None and not node.gone and claim.incarnation < node.incarnation and not self.leaving:
             self._resend_refutation(node, claim, source)
             return
         if claim.node == claim.sender and self.delegate.is_contested(claim.node):
-            # It may be the rival that leaves. The member gets the time to refute, or it would lose all it has.
+            # Two agents claim this name, and the one that leaves may not be the member. So the member gets time to
+            # refute, instead of being removed with all that it has registered.
             self.suspect(Suspect(claim.incarnation, claim.node, self.me))
             return
         self._dead(claim, None)
 
     def _resend_refutation(self, node: SwimNode, claim: Dead, source: tuple[bytes, int] | None) -> None:
-        """Sends an accuser the refutation that it missed.
+        """Sends a node's newer alive message to a member that still declares the node dead.
 
-        Its stale claim is not rebroadcast, so the accused will hardly see it, and would stay dead for the accuser until
-        the next push/pull. Only members that get the claim directly from the accuser reply: that bounds the replies by
-        the retransmit limit.
+        The stale dead message is not rebroadcast, so the node is unlikely to see it, and would stay dead for the
+        accuser until the next push/pull. Only members that get the message directly from the accuser reply, so the
+        retransmit limit bounds the replies.
         """
         accuser = self.nodes.get(claim.sender)
         if accuser is not None and source == (accuser.address, accuser.port):
@@ -373,7 +385,7 @@ class Swim:
         self.order[position], self.order[-1] = self.order[-1], self.order[position]
 
     def forget_gone(self) -> None:
-        """Drops records of members that are dead or left for long; Serf still knows them."""
+        """Drops the nodes that died or left over ``gossip_to_the_dead_time`` ago. Serf still knows them."""
         limit = self.context.now - self.timings.gossip_to_the_dead_time
         kept = [node for node in self.order if node.name == self.me or not node.gone or node.state_change > limit]
         if len(kept) != len(self.order):
@@ -381,7 +393,7 @@ class Swim:
             self.nodes = {node.name: node for node in kept}
 
     def random_nodes(self, count: int, wanted: Callable[[SwimNode], bool]) -> list[SwimNode]:
-        """Up to ``count`` random records that are ``wanted``, never ourselves."""
+        """Returns up to ``count`` random nodes for which ``wanted`` is true, never including this member."""
         found: list[SwimNode] = []
         size, me = len(self.order), self.me
         for _ in range(DRAWS_MAX if size > DRAWS_MAX else 0):
@@ -396,29 +408,35 @@ class Swim:
     # --- sending -----------------------------------------------------------------------------------------------
 
     def send(self, address: bytes, port: int, messages: Sequence[bytes], crc: bool = False) -> None:
-        """One datagram with exactly these messages."""
+        """Sends one datagram with exactly these messages."""
         config = self.config
         data = encode_packet(messages, config.security, crc, config.compression)
         self.context.metrics.udp_sent.total += len(data)
         self.context.emit(Datagram(address, port, data))
 
     def send_with_gossip(self, address: bytes, port: int, message: bytes) -> None:
-        """One datagram with the message and piggybacked broadcasts."""
+        """Sends one datagram with the message and piggybacked broadcasts."""
         self.send(address, port, [message, *self.fetch(len(message) + COMPOUND_ENTRY, 1)])
 
     def send_to(self, name: str, address: bytes, port: int, message: bytes) -> None:
-        """Sends on a peer's request. Only members get broadcasts with it: others may belong to another cluster."""
+        """Sends a message that a peer has requested, with piggybacked broadcasts only if ``name`` is a member.
+
+        Any other recipient may belong to another cluster.
+        """
         if name in self.nodes:
             self.send_with_gossip(address, port, message)
         else:
             self.send(address, port, [message])
 
     def send_user(self, address: bytes, port: int, payload: bytes) -> None:
-        """A message of the layer above, alone in its datagram."""
+        """Sends a Serf message in a datagram of its own."""
         self.send(address, port, [UserMessage(payload).encode()])
 
     def fetch(self, used: int = 0, parts_used: int = 0) -> list[bytes]:
-        """Broadcasts for one datagram of which ``used`` bytes and ``parts_used`` parts are taken: ours, then Serf's."""
+        """Returns the broadcasts that fit into one datagram: first SWIM's, and then Serf's.
+
+        The datagram already contains ``parts_used`` messages, which take ``used`` bytes.
+        """
         limit = PACKET_BUDGET - COMPOUND_HEADER - used - self.config.security.overhead
         messages = self.queue.fetch(COMPOUND_ENTRY, limit)
         limit -= sum(len(message) + COMPOUND_ENTRY for message in messages)
@@ -442,7 +460,10 @@ class Swim:
     # --- push/pull ---------------------------------------------------------------------------------------------
 
     def state(self, join: bool, to_stranger: bool = False) -> bytes:
-        """The local state as a push/pull message. ``to_stranger``: an agent of Consul is to refuse it."""
+        """Serializes the local state as a push/pull message.
+
+        With ``to_stranger``, a pool that keeps apart from Consul adds records that make Consul refuse the join.
+        """
         records = [node.encoded() for node in self.order]
         if to_stranger and self.config.keeps_apart:
             records += sentinel_records(self.config.address, self.config.port)
@@ -450,7 +471,7 @@ class Swim:
 
 
 def _next_incarnation(incarnation: int) -> int:
-    """The next incarnation. It wraps at 32 bits and skips 0, with which peers would not accept a member."""
+    """Returns the next incarnation. It wraps at 32 bits and skips 0, with which peers would not accept a member."""
     return incarnation % 0xFFFFFFFF + 1
 
 

@@ -6,10 +6,11 @@ import msgspec
 
 
 class Timings(msgspec.Struct, frozen=True, kw_only=True):
-    """The defaults are Consul's for the LAN pool.
+    """The intervals, timeouts and limits of a gossip pool. The defaults are Consul's for the LAN pool.
 
-    ``*_mult``: factors, see suspicion.py and queue.py. ``reconnect_timeout``/``tombstone_timeout``: how long failed and
-    left members are remembered. ``event_size_max``/``query_size_max``: bytes of an encoded message.
+    The ``*_mult`` fields are factors, which suspicion.py and queue.py explain. Failed members are remembered for
+    ``reconnect_timeout``, and left ones for ``tombstone_timeout``. ``event_size_max`` and ``query_size_max`` limit the
+    bytes of an encoded message.
     """
 
     probe_interval: float = 1.0

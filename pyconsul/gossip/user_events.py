@@ -14,7 +14,7 @@ from pyconsul.gossip.snapshot import Recorder
 
 BUFFER_SIZE = 512
 SIZE_MAX = 4 * 1024 * 1024
-"""The most bytes of all buffered events."""
+"""The size limit of all buffered events together, in bytes."""
 OVERHEAD = 200
 
 
@@ -31,7 +31,7 @@ class SeenEvents:
         self.clock = LamportClock()
 
     def restore(self, ltime: int) -> None:
-        """What was delivered before a restart is not delivered again."""
+        """Restores the event clock after a restart, so that events up to ``ltime`` are not delivered again."""
         self.clock.witness(ltime)
         self._minimum = ltime + 1 if ltime else 0
 
@@ -39,7 +39,7 @@ class SeenEvents:
         self._minimum = max(self._minimum, ltime)
 
     def slots(self) -> tuple[EventSlot, ...]:
-        """The non-empty slots."""
+        """Returns the buffered events, grouped by Lamport time."""
         return tuple(slot for slot in self._slots if slot is not None)
 
     def fire(self, name: str, payload: bytes) -> bytes:
@@ -54,7 +54,7 @@ class SeenEvents:
         return message
 
     def receive(self, ltime: int, name: str, payload: bytes) -> bool:
-        """Returns True if the event was new and delivered, so that it should be rebroadcast."""
+        """Delivers an event unless it is a duplicate, too old or over the limit. Returns whether to rebroadcast it."""
         self.clock.witness(ltime)
         if ltime < self._minimum:
             return False
@@ -69,7 +69,7 @@ class SeenEvents:
             return False
         self._slots[ltime % BUFFER_SIZE] = EventSlot(ltime, (*slot.events, event))
         self.size += _size(event)
-        while self.size > SIZE_MAX:  # the oldest then count as delivered
+        while self.size > SIZE_MAX:  # The oldest events are evicted, and their Lamport times count as delivered.
             oldest = min(self.slots(), key=lambda slot: slot.ltime)
             self._forget(oldest)
             self._minimum = max(self._minimum, oldest.ltime + 1)

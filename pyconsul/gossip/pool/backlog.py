@@ -13,7 +13,10 @@ T = TypeVar("T")
 
 
 class Backlog(Generic[T]):
-    """``add`` calls ``handle`` at once while the time slice lasts. ``size_max``: the most bytes in the queue."""
+    """A queue of at most ``size_max`` bytes, whose items are passed to ``handle`` without starving the event loop.
+
+    An item is handled at once while the current time slice lasts, and otherwise in a later one.
+    """
 
     def __init__(self, clock: Clock, handle: Callable[[T], None], size_max: int) -> None:
         self._time_slices = TimeSlices(clock)
@@ -23,7 +26,7 @@ class Backlog(Generic[T]):
         self.size = 0
 
     def add(self, item: T, size: int) -> bool:
-        """Returns False if the queue is full and the item is dropped. An item of size 0 is always accepted."""
+        """Handles or queues an item. Returns False if the queue is full; an item of size 0 is always accepted."""
         if self.size + size > self._size_max:
             return False
         self.size += size

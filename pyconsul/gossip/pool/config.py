@@ -26,7 +26,7 @@ _BUILD = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 
 
 def reconnect_timeout_by_tag(member: Member, default: float) -> float:
-    """How long until a failed member is reaped. Consul's agents can override it with a tag."""
+    """Returns the seconds until a failed or left member is reaped: from Consul's tag ``rc_tm``, or else ``default``."""
     text = member.tags.get(RECONNECT_TAG)
     if not text:
         return default
@@ -38,15 +38,15 @@ def reconnect_timeout_by_tag(member: Member, default: float) -> float:
 
 
 class GossipConfig(msgspec.Struct, kw_only=True):
-    """Settings of one pool.
+    """The settings of one gossip pool.
 
-    - ``pool``: ``lan`` or ``wan``, for the names of loggers.
-    - ``bind_port``: 0 for any free port. ``advertise_*``: empty or 0 for the bound address.
-    - ``default_port``: tried after our own port for addresses to join that have none; 0 for no other.
-    - ``keyring``: None for no encryption. ``save_keyring`` is called in a thread after the keys changed.
-    - ``snapshot_path``: the file of known members; None to forget them at a restart.
-    - ``keeps_apart``: as in SwimConfig.
-    - ``allowed_networks``: in CIDR notation; empty allows all.
+    - ``pool`` is ``lan`` or ``wan``. It also appears in the names of loggers.
+    - ``bind_port`` is 0 for any free port. The ``advertise_*`` fields default to the bound address and port.
+    - ``default_port`` is tried, after this member's own port, when an address to join has no port. 0 disables that.
+    - ``keyring`` is None for no encryption. ``save_keyring`` is called in a thread after the keys have changed.
+    - ``snapshot_path`` is the file of known members. With None, they are forgotten at a restart.
+    - ``keeps_apart`` marks a LAN pool that must not merge with one that has servers of Consul.
+    - ``allowed_networks`` restricts the members' addresses, in CIDR notation. An empty list allows all.
     """
 
     name: str
@@ -72,8 +72,9 @@ class GossipConfig(msgspec.Struct, kw_only=True):
 
 
 def address_filter(networks: Sequence[str]) -> Callable[[bytes], bool] | None:
-    """A function that checks a member's address, or None if all are allowed. Raises ConfigError for an invalid
-    network.
+    """Returns a function that tells whether an address is in one of ``networks``, or None if the list is empty.
+
+    Raises ConfigError for an invalid network.
     """
     if not networks:
         return None
@@ -95,11 +96,11 @@ def address_filter(networks: Sequence[str]) -> Callable[[bytes], bool] | None:
 
 
 def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
-    """Consul's rules for the LAN pool: all members share the datacenter, none has a segment, and node IDs are unique.
+    """Returns the check that decides which members may join the LAN pool.
 
-    In addition, all servers must be pyconsul's.
-
-    Members of a WAN pool are refused. Plain Serf agents and Consul's client agents are admitted.
+    As in Consul, all members share the datacenter, none has a segment, and node IDs are unique. In addition, all
+    servers must be pyconsul's, and members of a WAN pool are refused. Plain Serf agents and Consul's client agents are
+    admitted.
     """
 
     def check(members: Sequence[Member]) -> str | None:
@@ -122,8 +123,8 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
                 if theirs != datacenter:
                     return f"Member '{member.name}' part of wrong datacenter '{theirs}'"
             if member.status != FAILED and member.tags.get("role") == SERVER_ROLE and not is_ours(member.tags):
-                # The two use different protocols between servers, so they cannot form a quorum. Failed ones do not
-                # enter our pool.
+                # Consul and pyconsul use different protocols between servers, so they cannot form a quorum. A failed
+                # server is harmless, because it does not enter this pool.
                 return server_refusal(member.name)
             theirs = member.tags.get("segment", "")
             if theirs:
@@ -134,7 +135,10 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
 
 
 def wan_merge_check() -> MergeCheck:
-    """Consul's rule for the WAN pool: all members are servers. In addition, all are called NODE.DATACENTER."""
+    """Returns the check that decides which members may join the WAN pool.
+
+    As in Consul, all members are servers. In addition, all must be named NODE.DATACENTER.
+    """
 
     def check(members: Sequence[Member]) -> str | None:
         for member in members:
@@ -152,7 +156,10 @@ def _has_wan_name(member: Member) -> bool:
 
 
 def _is_of_wan_pool(member: Member) -> bool:
-    """A server in a LAN pool may have such a name, too. But then it has one of the tags that are for that pool only."""
+    """Returns whether the member's name and tags show that it belongs to a WAN pool.
+
+    A server in a LAN pool may be named NODE.DATACENTER too, but it has a tag that only LAN members have.
+    """
     tags = member.tags
     if tags.get("role") != SERVER_ROLE or not _has_wan_name(member):
         return False

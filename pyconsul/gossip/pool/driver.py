@@ -44,20 +44,24 @@ from pyconsul.system.tasks import Tasks
 
 DATAGRAMS_MAX = 1024 * 1024
 EVENTS_MAX = 1024 * 1024
-"""The most bytes queued for later time slices; the excess is dropped, as by a full socket buffer."""
+"""The limits in bytes for queued datagrams and user events. Any excess is dropped, as by a full socket buffer."""
 EVENT_OVERHEAD = 512
 
 LATE_SECONDS = 0.1
 READ_SECONDS = 0.01
-"""How long a timer that is late waits for datagrams."""
+"""How long a timer that fired late is postponed, so that waiting datagrams are read first."""
 TIMER_RESOLUTION_SECONDS = 0.001
-"""uvloop rounds delays to this. A timer that fires early finds nothing due, and would spin until the deadline."""
+"""The unit to which uvloop rounds delays. It is added to each delay, because a timer that fires early would find
+nothing due, and spin until the deadline."""
 
 NOT_RUNNING = "gossip is not running"
 
 
 class CoreDriver:
-    """``on_event`` is called in order for every event that is meant for the application."""
+    """The adapter that runs a ``GossipCore`` on the event loop, and performs its IO.
+
+    ``on_event`` is called, in order, for every event that is meant for the application.
+    """
 
     def __init__(
         self,
@@ -129,7 +133,7 @@ class CoreDriver:
             self._broadcasts.pop(token, None)
 
     async def responses(self, query_id: int, enough: int) -> QueryResult:
-        """Waits until the query's timeout, or until there are ``enough`` responses (0: always the timeout)."""
+        """Collects a query's responses until its timeout, or until there are ``enough`` of them if that is not 0."""
         pending = self._queries[query_id] = PendingQuery(enough)
         self.flush()
         try:
@@ -158,7 +162,10 @@ class CoreDriver:
             self.flush()
 
     def _on_timer(self) -> None:
-        """After a delay, an ack that seems to be missing may be in the socket: that is read and handled first."""
+        """Runs the core's due timers.
+
+        If the event loop was stalled, datagrams are handled first: an ack that seems missing may be in the socket.
+        """
         self._timer = None
         if self._clock.monotonic() - self._timer_when < LATE_SECONDS:
             self._tick()
@@ -172,10 +179,11 @@ class CoreDriver:
             rounds = core.swim.gossip_rounds
             try:
                 core.tick(began)
-            except Exception as error:  # the core's other timers go on, and a periodic one is due again
+            except Exception as error:  # The other timers must go on. A periodic one is already rescheduled.
                 report("a gossip timer", error)
             self.flush()
-            if core.swim.gossip_rounds != rounds:  # the core's time stands still during a call
+            # The driver times the gossip round, because the core's clock does not advance during a call.
+            if core.swim.gossip_rounds != rounds:
                 core.context.metrics.rounds.add((self._clock.monotonic() - began) * 1000)
 
     def _schedule(self) -> None:

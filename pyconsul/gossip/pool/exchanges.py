@@ -23,15 +23,16 @@ from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
 HOLD_SHARE = 0.7
-"""The share of the stream timeout for which a doubtful join is held. The joining agent waits for all of it."""
+"""The fraction of the stream timeout for which the join of a restarted agent of Consul may be delayed. The joining
+agent waits for the full timeout."""
 HOLD_POLL_SECONDS = 0.1
 LOOKUP_SECONDS = 3.0
 HELD_MAX = 64
-"""Further joins are not held: they would use up the streams."""
+"""How many joins may be delayed at a time. Further ones are answered at once, so that streams do not run out."""
 
 
 class Exchanges:
-    """``flush`` is called after each call of the core, to carry out its effects."""
+    """The client and server side of a pool's TCP exchanges. The callback ``flush`` carries out the core's effects."""
 
     def __init__(
         self,
@@ -62,11 +63,15 @@ class Exchanges:
                 reply = await self._exchange((effect.address, effect.port), effect.message, effect.deadline, stream)
                 effect = core.stream_reply(self._clock.monotonic(), stream, reply)
             finally:
-                core.stream_failed(self._clock.monotonic(), stream)  # no effect after a reply
+                # ``stream_failed`` also runs after a reply, when it does no harm.
+                core.stream_failed(self._clock.monotonic(), stream)
                 self._flush()
 
     async def _exchange(self, peer: Endpoint, message: bytes, deadline: float, stream_id: int = 0) -> StreamMessage:
-        """``stream_id``: 0 unless the core has asked for the stream. Raises PeerError."""
+        """Sends a message over a new TCP connection, and returns the reply. Raises PeerError.
+
+        ``stream_id`` is the core's ID for the stream, or 0 if the core has not requested it.
+        """
 
         async def read(reader: asyncio.StreamReader) -> StreamMessage:
             self._metrics.tcp_sent.total += len(data)
@@ -80,7 +85,7 @@ class Exchanges:
             return await exchange(address_text(peer[0]), peer[1], data, read, timeout)
 
     async def try_request(self, effect: OpenStream) -> None:
-        """Like ``request``, but only logs a failure."""
+        """Performs the exchange as ``request`` does, but logs a failure instead of raising it."""
         try:
             await self.request(effect)
         except PeerError as error:
@@ -88,7 +93,10 @@ class Exchanges:
             self._log.write("memberlist", logging.DEBUG, f"memberlist: stream to {target} failed: {error}")
 
     async def look_up(self, peer: Endpoint, name: str) -> Endpoint | None:
-        """The address of a live member in the peer's view. None if it has none, or does not reply. Merges nothing."""
+        """Asks a peer for the address of the live member ``name``, without merging the peer's state.
+
+        Returns None if the peer knows no such member, or does not reply.
+        """
         try:
             state = await self._exchange(peer, NO_MEMBERS, self._clock.monotonic() + LOOKUP_SECONDS)
         except PeerError as error:
@@ -113,7 +121,8 @@ class Exchanges:
                         message = await stream.read(reader)
                         if isinstance(message, PushPull):
                             message = await self._hold(message)
-                            await self._time_slices.next()  # the reply has all members
+                            # The reply lists all members, so it is built in a new time slice.
+                            await self._time_slices.next()
                         reply = core.serve(self._clock.monotonic(), message)
                         self._flush()
                     except DecodeError as error:
@@ -130,9 +139,10 @@ class Exchanges:
                     failed(str(error) or type(error).__name__)
 
     async def _hold(self, join: PushPull) -> PushPull:
-        """Delays the join of a restarted agent of Consul until it has found its former servers, or had time for that.
+        """Delays the join of a restarted agent of Consul, to see whether it also rejoins its former servers.
 
-        It joins and rejoins at the same time. Returns its latest state, by which it is then judged. Raises DecodeError.
+        Such an agent joins and rejoins at the same time. Returns the push/pull by which to judge the join: the agent's
+        latest state if it has found servers in time, and otherwise ``join``. Raises DecodeError.
         """
         peer = self._core.doubtful_joiner(join)
         if peer is None:

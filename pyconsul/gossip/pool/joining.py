@@ -25,7 +25,10 @@ MISSING_MAX = 8
 
 
 class Joining:
-    """``enter`` returns the core, or raises CallerError if the pool has stopped. ``port``: our own."""
+    """The join and rejoin operations of a pool.
+
+    ``enter`` returns the core, or raises CallerError if the pool has stopped. ``port`` is this member's gossip port.
+    """
 
     def __init__(
         self,
@@ -46,7 +49,7 @@ class Joining:
         self._log = log
 
     async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
-        """Returns how many addresses worked, and the error messages of those that led to no other member."""
+        """Joins through each address. Returns the number of successes, and errors for those that found nobody."""
         joined = 0
         errors: list[str] = []
         for address in addresses:
@@ -62,8 +65,10 @@ class Joining:
         return joined, errors
 
     async def _join_host(self, target: ResolvedAddress) -> tuple[bool, list[str]]:
-        """Without a port, tries our own and then the default one. Finding ourselves at the first does not end the
-        search: an agent often has a port of its own because a server on its host has the default one.
+        """Joins through one IP address. Returns whether that succeeded, and the error messages.
+
+        If the address has no port, this member's own port is tried, and then the default one. The search continues if
+        the agent reaches itself: it often has an unusual port because a server on its host has the default one.
         """
         ports = [target.port] if target.port else [self._port, self._config.default_port or self._port]
         joined, errors = False, []
@@ -134,7 +139,10 @@ class Joining:
 
 
 def _is_local(host: str) -> bool:
-    """Whether this host has the IP address: then it is also the source of the route to it. Nothing is sent."""
+    """Returns whether the IP address belongs to this host, without sending anything.
+
+    A local address is also the source address of the route to it.
+    """
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.connect((host, 1))

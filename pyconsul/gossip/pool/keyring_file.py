@@ -22,9 +22,10 @@ RESTORE = "copy the file from another agent, or start with the cluster's key as 
 
 
 def load_keyring(path: Path) -> list[bytes] | None:
-    """The keys; None if there is no file. No error quotes a key.
+    """Reads the keys from the keyring file. Returns None if the file does not exist.
 
-    Raises CorruptionError if it is no JSON, ConfigError if it is other JSON, and StorageError.
+    Raises CorruptionError if the file is not JSON, ConfigError if it is not a list of valid keys, and StorageError if
+    it cannot be read. No error message quotes a key.
     """
     try:
         data = read_part(Files(), path, SIZE_MAX)
@@ -35,7 +36,7 @@ def load_keyring(path: Path) -> list[bytes] | None:
     try:
         texts = parse_json(decode_text(data))
     except ConfigError as error:
-        where = str(error).partition("\n\t")[2]  # the first line may reveal a character of a key
+        where = str(error).partition("\n\t")[2]  # The error's first line may reveal a character of a key.
         raise CorruptionError(f"{path} is damaged" + (f" ({where})" if where else "")) from None
     if not isinstance(texts, list) or not texts or not all(isinstance(text, str) for text in texts):
         raise ConfigError(f"{path} is not a JSON list of keys: restore it, or remove it and start with -encrypt")
@@ -46,10 +47,10 @@ def load_keyring(path: Path) -> list[bytes] | None:
 
 
 def open_keyring(path: Path, given: Sequence[bytes], logger: Logger) -> list[bytes]:
-    """The keys to start with: the stored ones, or else the ``given`` ones, which are then stored.
+    """Returns the keys to start with: the stored ones, or else the ``given`` ones, which are then stored.
 
-    A damaged file is replaced only by given keys. Without any, gossip would be unencrypted, also after a later start.
-    Raises ConfigError or StorageError.
+    A damaged file is replaced only if keys are given. Otherwise this start and later ones fail, because gossip would be
+    unencrypted. Raises ConfigError or StorageError.
     """
     file = TextFile(path)
     try:
@@ -79,5 +80,5 @@ def open_keyring(path: Path, given: Sequence[bytes], logger: Logger) -> list[byt
 
 
 def save_keyring(path: Path, keys: Sequence[bytes]) -> None:
-    """Replaces the file as a whole. Raises StorageError."""
+    """Writes the keys to the keyring file, replacing its content. Raises StorageError."""
     TextFile(path).write(msgspec.json.format(json.dumps([format_key(key) for key in keys]), indent=2))

@@ -22,11 +22,11 @@ KEY_QUERIES: dict[KeyOperation, str] = {
 
 
 class KeyringReport(msgspec.Struct):
-    """The result of a key operation.
+    """The result of a keyring operation across all members of a pool.
 
-    ``messages``: errors by node. ``keys``, ``primary_keys``: how many nodes have each key (in base64). ``nodes``: alive
-    members; ``responses``: how many of them responded; ``failures``: how many of these failed. ``error``: empty if all
-    members succeeded.
+    ``messages`` holds the error messages by node. ``keys`` and ``primary_keys`` count the nodes that have each key,
+    which is in base64. ``nodes`` is the number of alive members, ``responses`` how many responded, and ``failures`` how
+    many responses were errors. ``error`` is empty if all members succeeded.
     """
 
     messages: dict[str, str]

@@ -86,7 +86,7 @@ class GossipPool:
 
     @property
     def primary_key(self) -> str:
-        """The key with which it encrypts, in base64; empty if it does not."""
+        """The key that encrypts gossip, in base64; empty without encryption."""
         ring = self._security.ring
         return format_key(ring.primary) if ring is not None and ring.keys else ""
 
@@ -111,7 +111,8 @@ class GossipPool:
             bound = udp.getsockname()
             self._port = config.advertise_port or bound[1]
             self._address = config.advertise_address or _concrete(bound[0])
-            core = await asyncio.to_thread(self._make_core, lines)  # the snapshot may name thousands of members
+            # The core is built in a thread, because the snapshot may list thousands of members.
+            core = await asyncio.to_thread(self._make_core, lines)
             self._udp = UdpEndpoint(udp)
             driver = self._driver = CoreDriver(
                 core, config, self._clock, self._log, self._udp, self._streams, self._records, self._on_event
@@ -195,23 +196,23 @@ class GossipPool:
         return self._driver is not None and self._driver.running
 
     def members(self, role: str | None = None) -> list[Member]:
-        """All members, or those whose tag ``role`` has this value."""
+        """Returns all members, or those whose tag ``role`` has this value."""
         if self._driver is None:
             return []
         members = self._driver.core.serf.members
         return list(members.values() if role is None else members.of_role(role))
 
     def count(self) -> int:
-        """The number of members."""
+        """Returns the number of members."""
         return 0 if self._driver is None else len(self._driver.core.serf.members)
 
     def member(self, name: str) -> Member | None:
         return None if self._driver is None else self._driver.core.serf.members.get(name)
 
     def name_conflicts(self, running: bool = False) -> list[tuple[str, str, str]]:
-        """The node names that two agents claim, each with the member's address and that of the rejected agent.
+        """Returns each name that two agents claim, with the addresses of the member and of the rejected agent.
 
-        ``running``: only where the member is alive, and the other agent has replied.
+        With ``running``, a conflict is listed only if the member is alive and the other agent has answered a ping.
         """
         if self._driver is None:
             return []
@@ -224,15 +225,16 @@ class GossipPool:
         ]
 
     def rivals(self) -> list[str]:
-        """host:port of the other agents that claim this member's name."""
+        """Returns the ``host:port`` of each other agent that claims this member's name."""
         rivals = () if self._driver is None else self._driver.core.serf.name_conflicts.rivals()
         return [address for name, address in rivals if name == self.config.name]
 
     async def holds_name(self) -> bool:
-        """Whether the servers have this member's address for its name: at least one does, and none has another.
+        """Asks the servers whether this member owns its name: at least one has its address, and none has another.
 
-        A server counts itself only if it is the only one, because a clone has its own address, too. Gossip tells
-        names apart by case, the catalog does not: so no live member may have another spelling.
+        A server counts its own view only if it is the only server, because a clone believes in its own address too. The
+        result is also False if a live member's name differs only in case, which the catalog ignores and gossip does
+        not.
         """
         driver, name = self._enter(), self.config.name
         alive = (each.name for each in self.members() if each.status == ALIVE)
@@ -246,7 +248,7 @@ class GossipPool:
         return set(found) - {None} == {endpoint_of(driver.core.swim.own_claim())}
 
     def warnings(self) -> list[str]:
-        """What is wrong with the pool as a whole: each a sentence, followed by its remedy."""
+        """Returns warnings about name conflicts and a mix with Consul. Each is a sentence followed by its remedy."""
         mixed = "" if self._driver is None else self._driver.core.mixing.warning
         conflicts = self.name_conflicts(running=True)
         spellings: dict[str, Member] = {}  # the catalog ignores the case of names, gossip does not
@@ -264,7 +266,7 @@ class GossipPool:
         return self._short(join_host_port(self._address, self._port))
 
     def _short(self, address: str) -> str:
-        """The address without the default port."""
+        """Returns the address without the default port."""
         return address.removesuffix(f":{self.config.default_port}")
 
     async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
@@ -289,19 +291,19 @@ class GossipPool:
 
     @property
     def had_left(self) -> bool:
-        """Whether the run before this one ended with a leave."""
+        """Whether this member left the pool gracefully before its restart."""
         return self._enter().core.had_left
 
     def has_other_members(self) -> bool:
-        """Whether another member is alive."""
+        """Returns whether another member is alive."""
         return any(member.status == ALIVE and member.name != self.config.name for member in self.members())
 
     def unseen(self) -> list[str]:
-        """The names of those that were members before the restart, and not since."""
+        """Returns the names of the nodes that were members before this agent's restart, but not since."""
         return [] if self._driver is None else sorted(self._driver.core.serf.reconnect.unseen)
 
     async def seek(self, name: str) -> None:
-        """Tries to reach one of ``unseen``, which makes it a member. One that has left is not asked."""
+        """Tries to reconnect to a member that has not been seen since the restart, unless that member has left."""
         if self.running and (target := self._enter().core.serf.reconnect.misses(name)) is not None:
             await self._joining.seek(target)
 
@@ -339,13 +341,13 @@ class GossipPool:
         return True
 
     def fire_event(self, name: str, payload: bytes) -> None:
-        """Raises CallerError when it is too large."""
+        """Broadcasts a user event. Raises CallerError if it is too large."""
         driver = self._enter()
         driver.core.serf.fire_event(name, payload)
         driver.flush()
 
     async def query(self, name: str, payload: bytes, options: QueryOptions = TO_ALL, *, enough: int = 0) -> QueryResult:
-        """Sends a query and waits for the timeout, or until there are ``enough`` responses (0: always the timeout).
+        """Sends a query, and collects responses until its timeout, or until there are ``enough`` if that is not 0.
 
         Raises CallerError if the query is too large.
         """
@@ -360,7 +362,7 @@ class GossipPool:
         return keyring_report(result.responses, nodes)
 
     def stats(self) -> dict[str, str]:
-        """This pool's section in the output of ``consul info``."""
+        """Returns this pool's section in the output of ``consul info``."""
         if self._driver is None:
             return {}
         core = self._driver.core
@@ -386,7 +388,7 @@ class GossipPool:
         return VivaldiCoordinate() if self._driver is None else self._driver.core.serf.coordinates.own
 
     def coordinates(self) -> dict[str, VivaldiCoordinate]:
-        """The last known network coordinates of this member and of those that acked a probe."""
+        """Returns the last known network coordinates of this member and of those that acked a probe."""
         if self._driver is None:
             return {}
         return {**self._driver.core.serf.coordinates.others, self.config.name: self.coordinate()}
@@ -400,5 +402,5 @@ def _packed(address: str) -> bytes:
 
 
 def _concrete(address: str) -> str:
-    """An address that other hosts can reach, if the bound one is 0.0.0.0 or ::."""
+    """Replaces the wildcard address 0.0.0.0 or ::, which cannot be advertised, by the loopback address."""
     return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)

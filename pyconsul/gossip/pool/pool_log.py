@@ -10,11 +10,11 @@ from pyconsul.gossip.pool.rate_limited_log import RateLimitedLog, printable
 from pyconsul.system.clock import Clock
 
 LINES_MAX = 5000
-"""Limit for the core's log lines, per level and ten seconds."""
+"""How many lines the gossip core may log in ten seconds, for each logger and level."""
 
 
 class PoolLog:
-    """Writes to the children ``serf.POOL`` and ``memberlist.POOL`` of ``logger``."""
+    """A pool's log, which writes to the children ``serf.POOL`` and ``memberlist.POOL`` of ``logger``."""
 
     def __init__(self, clock: Clock, logger: logging.Logger, pool: str) -> None:
         self._clock = clock
@@ -27,7 +27,7 @@ class PoolLog:
         self._loggers[part].log(level, "%s", printable(text))
 
     def core(self, line: WriteLog) -> None:
-        """Writes a line of the core. Nearly all of them are about something that a peer sent."""
+        """Logs a line from the gossip core, with a rate limit, because peers can trigger nearly all such lines."""
         kind = (line.logger, line.level)
         if kind not in self._lines:
             self._lines[kind] = RateLimitedLog(self._clock, partial(self.write, *kind), burst=LINES_MAX)

@@ -10,7 +10,7 @@ from pyconsul.gossip.context import QueryReply
 
 
 class QueryResult(msgspec.Struct):
-    """``acks``: nodes that received the query. ``responses``: their payloads, by node."""
+    """The result of a Serf query: the names of the nodes that acked it, and the response payloads by node."""
 
     acks: list[str]
     responses: dict[str, bytes]

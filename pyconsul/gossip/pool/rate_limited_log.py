@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 from pyconsul.system.clock import Clock
 
-INTERVAL = 10.0  # seconds
+INTERVAL = 10.0  # The default window of the rate limit, in seconds.
 
 
 class RateLimitedLog:
-    """Logs at most ``burst`` lines per interval."""
+    """A log function that writes at most ``burst`` lines per interval, and counts the others."""
 
     def __init__(self, clock: Clock, write: Callable[[str], None], interval: float = INTERVAL, burst: int = 1) -> None:
         self._clock = clock

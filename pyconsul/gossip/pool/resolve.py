@@ -18,7 +18,7 @@ class ResolvedAddress(msgspec.Struct, frozen=True):
 
 
 def with_default_port(text: str, default_port: int) -> tuple[str, int]:
-    """The host and the port of a configured address. Raises PeerError."""
+    """Splits an address into host and port, using ``default_port`` if it has none. Raises PeerError."""
     _, _, text = text.rpartition("/")
     host, port = partition_address(text)
     if host.startswith("["):
@@ -33,12 +33,12 @@ def with_default_port(text: str, default_port: int) -> tuple[str, int]:
 
 
 async def resolve(text: str, default_port: int) -> list[ResolvedAddress]:
-    """All IP addresses of a host. Raises PeerError."""
+    """Resolves an address to all IP addresses of its host. Raises PeerError."""
     host, port = with_default_port(text, default_port)
     try:
         return [ResolvedAddress(host, ipaddress.ip_address(host).packed, port)]
     except ValueError:
-        pass  # a host name
+        pass  # The host is not an IP address, so it is looked up as a name.
     try:
         found = await look_up(host, port)
     except (OSError, ValueError):

@@ -17,7 +17,7 @@ _find_line = re.compile(rb"^(?:[a-z-]{4,20}: |leave$|#)", re.MULTILINE).search
 
 
 class MemberSnapshotFile:
-    """Open between ``open`` and ``close``. All methods raise StorageError, which names the file."""
+    """Serf's snapshot file, kept open from ``open`` to ``close``. Failures raise StorageError, which names the file."""
 
     def __init__(self, path: Path, files: Files, handle: int, size: int) -> None:
         self._path = path
@@ -25,13 +25,13 @@ class MemberSnapshotFile:
         self._handle: int | None = handle
         self._size = size
         self.moved_aside: Path | None = None
-        """Where the damaged file is that this one has replaced."""
+        """The path to which ``open`` has moved a damaged snapshot; None if there was no damage."""
 
     @classmethod
     def open(cls, path: Path, files: Files | None = None) -> tuple[MemberSnapshotFile, list[str]]:
-        """Opens or creates the file; also returns its complete lines. A torn last line is dropped.
+        """Opens or creates the file, and returns it with its complete lines. A torn last line is dropped.
 
-        A file that is too large, or has data and no line of a snapshot, is moved aside: see ``moved_aside``.
+        A file that is too large, or has content but no snapshot line, is renamed to ``moved_aside`` and replaced.
         """
         files = files or Files()
         try:
@@ -56,7 +56,7 @@ class MemberSnapshotFile:
         return cls(path, files, handle, whole), lines
 
     def append(self, lines: Sequence[str], sync: bool = False) -> None:
-        """``sync``: the lines are on the disk when this returns."""
+        """Appends lines to the file. With ``sync``, they are on the disk when this returns."""
         data = _encode(lines)
         if self._handle is None:
             raise StorageError(f"{self._path} is closed")

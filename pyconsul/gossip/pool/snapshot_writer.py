@@ -14,15 +14,18 @@ from pyconsul.system.failures import report
 from pyconsul.system.limits import limit_reached
 from pyconsul.telemetry.metrics import Sample
 
-RECORDS_MAX = 10_000  # a disk that hangs must not fill the memory; the oldest lines matter least
+# The limit for queued writes, so that a hanging disk cannot fill the memory. The oldest matter least, and are dropped.
+RECORDS_MAX = 10_000
 
 BATCH_SECONDS = 0.05
 """The batching delay. Short, because a server that is killed soon after it joined has to find the others again."""
 
 
 class RecordWriter:
-    """``failed`` is called with the message of an error. The lines are lost then; they only help to rejoin after a
-    restart.
+    """The background writer of Serf's snapshot file, which batches lines for ``interval`` seconds.
+
+    If a write fails, ``failed`` is called with the error message, and the lines are lost. That is tolerable, because
+    they only help to rejoin after a restart.
     """
 
     def __init__(
@@ -42,7 +45,7 @@ class RecordWriter:
 
     def add(self, record: AppendToSnapshot) -> None:
         if record.rewrite:
-            self._records.clear()  # the rewrite supersedes them
+            self._records.clear()  # Rewriting the file makes the queued records obsolete.
         self._records.append(record)
         if len(self._records) > RECORDS_MAX:
             limit_reached("gossip.snapshot_records", RECORDS_MAX, "the oldest are not written")
@@ -51,9 +54,9 @@ class RecordWriter:
             self._task = asyncio.get_running_loop().create_task(self._write_later())
 
     async def _write_later(self) -> None:
-        while self._records:  # more may arrive during a write
+        while self._records:  # More records may arrive during a write.
             await asyncio.sleep(self._interval)
-            # Shielded: ``flush`` cancels the delay, but not a write in progress.
+            # The shield lets ``flush`` cancel the delay without interrupting a write in progress.
             await asyncio.shield(self._write())
 
     async def _write(self) -> None:
@@ -69,7 +72,10 @@ class RecordWriter:
                     report("writing the gossip snapshot", error)
 
     def _write_now(self, records: list[AppendToSnapshot]) -> list[tuple[Sample, float, int]]:
-        """Returns the seconds and the number of events of each write: only the event loop may add to its sample."""
+        """Writes the records to the file. It blocks, so it runs in a thread.
+
+        Returns the metric, the seconds and the event count of each write, since only the event loop may update metrics.
+        """
         lines: list[str] = []
         timings = []
         for record in records:

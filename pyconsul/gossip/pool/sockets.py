@@ -14,9 +14,9 @@ PORT_TRIES = 20
 
 
 def bind_both(address: str, wanted: int) -> tuple[socket.socket, socket.socket]:
-    """Returns the UDP and the TCP socket. ``wanted`` 0: any port that is free for both.
+    """Binds and returns a UDP and a TCP socket on the port ``wanted``, or for 0 on any port that is free for both.
 
-    Raises ConfigError that names the address.
+    Raises ConfigError, which names the address.
     """
     for attempt in range(PORT_TRIES):
         kind = "UDP"
@@ -31,7 +31,7 @@ def bind_both(address: str, wanted: int) -> tuple[socket.socket, socket.socket]:
             if udp is not None:
                 udp.close()
             if wanted == 0 and attempt + 1 < PORT_TRIES:
-                continue  # the other protocol's port of this number is taken: try another number
+                continue  # The port that was free for UDP may be taken for TCP, so another one is tried.
             reason = (error.strerror or str(error)).lower()
             if advice := missing_advice([address]):
                 reason += f". {advice}"

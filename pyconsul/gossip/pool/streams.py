@@ -1,7 +1,7 @@
-"""Encodes and decodes the messages of gossip streams.
+"""Encodes and decodes the messages of gossip streams without blocking the event loop.
 
-Long messages are processed in one thread for all streams. It sleeps as long as it works, to release the GIL for the
-event loop. The memory of all streams together is limited.
+Long messages are processed in one thread that all streams share. The thread sleeps about half of the time, to release
+the GIL for the event loop. The memory of all streams together is limited.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class GossipStream:
             raise StreamError("the streams of this pool use too much memory", silent=True)
 
     async def read(self, reader: asyncio.StreamReader) -> StreamMessage:
-        """The received message. Raises EOFError if the stream ends early, OSError, or StreamError."""
+        """Reads and decodes one message. Raises EOFError if the stream ends early, OSError, or StreamError."""
         while True:
             data = await reader.read(CHUNK)
             if not data:
@@ -86,7 +86,7 @@ class GossipStream:
                 return message
 
     async def encode(self, message: bytes) -> bytes:
-        """The bytes to send. Raises StreamError."""
+        """Compresses and encrypts a message for sending, as configured. Raises StreamError."""
         self._reserve(len(message))
         encode = partial(encode_stream, message, self._streams.security, self._initiator, self._streams.compression)
         return encode() if len(message) <= SHORT else await self._in_thread(partial(encode, _pause))
