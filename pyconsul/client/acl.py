@@ -1,4 +1,4 @@
-"""ACL tokens and policies. The rules: docs/reference/access-control.md."""
+"""The client's operations on ACL tokens and policies. docs/reference/access-control.md describes the rules."""
 
 from __future__ import annotations
 

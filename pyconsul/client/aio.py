@@ -26,16 +26,16 @@ from pyconsul.client.transport import Call, Query, Transport, now
 from pyconsul.system.forks import Owner, PerProcess
 
 CONNECT_S = 10.0
-"""The longest connect timeout: a firewall may drop packets silently. It has to expire before the request's timeout,
-which leaves open whether the request was sent."""
+"""The upper limit of the connect timeout, for firewalls that drop packets silently. Connecting must time out before the
+whole request does, because a request timeout does not tell whether the request was sent."""
 KEEPALIVE_SECONDS = 15.0
 """Any connection is closed after this long without a request, before a firewall or load balancer drops it silently."""
 LOOKUP_KEPT_SECONDS = 10.0
-"""For how long new connections use the addresses that a lookup of the agent's name has found."""
+"""How long the result of a DNS lookup of the agent's name is cached."""
 
 
 class _Quiet:
-    """Keeps a connector from warning that it was never closed. One warning for the whole client is enough."""
+    """A mixin that keeps an aiohttp connector from warning that it was never closed. The client warns once."""
 
     def __del__(self) -> None:
         """Does nothing: the connector's sockets close when they are collected."""
@@ -54,7 +54,7 @@ def _silence(sessions: set[aiohttp.ClientSession], but: aiohttp.ClientSession) -
 
 
 class _SharedResolver(AbstractResolver):
-    """Looks up the agent's name once for all connections of a client, since each has a connector of its own."""
+    """A caching DNS resolver for all connections of a client, each of which has its own aiohttp connector."""
 
     def __init__(self) -> None:
         self._resolver = aiohttp.DefaultResolver()
@@ -68,7 +68,8 @@ class _SharedResolver(AbstractResolver):
         began, lookup = self._lookups.get(key, (0.0, None))
         if lookup is None or (lookup.done() and (_has_failed(lookup) or now() - began > LOOKUP_KEPT_SECONDS)):
             lookup = asyncio.create_task(self._resolver.resolve(host, port, family))
-            lookup.add_done_callback(_has_failed)  # else asyncio logs an error that no cancelled request has retrieved
+            # The callback retrieves the exception. Otherwise asyncio would log it if all requests were cancelled.
+            lookup.add_done_callback(_has_failed)
             self._lookups[key] = now(), lookup
         return await asyncio.shield(lookup)
 
@@ -92,15 +93,17 @@ class _Connections:
         self._tls = context(settings) if settings.scheme == "https" and not settings.socket_path else None
         self._resolver = _SharedResolver()
         self._cookies = aiohttp.CookieJar()
-        """Shared, so that a load balancer with sticky sessions sends all connections to the same agent."""
+        """The cookies of all connections, so that a load balancer with sticky sessions sends them to the same agent."""
         self._pool: Pool[aiohttp.ClientSession] = Pool()
         self._open: set[aiohttp.ClientSession] = set()
         """All sessions that are not closed, whether idle or busy."""
         self._trimming: asyncio.Task[None] | None = None
         self._is_closed = False
-        # A stream closes its connection. Only one that was refused leaves it idle, and that is not worth keeping.
+        # The session for streams has a short keep-alive. A stream closes its connection when it ends, so only a refused
+        # stream leaves an idle one, which is not worth keeping.
         self.for_streams = self._new_session(TRIM_INTERVAL_SECONDS)
-        weakref.finalize(self, _silence, self._open, self.for_streams)  # for callers that never close the client
+        # A program that never closes the client gets one warning, not one for each session.
+        weakref.finalize(self, _silence, self._open, self.for_streams)
 
     def _new_session(self, keepalive_seconds: float) -> aiohttp.ClientSession:
         settings = self._settings
@@ -123,7 +126,7 @@ class _Connections:
             connector=connector, headers=headers, cookie_jar=self._cookies, trace_configs=[hooks],
             max_field_size=HEAD_SIZE_MAX,
         )  # fmt: skip
-        # aiohttp would retry a PUT whose response was lost: a check-and-set would then fail by its own success.
+        # aiohttp would retry a PUT whose response was lost. A check-and-set that had succeeded would then fail.
         session._retry_connection = False
         self._open.add(session)
         return session
@@ -164,9 +167,9 @@ class LoopTransport:
         self._settings = settings
         self.agent_address = settings.agent_address
         self._made: PerProcess[list[_Connections]] = PerProcess(list)
-        """At most one."""
+        """This process's connections, as a list that is empty before the first request, and then has one item."""
         self._others: dict[str, LoopTransport] = {}
-        """For other agents, by address."""
+        """The transports for the agents to fail over to, by address."""
 
     def _connections(self) -> _Connections:
         if not (made := self._made.get()):
@@ -232,7 +235,10 @@ class LoopTransport:
 
 
 class LoopStream:
-    """aiohttp stops reading from the socket while its buffer is full, so a slow consumer holds the agent back."""
+    """A streaming response of the asynchronous transport.
+
+    aiohttp stops reading from the socket while its buffer is full, so a slow consumer causes backpressure on the agent.
+    """
 
     def __init__(
         self, url: str, head: Answer, response: aiohttp.ClientResponse, silence_s: float, settings: Settings
@@ -250,7 +256,8 @@ class LoopStream:
                 return await self._response.content.read(READ_SIZE) or None
 
     def close(self) -> None:
-        if not self._owner.is_inherited:  # a child would take the socket out of the epoll instance that both share
+        # A forked child must not close the response: that would remove the socket from the parent's epoll instance.
+        if not self._owner.is_inherited:
             self._response.close()
 
     abort = close
@@ -271,12 +278,13 @@ def _client_errors(method: str, url: str, timeout_s: float, settings: Settings) 
     except TimeoutError as error:
         raise RequestError(f"{request}: no answer in {timeout_s:g} s", sent=True) from error
     except aiohttp.ClientConnectorError as error:
-        cause = getattr(error, "os_error", None)  # older versions have none for a certificate
+        # In older versions of aiohttp, a certificate error has no ``os_error``.
+        cause = getattr(error, "os_error", None)
         reason = "connect: connection refused" if isinstance(cause, ConnectionRefusedError) else error
         raise with_remedy(RequestError(f"{request}: {reason}", refused=True), settings) from error
     except (aiohttp.ClientError, HttpProcessingError, OSError) as error:
         raise RequestError(f"{request}: {error}", sent=True) from error
-    except ValueError as error:  # such as a port out of range
+    except ValueError as error:  # The URL is invalid, for example because its port is out of range.
         raise SettingsError(f"{url}: {error}") from error
 
 

@@ -1,4 +1,4 @@
-"""Checks of arguments that iteration would misread: a string yields its letters, and a dict its keys."""
+"""Rejects a string or a dict where a list is expected, since iterating would silently yield letters or keys."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyconsul.client.transport import Query
 if TYPE_CHECKING:
 
     class Strings(Protocol):
-        """Any collection of strings but ``str`` itself, whose ``__contains__`` takes only strings."""
+        """A type for any collection of strings except ``str``, whose ``__contains__`` does not accept every object."""
 
         def __iter__(self) -> Iterator[str]: ...
 

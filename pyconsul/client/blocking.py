@@ -1,7 +1,7 @@
-"""``Client``: the operations of ``AsyncClient`` for code without an event loop.
+"""The blocking client, which offers the operations of ``AsyncClient`` for code without an event loop.
 
-Each line names an operation of the asynchronous class. ``Blocks`` and ``Iterates`` turn them into methods with the same
-arguments, which run in the calling thread.
+Each class wraps an object of its asynchronous counterpart, in ``_twin``. The descriptors ``Blocks``, ``Iterates`` and
+``Wraps`` turn that object's methods into methods with the same arguments that run in the calling thread.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Twin = TypeVar("Twin")
 
 
 class Blocks(Generic[P, T]):
-    """A descriptor: the blocking form of a coroutine method of ``_twin``."""
+    """A descriptor that exposes a coroutine method of the wrapped asynchronous object as a blocking method."""
 
     def __init__(self, operation: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> None:
         self._operation = operation
@@ -49,7 +49,7 @@ class Blocks(Generic[P, T]):
 
 
 class Iterates(Generic[P, T]):
-    """Like ``Blocks``, for an asynchronous iterator."""
+    """A descriptor that exposes an asynchronous iterator method of the wrapped object as a blocking generator."""
 
     def __init__(self, operation: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> None:
         self._operation = operation
@@ -67,7 +67,7 @@ class Iterates(Generic[P, T]):
 
 
 class Wraps(Generic[P, T]):
-    """Like ``Blocks``, for a method that returns an asynchronous object. ``wrap`` gives that its blocking form."""
+    """A descriptor for a method that returns an asynchronous object, which ``wrap`` converts to its blocking form."""
 
     def __init__(self, operation: Callable[Concatenate[Any, P], Twin], wrap: Callable[[Twin], T]) -> None:
         self._operation: Callable[Concatenate[Any, P], Any] = operation
@@ -260,7 +260,9 @@ class Election:
         """
 
         async def lead(leadership: AsyncLeadership) -> None:
-            self._leadership = leadership  # before the check for a cancellation, which ``cancel`` signals first
+            # The term is stored before ``pause`` checks for a cancellation. ``cancel`` works in the opposite order, so
+            # either it sees this term, or the check sees the cancellation.
+            self._leadership = leadership
             await self._waits.pause(0)
             work(Leadership(leadership))
 

@@ -1,4 +1,4 @@
-"""Lets a cleanup finish although its task is cancelled: once, as by asyncio, or at every await, as by AnyIO."""
+"""Lets a cleanup finish although its task is cancelled, which asyncio signals once and AnyIO at every await."""
 
 from __future__ import annotations
 
@@ -16,14 +16,15 @@ if TYPE_CHECKING:
 
 
 async def shielded(requests: Requests, step: Callable[[], Coroutine[Any, Any, object]]) -> None:
-    """Runs a step of a cleanup. A cancellation is raised when that has ended, and interrupts it after ``CLEANUP_S``.
+    """Runs a cleanup step, shielded from the cancellation of the calling task.
 
-    The step must be idempotent: it begins again if its own task is cancelled, as all are when ``asyncio.run`` ends.
+    After a cancellation, the step gets ``CLEANUP_S`` seconds to finish, and then the cancellation is raised. The step
+    must be idempotent: it is restarted if its own task is cancelled, as all tasks are when ``asyncio.run`` ends.
     """
     if isinstance(requests.transport, ThreadTransport) or (loop := _running_loop()) is None:
         await step()
         return
-    import asyncio  # takes long to import, and blocking programs never get here
+    import asyncio  # asyncio is slow to import, and blocking programs never need it.
 
     task, cancellation, deadline = loop.create_task(step()), None, math.inf
     while (not task.done() or task.cancelled()) and (left_s := deadline - loop.time()) > 0:
@@ -48,7 +49,7 @@ async def shielded(requests: Requests, step: Callable[[], Coroutine[Any, Any, ob
 
 
 async def outlast(futures: Collection[asyncio.Future[Any]]) -> None:
-    """Waits until all are done. A cancellation is raised only then."""
+    """Waits until all futures are done, and postpones any cancellation of the calling task until then."""
     import asyncio
 
     cancellation = None
@@ -63,14 +64,17 @@ async def outlast(futures: Collection[asyncio.Future[Any]]) -> None:
 
 
 def anyio_shield() -> AbstractContextManager[object]:
-    """Without it, AnyIO cancels a waiting task in every turn of the event loop, which takes a whole core."""
+    """Returns a context manager that shields from AnyIO's cancellation, or does nothing if AnyIO is not imported.
+
+    Without a shield, AnyIO cancels a waiting task in every turn of the event loop, which takes a whole CPU core.
+    """
     anyio = sys.modules.get("anyio")
     shield: AbstractContextManager[object] = anyio.CancelScope(shield=True) if anyio else nullcontext()
     return shield
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
-    """There is none in a forked child."""
+    """Returns the running event loop, or None if there is none, as in a forked child."""
     import asyncio
 
     try:

@@ -26,7 +26,8 @@ from pyconsul.client.streams import StreamEvent, Streams, event_of
 from pyconsul.client.transport import Query, Transport
 from pyconsul.client.txn import Operation, transact
 
-__all__ = ["Answer", "AsyncClient", "Client", "settings_of"]  # pyconsul 0.1.0 had Answer and Client here
+# Answer and Client are exported because programs for pyconsul 0.1.0 import them from this module.
+__all__ = ["Answer", "AsyncClient", "Client", "settings_of"]
 
 FileName = str | os.PathLike[str]
 
@@ -34,7 +35,10 @@ FileName = str | os.PathLike[str]
 def settings_of(
     address: str, token: str, ca_file: FileName = "", client_cert: FileName = "", client_key: FileName = ""
 ) -> Settings:
-    """What is not given comes from ``CONSUL_HTTP_ADDR``, ``CONSUL_HTTP_TOKEN`` and so on. Raises SettingsError."""
+    """Builds the connection settings. Raises SettingsError if they are invalid.
+
+    Empty arguments are taken from the environment: ``CONSUL_HTTP_ADDR``, ``CONSUL_HTTP_TOKEN`` and so on.
+    """
     files = {"ca-file": ca_file, "client-cert": client_cert, "client-key": client_key or client_cert}
     flags = {"http-addr": address, "token": token, **{flag: str(name) for flag, name in files.items()}}
     settings = resolve(os.environ, flags)
@@ -43,7 +47,7 @@ def settings_of(
     return settings
 
 
-@cache  # a program may make a client for each request
+@cache  # The cache makes this warn only once, since a program may create a client for each request.
 def _warn_of_token_file(path: str) -> None:
     LOGGER.warning(
         "CONSUL_HTTP_TOKEN is not used: CONSUL_HTTP_TOKEN_FILE (%s) wins over it. "
@@ -57,7 +61,10 @@ def _several(names: str | Sequence[str]) -> list[str]:
 
 
 def addresses_of(address: str | Sequence[str]) -> list[str]:
-    """At least one. Raises SettingsError for a wrong one now, not in an outage."""
+    """Returns the agents' addresses as a list with at least one item.
+
+    Raises SettingsError for an invalid failover address, which would otherwise be noticed only in an outage.
+    """
     addresses = _several(address or "")
     for other in addresses[1:]:
         Settings(other)
@@ -244,7 +251,7 @@ class AsyncClient:
         if not query:
             raise ValueError('name what to follow: kv="app/", services="web", or kv="" for all keys')
         for address in _several(addresses):
-            Settings(address)  # a wrong one fails now, not in an outage
+            Settings(address)  # This rejects an invalid address at once, instead of during an outage.
         query += [("stale", "")] if stale else []
         return self._streams.follow(query, index, event_of, _several(addresses), timeline)
 

@@ -30,11 +30,12 @@ from pyconsul.system.forks import PerProcess
 DETACH_S = 1.0
 """How long a daemon waits, in all, for the processes from which it has detached to exit."""
 OWNER_EXIT_S = 0.08
-"""The same while its parent is the owner, which may just as well stay and wait for it."""
+"""How long a daemon waits for its parent if that is the owner. The wait is short, since the owner may keep running."""
 DETACH_PAUSE_S = 0.01
 GENERATIONS_MAX = 8
 PIPES_MAX = 32
-"""Further blocks are left to their TTL by a daemon, so that a fork does not use up the descriptors."""
+"""How many sessions and registrations get a pipe at a fork, so that file descriptors do not run out. A daemon leaves
+any others to expire by their TTL."""
 
 _inheritances: weakref.WeakValueDictionary[int, Inheritance] = weakref.WeakValueDictionary()
 _pipes: weakref.WeakSet[_Heirs] = weakref.WeakSet()
@@ -42,17 +43,20 @@ _first_left_at = PerProcess(now)
 
 
 def _before_fork() -> None:
-    for reference in _inheritances.valuerefs():  # a copy, since other threads may add some
+    for reference in _inheritances.valuerefs():  # ``valuerefs`` returns a copy, so other threads may add entries.
         if inheritance := reference():
             inheritance.prepare_for_fork()
 
 
-if hasattr(os, "register_at_fork"):  # not on Windows
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(before=_before_fork)
 
 
 def uwsgi_warnings(subject: str, owner: int) -> list[str]:
-    """The warning for a block of uWSGI's master, which runs no ``atexit`` handlers and forks amid running threads."""
+    """Returns a list with a warning if the process ``owner`` is uWSGI's master, and otherwise an empty list.
+
+    The master runs no ``atexit`` handlers, and forks while threads are running.
+    """
     master = getattr(sys.modules.get("uwsgi"), "masterpid", None)
     if master is None or master() != owner:
         return []
@@ -60,7 +64,10 @@ def uwsgi_warnings(subject: str, owner: int) -> list[str]:
 
 
 class Descriptor:
-    """A file descriptor that a daemon may inherit. Many close them all, and then give the numbers to other files."""
+    """A file descriptor that notices if it was closed by other code.
+
+    Many daemons close all inherited descriptors, after which the same number may refer to another file.
+    """
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -75,7 +82,7 @@ class Descriptor:
 
     def close(self) -> None:
         if self.number >= 0 and self.is_open:
-            io.FileIO(self.number).close()  # gevent defers ``os.close``
+            io.FileIO(self.number).close()  # gevent patches ``os.close`` to close later, but not ``FileIO``.
         self.number = -1
 
     __del__ = close
@@ -117,7 +124,7 @@ class _Heirs:
             return _Standing.CLEANED_UP
         if _may_have_child():
             return _Standing.UNCERTAIN
-        # An ancestor can fork or clean up until it exits. So the shared memory must be read after this line.
+        # An ancestor can fork or clean up until it exits. So its exit is checked before the memory is read.
         have_exited = is_readable(self.reader.number) and not any(map(_is_running, ancestors))
         if self.children[: len(ancestors)] != b"\1" * len(ancestors):
             return _Standing.UNCERTAIN
@@ -127,7 +134,10 @@ class _Heirs:
 
 
 class Inheritance:
-    """The duty to clean up ``subject``, which this process has just begun. It takes descriptors only after a fork."""
+    """The responsibility for cleaning up a session or registration, which can pass to a forked daemon.
+
+    ``subject`` names the resource in warnings. No file descriptor is used until the process forks.
+    """
 
     def __init__(self, requests: Requests, subject: str) -> None:
         self._requests = requests
@@ -141,24 +151,26 @@ class Inheritance:
         """The IDs of the processes that have forked, from the owner down to this one. An index is a generation."""
         self._has_left = False
         """Whether this process has left the block. It is never reset, so ``claim`` succeeds at most once."""
-        if isinstance(requests.transport, ThreadTransport):  # no event loop survives a fork, to clean up on
+        # Only the blocking client can clean up in a daemon, because no event loop survives a fork.
+        if isinstance(requests.transport, ThreadTransport):
             _inheritances[id(self)] = self
 
     def prepare_for_fork(self) -> None:
+        """Records that this process is about to fork. The owner's first fork creates the pipe and the shared memory."""
         if self._heirs is None and self._owner == os.getpid() and not self._has_left and len(_pipes) < PIPES_MAX:
             try:
                 heirs = _Heirs()
             except OSError as error:
                 LOGGER.info("%s cannot be left to a daemon: %s", self._subject, error)
             else:
-                self._heirs = self._heirs or heirs  # another thread may fork, too
+                self._heirs = self._heirs or heirs  # Another thread that forks may have set it meanwhile.
         if os.getpid() not in self._line:
             self._line.append(os.getpid())
         if (shared := self._heirs) is not None:
             shared.count_fork(len(self._line) - 1)
 
     def renounce(self) -> None:
-        """For an owner that cleans up, and for a child that is not going to."""
+        """Closes this process's ends of the pipe. In the owner, it also tells all descendants not to clean up."""
         self._has_left = True
         heirs, self._heirs = self._heirs, None
         if heirs is not None:
@@ -168,7 +180,10 @@ class Inheritance:
             heirs.writer.close()
 
     def claim(self) -> bool:
-        """For a child that leaves the block: whether it is to clean up. Warns if perhaps nobody is."""
+        """Returns whether this forked child, which is leaving the ``with`` block, has to clean up.
+
+        Warns if it is possible that no process will clean up.
+        """
         if self._has_left:
             return False
         heirs, is_daemon = self._heirs, _unix_session() != self._unix_session
@@ -188,6 +203,7 @@ class Inheritance:
         return False
 
     def _is_last(self, heirs: _Heirs, is_daemon: bool) -> bool:
+        """Returns whether this process is the last in the block. A daemon first gives its ancestors time to exit."""
         ancestors = [each for each in self._line if each != os.getpid()]
         while (standing := heirs.standing(ancestors)) is _Standing.OTHERS_RUNNING and is_daemon:
             patience_s = OWNER_EXIT_S if os.getppid() == self._owner else DETACH_S
@@ -205,9 +221,12 @@ class Inheritance:
 
 
 def _may_have_child() -> bool:
-    """One that is not reaped yet counts, since it hides the others."""
+    """Returns False only if this process certainly has no child.
+
+    A zombie counts as a child, because ``waitid`` then does not show whether others are running.
+    """
     try:
-        if hasattr(os, "waitid"):  # on macOS, from Python 3.13
+        if hasattr(os, "waitid"):  # macOS has ``os.waitid`` only from Python 3.13.
             os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:
         return False
@@ -215,9 +234,9 @@ def _may_have_child() -> bool:
 
 
 def _is_running(ancestor: int) -> bool:
-    """Without ``/proc``, a zombie counts as running."""
+    """Returns whether the process with this ID may still be running. Without ``/proc``, a zombie counts as running."""
     try:
-        with suppress(PermissionError):  # it is another user's
+        with suppress(PermissionError):  # The process exists, but belongs to another user.
             os.kill(ancestor, 0)
         state = Path(f"/proc/{ancestor}/stat").read_bytes().rpartition(b") ")[2][:1]
     except ProcessLookupError:

@@ -1,4 +1,4 @@
-"""The KV store."""
+"""The client's operations on the KV store and its history, and the records that they return."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ CANNOT_ERASE = (
 
 
 def encoded(value: Value) -> bytes:
-    """Raises TypeError for anything else: 0 and None would otherwise be stored as empty values."""
+    """Converts a string or a bytes-like value to bytes.
+
+    Raises TypeError for any other type, so that 0 and None are not stored as empty values.
+    """
     if isinstance(value, str):
         return value.encode()
     try:
@@ -105,7 +108,7 @@ Entries = list[Entry]
 Names = list[str]
 FormerChanges = list[FormerChange]
 Moment = int | str
-"""An index, a duration ago (2h, 3d), or a time (2026-12-23T14:02:00Z)."""
+"""A point in the key history: a Raft index, a duration ago (2h, 3d), or a time (2026-12-23T14:02:00Z)."""
 
 
 class AsyncKv:
@@ -142,7 +145,7 @@ class AsyncKv:
         return found[0] if found else None
 
     async def _read_history(self, key: str, query: Query) -> Entries:
-        """Raises StatusError if the history has no record of that time."""
+        """Reads former entries from the key history. Raises StatusError if it has no record of the requested time."""
         response = await self._requests.read(f"/v1/history/{key}", query)
         if response.status == MISSING and response.body:
             raise status_error(response)
@@ -300,7 +303,10 @@ class AsyncKv:
                     yield name
 
     async def _pages(self, prefix: str, query: Query, after: str, size: int) -> AsyncIterator[tuple[Answer, bytes]]:
-        """Yields each response with its ``after``: one of Consul or an older server also has the keys up to that."""
+        """Fetches a listing page by page, and yields each response with the key after which the page should begin.
+
+        Consul and older servers ignore paging, so the caller must skip the names up to that key.
+        """
         from urllib.parse import unquote_to_bytes
 
         if size < 1:
@@ -353,7 +359,7 @@ def _names(response: Answer) -> Names:
 
 
 def _may_follow(name: str, key: bytes) -> bool:
-    """Whether the name may sort after the key. In JSON, U+FFFD stands for any byte that is not UTF-8."""
+    """Returns whether the name may sort after the key. In JSON, U+FFFD stands for any byte that is not UTF-8."""
     known, unknown, _ = name.partition("\ufffd")
     begin = known.encode()
     return begin > key or (bool(unknown) and key.startswith(begin))

@@ -1,7 +1,8 @@
-"""Locks and semaphores, by the protocol of Consul's own client, so that all exclude each other.
+"""Locks and semaphores. They follow the protocol of Consul's own client, so both clients can share a lock.
 
-A lock is a key that a session has acquired. A semaphore is a key with the list of its holders, changed by
-check-and-set, and one key per contender beside it. Both mark their keys by flags, so that one kind rejects the other's.
+A lock is a key that a session has acquired. A semaphore is a key with the list of its holders, which is changed by
+check-and-set, and one further key per contender. The keys' flags tell the two kinds apart, so that neither uses the
+other's keys.
 """
 
 from __future__ import annotations
@@ -82,14 +83,17 @@ class AsyncLock:
     DELETES = False
     """Whether the session's behavior is ``delete``."""
     ENDS_WITH_SESSION = False
-    """Whether the key is still held after ``_release_key``."""
+    """Whether the key stays locked until the session is destroyed, because ``_release_key`` does not release it."""
 
     def __init__(
         self, requests: Requests, key: str, value: Value = b"", *, timeout_s: float | None = None,
         ttl_s: float = TTL_S, on_lost: Callable[[], None] | None = None, session_name: str = "",
         errors_max: float = math.inf, lock_delay_s: float | None = None,
     ) -> None:  # fmt: skip
-        """``errors_max``: how many consecutive errors are tolerated while the lock is held, at most for ``ttl_s``."""
+        """Creates the lock without acquiring it.
+
+        A held lock tolerates ``errors_max`` consecutive errors while it watches its key, but for at most ``ttl_s``.
+        """
         self.key = key
         self._requests = requests
         self._value = encoded(value)
@@ -111,12 +115,12 @@ class AsyncLock:
         self._owner = Owner()
 
     def _forget_inherited(self) -> None:
-        """In a forked child, this object begins anew, as another contender."""
+        """Resets this object if it was inherited through a fork, so that the child is a separate contender."""
         if self._owner.is_inherited:
             self._reset()
 
     def _adopt(self) -> None:
-        """For a forked child that gives up the lock: the last process to use it releases it."""
+        """Takes over an inherited lock in order to release it, if this forked child is the last process to use it."""
         if adopt_session(self._session):
             self._changing, self._owner = threading.Lock(), Owner()
 
@@ -176,12 +180,15 @@ class AsyncLock:
             self._acquiring = False
 
     async def _acquire(self, timeout_s: float | None, waits: Requests, wait_s: float = QUERY_SECONDS) -> bool:
-        """``waits``: for blocking queries and pauses. If its transport is stopped, the session can still be ended."""
+        """Acquires the lock and starts watching it. After a timeout or an error, it destroys the session.
+
+        Blocking queries and pauses use ``waits``. Stopping that transport interrupts the wait, but not the cleanup.
+        """
         self._forget_inherited()
         transport = self._requests.transport
         deadline = math.inf if timeout_s is None else transport.now() + timeout_s
         try:
-            if self._watcher is not None:  # of a lock that was lost
+            if self._watcher is not None:  # A watcher may remain from an earlier hold that was lost.
                 await self._watcher.stop()
                 self._lose()
             with self._requests.lines.join((self.KIND, self.key, self._limit), waits.transport) as waiter:
@@ -193,11 +200,12 @@ class AsyncLock:
         except BaseException as error:
             self._forget_inherited()
             self._mark_released()
-            with suppress(ClientError):  # its TTL will expire then
-                if isinstance(error, ClientError):  # the time for retries is used up already
+            with suppress(ClientError):  # After an error, the session expires.
+                if isinstance(error, ClientError):  # The time for retries is used up, so the cleanup is brief.
                     await self._drop_session(self._requests)
                 else:
-                    # An interrupted write may have acquired the key: the session's end alone would start a lock-delay.
+                    # An interrupted write may have acquired the key. It is released first, because destroying a session
+                    # that holds it would start a lock-delay.
                     await self._give_up(self._is_writing, requests_after(type(error), self._releases, self._ttl_s))
             raise
         return self._holds
@@ -208,13 +216,15 @@ class AsyncLock:
         index, wait_s = 0, wait_max_s
 
         async def attempt() -> bool:
-            # A session that exists already may hold the key, so that the waiters ahead wait for it. It looks first.
+            # An existing session may already hold the key, and so block the waiters ahead of this one. Therefore it
+            # reads the key once without waiting for its turn.
             needs_turn = index or not self._session.id
             try:
                 # The second waiter creates its session early, to contend without delay when its turn comes.
                 if not self._session.id and await waiter.wait_for_place(2, deadline):
                     await self._new_session(self._requests.without_retries())
-                # At its deadline, a waiter relies on the answers that others have got. Without any, it looks itself.
+                # A waiter that times out in the queue gives up if the servers have responded to other waiters
+                # meanwhile. Otherwise it makes one attempt itself.
                 if needs_turn and not await waiter.wait_for_place(1, deadline) and waiter.has_answer:
                     return False
                 is_acquired = await contend()
@@ -226,13 +236,14 @@ class AsyncLock:
 
         async def contend() -> bool:
             nonlocal index, wait_s
-            known, index = index, 0  # after an error, a read without waiting shows what became of the write
+            # If this attempt fails, index 0 makes the next read return at once, and show whether a write was applied.
+            known, index = index, 0
             response = await waits.changed(*self._watched, known, min(wait_s, deadline - now()), retry_s=0)
             free = len(self._holders(response)[1] - {self._session.id}) < self._limit
             if free and await self._acquire_free(response, waits.transport):
                 return True
-            # If a free lock is refused, another contender won, which ends the next query at once, or a lock-delay is
-            # running.
+            # If a free lock was refused, either another contender has won, which ends the next blocking query at once,
+            # or a lock-delay is running, which calls for a retry soon.
             index, wait_s = max(response.index, 1), REFUSED_PAUSE_S if free else wait_max_s
             return False
 
@@ -242,23 +253,28 @@ class AsyncLock:
         return True
 
     async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
-        if not self._session.alive:  # it has none yet, or it expired during the wait, perhaps for lack of a leader
+        """Tries to acquire a lock that ``response`` shows as free, with a new session if necessary."""
+        # There may be no session yet, or it may have expired during the wait, for example for lack of a leader.
+        if not self._session.alive:
             await self._drop_session(self._requests)
             await self._new_session(self._requests.without_retries())
-            await waits.pause(0)  # a thread may have been stopped meanwhile
+            await waits.pause(0)  # This raises ``Stopped`` if the thread was stopped meanwhile.
         self._is_writing = True
         try:
             is_acquired = await self._try_acquire(response)
         except ClientError as error:
             self._is_writing = False
             if isinstance(error, StatusError) and error_texts.INVALID_SESSION.matches(error):
-                await self._drop_session(self._requests)  # it has ended since its last renewal
+                await self._drop_session(self._requests)  # The session has ended since its last renewal.
             raise
         self._is_writing = False
         return is_acquired and self._session.alive
 
     async def _drop_session(self, requests: Requests) -> None:
-        """For a session that may as well end by its TTL. Its agent may be gone, so this is not retried."""
+        """Tries to destroy a session that may as well expire, and only logs a failure.
+
+        If the session has a TTL, the request is not retried, because the session's agent may be gone.
+        """
         try:
             await end_session(self._session, requests.for_cleanup() if self._ttl_s else requests)
         except ClientError as error:
@@ -270,9 +286,9 @@ class AsyncLock:
 
     async def _release(self, requests: Requests) -> None:
         self._adopt()
-        if not self._session.alive:  # which warns in a forked child
+        if not self._session.alive:  # Reading ``alive`` warns in a forked child.
             self._forget_inherited()
-        self._releasing = True  # the next ``acquire`` must not reuse this session
+        self._releasing = True  # This keeps a concurrent ``acquire`` from reusing the session that is about to end.
         try:
             self._mark_released()
             await self._give_up(True, requests)
@@ -290,7 +306,7 @@ class AsyncLock:
             if releases_key:
                 await self._release_key(requests.for_release())
 
-        is_brief = True  # after an interruption
+        is_brief = True  # If the release is interrupted, there is only a brief attempt to destroy the session.
         try:
             await shielded(self._requests, let_go)
             is_brief = releases_key and not self.ENDS_WITH_SESSION
@@ -324,7 +340,9 @@ class AsyncLock:
                 refused = isinstance(error, StatusError) and not is_outage(error)
                 if refused or errors > self._errors_max:
                     break
-                index = 0  # a read that does not wait leaves its new connection to renewals, as the pool's spare
+                # With index 0, the next read returns at once. Its new connection then becomes the pool's spare, which
+                # session renewals can use.
+                index = 0
                 await transport.pause(RETRY.delay())
                 continue
             if not self._is_holder(response):
@@ -333,7 +351,10 @@ class AsyncLock:
         self._lose()
 
     def _lose(self) -> None:
-        """Called by the session and by the watch, in the blocking client from two threads."""
+        """Marks the lock as lost, and calls ``on_lost`` if it was held.
+
+        Both the session's renewal and the key's watch call this, in the blocking client from different threads.
+        """
         if self._mark_released() and self._on_lost is not None:
             self._on_lost()
 
@@ -343,7 +364,7 @@ class AsyncLock:
             held, self._holds = self._holds, False
         return held
 
-    # What semaphores override
+    # Semaphores override the following properties and methods.
 
     @property
     def _lock_key(self) -> str:
@@ -355,14 +376,14 @@ class AsyncLock:
         return f"/v1/kv/{self.key}", (("consistent", ""),)
 
     def _holders(self, response: Answer) -> tuple[int, set[str]]:
-        """The lock key's modify index, 0 if it does not exist, and the sessions that hold the lock."""
+        """Returns the lock key's modify index, 0 if it does not exist, and the sessions that hold the lock."""
         pair = _checked(objects(response), self._lock_key, LOCK_FLAGS, self.KIND)
         return (
             (0, set()) if pair is None else (pair["ModifyIndex"], {pair["Session"]} if pair.get("Session") else set())
         )
 
     def _is_holder(self, response: Answer) -> bool:
-        """Whether the session holds the key, whatever its value and flags."""
+        """Returns whether the session holds the key, whatever its value and flags."""
         return any(each["Key"] == self.key and each.get("Session") == self._session.id for each in objects(response))
 
     async def _try_acquire(self, response: Answer) -> bool:
@@ -374,7 +395,10 @@ class AsyncLock:
 
 
 class RecipeLock(AsyncLock):
-    """The lock of a recipe. It is waited for through all outages, but given up without retries, for a quick exit."""
+    """The lock behind an election or an ephemeral key.
+
+    Acquiring it waits through any outage. Releasing it is not retried, so that the program can exit quickly.
+    """
 
     def __init__(self, requests: Requests, key: str, value: Value, ttl_s: float, lock_delay_s: float) -> None:
         brief = requests.beside(requests.transport, min(ttl_s, TTL_S) / 3)
@@ -382,7 +406,7 @@ class RecipeLock(AsyncLock):
         self._releases = brief.for_cleanup()
 
     async def contend(self, transport: Transport, timeout_s: float | None = None) -> bool:
-        """Like ``acquire``. Stopping the transport ends the wait."""
+        """Waits for the lock, and returns whether it was acquired in time. Stopping ``transport`` ends the wait."""
         waits = self._requests.on(transport)
         waits.retry_s = self._ttl_s
         return await self._acquire(timeout_s, waits, min(self._ttl_s / 3, QUERY_SECONDS))
@@ -398,11 +422,11 @@ class AsyncSemaphore(AsyncLock):
     DELETES = True
 
     def __init__(self, requests: Requests, key: str, limit: int, **more: Any) -> None:
-        """``more``: as for a lock."""
+        """Creates the semaphore without acquiring it. ``more`` takes the keyword arguments of ``AsyncLock``."""
         super().__init__(requests, key.rstrip("/"), **more)
         self._limit = limit
         self._folder = "" if self.key == "." else f"{self.key}/"
-        """What all its keys begin with. As in Consul, the prefix ``.`` stands for the root."""
+        """The prefix of all the semaphore's keys. As in Consul, ``.`` stands for the root."""
 
     @property
     def _lock_key(self) -> str:
@@ -429,7 +453,7 @@ class AsyncSemaphore(AsyncLock):
     def _is_holder(self, response: Answer) -> bool:
         try:
             return self._session.id in self._holders(response)[1]
-        except ClientError:  # somebody has overwritten the list
+        except ClientError:  # Somebody has overwritten the key that lists the holders.
             return False
 
     async def _try_acquire(self, response: Answer) -> bool:
@@ -457,14 +481,14 @@ async def _put(requests: Requests, key: str, value: bytes, condition: tuple[str,
 
 
 def _checked(pairs: Sequence[dict[str, Any]], key: str, flags: int, kind: str) -> dict[str, Any] | None:
-    """The pair of this key. Raises ConflictError if it is used for something else."""
+    """Returns the KV pair of ``key``, or None. Raises ConflictError if its flags show that it has another use."""
     pair = next((each for each in pairs if each["Key"] == key), None)
     if pair is not None and pair.get("Flags") != flags:
         raise ConflictError(f"Existing key does not match {kind} use")
     return pair
 
 
-# The blocking locks of pyconsul 0.1.0
+# The rest of this module keeps the blocking lock interface of pyconsul 0.1.0 working.
 
 MakeClient = Callable[[], Client]
 
@@ -473,10 +497,10 @@ ANSWER_S = 60.0
 
 
 class Holder:
-    """The base of ``Lock`` and ``Semaphore``: a session that renews itself, and its key.
+    """The base of the blocking ``Lock`` and ``Semaphore`` of pyconsul 0.1.0: a key and a self-renewing session.
 
-    ``make_client``: clients are not shared between threads. ``retries``: how many consecutive errors are tolerated
-    while the lock is held.
+    ``make_client`` creates HTTP clients, which threads cannot share. ``retries`` is the number of consecutive errors
+    that are tolerated while the lock is held.
     """
 
     kind = AsyncLock.KIND
@@ -499,13 +523,13 @@ class Holder:
         )
 
     def acquire(self, timeout_s: float | None) -> bool:
-        """False on timeout or after ``interrupt``. Raises ClientError."""
+        """Waits for the lock and acquires it. Returns False on timeout or after ``interrupt``. Raises ClientError."""
         try:
             self._begin_session()
             return run(self._lock.acquire(timeout_s))
         except Stopped:
             if self.session:
-                with suppress(ClientError), self._make_client() as client:  # its TTL will expire then
+                with suppress(ClientError), self._make_client() as client:  # After an error, the session expires.
                     client.put(f"/v1/session/destroy/{self.session}")
             return False
 
@@ -521,7 +545,7 @@ class Holder:
         self._transport.stop()
 
     def watch(self, on_lost: Callable[[], None]) -> None:
-        """``on_lost`` is called once when the held lock is lost, from another thread."""
+        """Registers ``on_lost``, which another thread calls once if the lock is lost, or this call if it already is."""
         self._on_lost = on_lost
         if self._is_lost.is_set():
             self._notify_lost()
@@ -542,7 +566,7 @@ class Holder:
         self.session = ""
 
     def end_session(self) -> None:
-        """Like ``release``, but ignores errors: the session's TTL will expire then."""
+        """Releases the lock and destroys the session. Errors are ignored, since the session then expires by its TTL."""
         with suppress(ClientError):
             self.release()
 
@@ -555,11 +579,11 @@ class Holder:
 
 
 class Lock(Holder):
-    """One holder at a time."""
+    """A blocking lock with one holder at a time, with the interface of pyconsul 0.1.0."""
 
 
 class Semaphore(Lock):
-    """Up to ``limit`` holders. ``key`` is ``PREFIX/.lock``."""
+    """A blocking semaphore for ``limit`` holders, with the interface of pyconsul 0.1.0. ``key`` is ``PREFIX/.lock``."""
 
     kind = AsyncSemaphore.KIND
 

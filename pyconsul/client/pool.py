@@ -1,4 +1,4 @@
-"""Which connection a request gets, and which idle connections are closed, in both transports.
+"""The connection pool of both transports: decides which connection a request gets, and which idle ones to close.
 
 An agent limits the connections of one address, and all programs of a host share that address. Consul's default limit is
 200. So a client must not hoard connections, and must not let its own requests use up those that keep its locks and
@@ -20,16 +20,16 @@ C = TypeVar("C")
 IDLE_KEPT = 4
 """How many idle connections to an agent stay open when the load has passed."""
 IDLE_SECONDS = 2.0
-"""Further idle connections are closed once they have been unused for this long. A steady load reuses them sooner."""
+"""How long the idle connections beyond ``IDLE_KEPT`` stay open. A steady load reuses them sooner."""
 TRIM_INTERVAL_SECONDS = 0.5
 """How often a transport looks for connections to close, while it has more idle ones than ``IDLE_KEPT``."""
 
 VITAL_PATHS = ("/v1/session/renew/", "/v1/session/destroy/", "/v1/agent/check/", "/v1/agent/service/")
-"""Writes to these keep a session or a service instance alive, or end it."""
+"""The paths of the writes that keep a session or a service instance alive, or end it."""
 
 
 def _is_vital(call: Call) -> bool:
-    """Whether a request is a renewal or a heartbeat, or gives up a lock, a session or a service instance."""
+    """Returns whether a request is a renewal or a heartbeat, or gives up a lock, a session or a service instance."""
     return call.releases or (call.method == "PUT" and call.path.startswith(VITAL_PATHS))
 
 
@@ -49,22 +49,24 @@ class Pool(Generic[C]):
         """Each connection with the time of its return, the latest last. Broken ones come first."""
         self._keeps_spare = False
         self._doubts_idle = False
-        """Whether the latest vital request got no response. If a firewall has dropped its connection silently, it has
-        dropped the idle ones too, and a session has no time to try them all.
-        """
+        """Whether the latest renewal, heartbeat or release got no response. The next one then connects anew: a firewall
+        that has silently dropped one connection has dropped the idle ones too, and a session has no time to try them
+        all."""
 
     def take(self, call: Call, leave: int = 0) -> C | None:
         """Removes and returns a connection for a request. None means that the caller must open one.
 
-        It prefers those that were used last, so that those which the load does not need grow old. ``leave``: how many
-        connections besides the spare the request must leave to others, unless it is vital.
+        Recently used connections are preferred, so that unneeded ones stay idle and expire. An ordinary request leaves
+        the spare connection and ``leave`` more in the pool; renewals, heartbeats and releases may take any.
         """
         is_vital = _is_vital(call)
         if not self._keeps_spare and (is_vital or call.path == "/v1/session/create"):
             self._keeps_spare = True
-            return None  # the spare is a further connection: the other requests may get no new one later
+            # The spare is opened as an extra connection, since the agent may refuse new ones to other requests later.
+            return None
         try:
-            if is_vital and self._doubts_idle:  # a broken connection connects anew
+            # Only a connection that is marked as broken will do, because it reconnects when it is used.
+            if is_vital and self._doubts_idle:
                 return self._idle.pop(0)[1] if self._idle[0][0] == -math.inf else None
             return self._idle.pop(-1 if is_vital else -1 - self._keeps_spare - leave)[1]
         except IndexError:
@@ -85,12 +87,12 @@ class Pool(Generic[C]):
 
     @property
     def has_surplus(self) -> bool:
-        """Whether more connections are idle than stay open for good."""
+        """Whether more than ``IDLE_KEPT`` connections are idle."""
         return len(self._idle) > IDLE_KEPT
 
     def take_expired(self, now: float) -> Iterator[C]:
         """Removes and yields the surplus connections that have been idle for too long, for the caller to close."""
-        with suppress(IndexError):  # other threads have taken all
+        with suppress(IndexError):  # Other threads may empty the list meanwhile.
             while self.has_surplus and self._idle[0][0] <= now - IDLE_SECONDS:
                 yield self._idle.pop(0)[1]
 

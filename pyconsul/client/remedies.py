@@ -25,7 +25,7 @@ PYTHON_TYPES = {
     "string": "a str", "int": "an int", "uint": "an int that is not negative", "float": "a number", "bool": "a bool",
     "[]uint8": "a str in Base64", "[]": "a list",
 }  # fmt: skip
-"""What to pass for a Go type, by the beginning of its name. Maps and structs take a dict."""
+"""The Python value to pass for a Go type, by the prefix of the type's name. Maps and structs take a dict."""
 
 
 def with_remedy(error: RequestError, settings: Settings) -> RequestError:
@@ -39,13 +39,13 @@ def with_remedy(error: RequestError, settings: Settings) -> RequestError:
 
 
 def unused_proxy(error: RequestError, settings: Settings) -> str:
-    """For an agent that cannot be reached, where Consul's clients would have taken a proxy; else empty."""
+    """Returns a hint if the agent was unreachable and Consul's clients would have used a proxy, or else ``''``."""
     from pyconsul.net.proxy import proxy_for
 
     try:
         if error.sent or settings.socket_path or not proxy_for(f"{settings.scheme}://{settings.authority}"):
             return ""
-    except ValueError:  # an invalid address
+    except ValueError:  # An invalid address gets no hint about proxies.
         return ""
     return f"{settings.scheme.upper()}_PROXY is set, but agents are always reached directly"
 

@@ -23,25 +23,26 @@ LOGGER = logging.getLogger("pyconsul")
 
 RETRY = RetryPolicy(0.1, 1.0)
 PAUSE_MIN_S = 0.001
-"""With less time left for retries, the deadline counts as reached: timers are not exact."""
+"""The shortest pause before a retry. With less time left, the deadline counts as reached, since timers are inexact."""
 TOLD_AFTER_S = 0.5
-"""Shorter outages, such as an election, are not logged."""
+"""How long an outage must last to be logged. Shorter ones, such as a leader election, pass silently."""
 WAIT_S = 60.0
 """How long one blocking query waits for a change before it is sent again."""
 WAIT_MIN_S = 0.001
-"""Less would be sent as zero, which means the default of several minutes."""
+"""The shortest wait time of a blocking query. Less would be sent as 0, which means the default of several minutes."""
 WAIT_SLACK_S = 15.0
-"""A margin for the network, on top of the jitter of up to a sixteenth that an agent adds to a blocking query."""
+"""The margin for the network in a blocking query's timeout, on top of the agent's jitter of up to a sixteenth."""
 CLEANUP_S = 5.0
-"""The longest wait for a cleanup that a TTL makes up for."""
+"""The timeout for cleaning up a session or registration, which expires by its TTL if the cleanup fails."""
 HURRIED_S = 0.5
-"""The same, just after another one has waited in vain, so that a program with many recipes stops soon in an outage."""
+"""The timeout of a cleanup just after another has waited in vain, so that a program with many of them exits quickly
+during an outage."""
 
 MISSING = 404
 TOO_MANY_REQUESTS = 429
 
 AGENT_PATHS = ("/v1/agent/", "/v1/event/list", "/v1/session/create", "/v1/session/renew/", "/v1/session/destroy/")
-"""What belongs to one agent or its node, and never fails over."""
+"""The prefixes of the paths that concern one agent or its node. Requests to them never fail over."""
 
 
 class PermissionDenied(StatusError):
@@ -57,7 +58,7 @@ def status_error(answer: Answer) -> StatusError:
 
 
 class Failover:
-    """The agents of a client, and which of them gets its requests. The empty address is the transport's own."""
+    """A client's agent addresses, and which one gets its requests. The empty address is the first agent."""
 
     def __init__(self, others: Sequence[str]) -> None:
         self._addresses = list(dict.fromkeys(["", *others]))
@@ -78,10 +79,11 @@ class Failover:
 
 
 class Requests:
-    """``retry_s``: how long to retry while the agent is unreachable or there is no leader.
+    """The sender of a client's requests, which applies its datacenter, timeout, retries and failover.
 
-    Reads are always retried, writes only if they were not executed. ``tell``: gets the reason once, if the outage
-    lasts, and what is passed to ``warn``. ``others``: the addresses of agents to fail over to.
+    While the agent is unreachable or there is no leader, a request is retried for ``retry_s`` seconds: a read always,
+    and a write only if it was not executed. ``others`` are the addresses of the agents to fail over to. The callback
+    ``tell`` receives warnings: the cause of a lasting outage, once, and whatever is passed to ``warn``.
     """
 
     def __init__(
@@ -96,68 +98,71 @@ class Requests:
         self.retry_s = retry_s
         self._warn = tell
         self._agent = ""
-        """The address for ``AGENT_PATHS``."""
+        """The agent that gets the requests that never fail over; empty for the client's first agent."""
         self._is_local = self._is_cleanup = self._releases = False
         self._deadline = math.inf
         """After this time, no request is retried, and a first attempt waits only for ``HURRIED_S``."""
 
     def on(self, transport: Transport) -> Requests:
-        """The same settings and agents, with another transport."""
+        """Returns a copy that has the same settings and agents, but uses another transport."""
         requests = copy(self)
         requests.transport = transport
         return requests
 
     def beside(self, transport: Transport, timeout_s: float) -> Requests:
-        """Requests for a background task, with its own transport and without retries."""
+        """Returns a copy for a background task, with that task's transport and timeout, and without retries."""
         requests = self.on(transport)
         requests._timeout_s, requests.retry_s = timeout_s, 0.0
         return requests
 
     def without_retries(self) -> Requests:
-        """Requests for an operation that is retried as a whole, so that the two times for retries do not add up."""
+        """Returns a copy without retries, for an operation that is retried as a whole, to avoid nested retries."""
         return self.beside(self.transport, self._timeout_s)
 
     def local(self) -> Requests:
-        """Requests to the own agent in its own datacenter, without failover or retries."""
+        """Returns a copy that sends only to the client's own agent and its datacenter, without failover or retries."""
         requests = self.without_retries()
         requests.datacenter, requests._is_local = "", True
         return requests
 
     def at(self, address: str) -> Requests:
-        """Requests for which another agent stands in for the own one."""
+        """Returns a copy that sends agent-specific requests, such as those for sessions, to ``address``."""
         requests = copy(self)
         requests._agent = address
         return requests
 
     def for_cleanup(self) -> Requests:
-        """Requests that a TTL makes up for: brief, and without retries."""
+        """Returns a copy with a short timeout and no retries, for removing something that has a TTL anyway."""
         requests = self.beside(self.transport, min(self._timeout_s, CLEANUP_S))
         requests._is_cleanup = True
         return requests
 
     def for_release(self) -> Requests:
-        """Requests that give up a lock. Like its renewals, they get through while the agent refuses new connections."""
+        """Returns a copy for releasing a lock, whose requests may use the connection that is reserved for renewals.
+
+        They get through even while the agent refuses new connections.
+        """
         requests = copy(self)
         requests._releases = True
         return requests
 
     def for_interruption(self) -> Requests:
-        """Requests that clean up after Ctrl-C or a cancellation: together, with their retries, they get ``CLEANUP_S``.
+        """Returns a copy for cleaning up after Ctrl-C or a cancellation, with ``CLEANUP_S`` seconds in total.
 
-        A TTL must make up for them if they fail.
+        Use it only for something that expires by its TTL if the cleanup fails.
         """
         requests = copy(self)
         requests._deadline = self.transport.now() + CLEANUP_S
         return requests
 
     def warn(self, warnings: Iterable[str]) -> None:
-        """Reports an agent's warnings, each once."""
+        """Passes each distinct warning to the ``tell`` callback, if there is one."""
         if self._warn is not None:
             for warning in dict.fromkeys(warnings):
                 self._warn(warning)
 
     def call(self, method: str, path: str, query: Query, body: bytes | None = None, wait_s: float = 0.0) -> Call:
-        """The request with the client's datacenter and timeout."""
+        """Builds a request with the client's datacenter and timeout, extended by a blocking query's ``wait_s``."""
         timeout_s = self._timeout_s + (wait_s + wait_s / 16 + WAIT_SLACK_S if wait_s else 0.0)
         if self._is_cleanup and self.transport.now() < self.failover.hurried_until:
             timeout_s = min(timeout_s, HURRIED_S)
@@ -168,9 +173,12 @@ class Requests:
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,
         refused: int = 0, wait_s: float = 0.0, retry_s: float | None = None, again: bool = False,
     ) -> Answer:  # fmt: skip
-        """Raises ClientError for any status but 200 and ``refused``, and for paths that agents would normalize.
+        """Sends a request with failover and retries, and returns the response.
 
-        ``wait_s``: the wait time of a blocking query. ``again``: the request is idempotent, and may be retried.
+        ``refused`` is a status besides 200 that is returned normally. ``wait_s`` is the wait time of a blocking query.
+        ``again`` marks a write as idempotent, so that it may be retried like a read.
+
+        Raises ClientError for any other status, and for a path that agents would normalize.
         """
         again = again or method == "GET"
         require_clean(path)
@@ -179,7 +187,11 @@ class Requests:
         return await self.retry(attempt, partial(is_retryable, again), retry_s)
 
     async def _attempt(self, call: Call, refused: int, again: bool) -> Answer:
-        """Tries each agent at most once. After a write with an unknown outcome, only later requests fail over."""
+        """Sends the request to one agent after the other until it succeeds, trying each at most once.
+
+        A write whose outcome is unknown is not sent again: its error is raised, and later requests go to the next
+        agent.
+        """
         addresses = [self._agent] if self._is_local or call.path.startswith(AGENT_PATHS) else self.failover.in_order()
         began = self.transport.now()
         while True:
@@ -222,18 +234,20 @@ class Requests:
             await self.transport.pause(pause_s)
 
     async def read(self, path: str, query: Query = ()) -> Answer:
-        """A read whose path may be missing (404)."""
+        """Sends a GET request, and returns the response even if its status is 404."""
         return await self.send("GET", path, query, refused=MISSING)
 
     async def watch(self, path: str, query: Query) -> AsyncIterator[Answer]:
-        """Yields the current response, then that of each blocking query. After the first, it retries through outages of
-        any length.
+        """Yields the current response for ``path``, and then the response of each blocking query, forever.
+
+        After the first response, it retries through outages of any length.
         """
         index = waits_for = 0
 
         async def read() -> Answer:
             nonlocal waits_for
-            # After an error, the read does not wait. So its new connection is soon idle, and can become the spare.
+            # If this read fails, index 0 makes the next one return at once. Its new connection is then soon idle, and
+            # can become the pool's spare for session renewals.
             known, waits_for = waits_for, 0
             return await self.changed(path, query, known, retry_s=0)
 
@@ -241,14 +255,14 @@ class Requests:
         while True:
             answer = await self.retry(read, partial(is_retryable, True), retry_s)
             yield answer
-            # An index that goes backwards means other data: reset it, to read again at once.
+            # If the index went backwards, the cluster's data was replaced. Index 0 makes the next read return at once.
             index = waits_for = max(answer.index, 1) if answer.index >= index else 0
             retry_s = math.inf
 
     async def changed(
         self, path: str, query: Query, index: int, wait_s: float = WAIT_S, retry_s: float | None = None
     ) -> Answer:
-        """A blocking query: returns once the index differs from ``index``, or on timeout; at once for 0."""
+        """Sends a blocking query that waits up to ``wait_s`` for a change. With ``index`` 0, it returns at once."""
         if not index or wait_s < WAIT_MIN_S:
             return await self.send("GET", path, query, refused=MISSING, retry_s=retry_s)
         wait = [("index", str(index)), ("wait", f"{wait_s:.3f}s")]
@@ -265,11 +279,12 @@ def encode(value: object) -> bytes:
 
 
 def objects(answer: Answer) -> Sequence[dict[str, Any]]:
-    """The objects of a list, none when it is missing."""
+    """Parses a response as a JSON list of objects. Status 404 gives an empty list."""
     return [] if answer.status == MISSING else answer.json_objects()
 
 
 def is_retryable(again: bool, error: ClientError) -> bool:
+    """Returns whether a request may be sent again after this error. ``again`` says that the request is idempotent."""
     if isinstance(error, RequestError):
         return again or not error.sent
     if isinstance(error, StatusError):
@@ -280,6 +295,6 @@ def is_retryable(again: bool, error: ClientError) -> bool:
 
 
 def is_outage(error: ClientError) -> bool:
-    """Whether the error may end by itself, so that a long-lived operation waits for that."""
+    """Returns whether the error may be temporary, so that a long-lived operation should keep retrying."""
     permanent = error_texts.TLS_MISMATCH if isinstance(error, RequestError) else error_texts.CALLERS_FAULT
     return is_retryable(True, error) and not permanent.matches(error) and not isinstance(error, RemoteSessionError)

@@ -28,10 +28,10 @@ def hidden_behind(raised: type[BaseException] | None) -> AbstractContextManager[
 
 
 def requests_after(raised: type[BaseException] | None, requests: Requests, ttl_s: float) -> Requests:
-    """Returns the requests with which a block that has ended by ``raised`` gives up a session with this TTL.
+    """Chooses the retry settings for destroying a session after a ``with`` block has ended with ``raised``.
 
-    After an interruption, such as Ctrl-C or a cancellation, somebody waits for the block to end, so they are brief. But
-    a session without a TTL would stay forever, so it gets all retries.
+    After an interruption, such as Ctrl-C or a cancellation, somebody is waiting, so the cleanup gets a short deadline.
+    But a session without a TTL would stay forever, so it gets all retries.
     """
     is_interrupted = raised is not None and not issubclass(raised, Exception | SystemExit | GeneratorExit)
     return requests.for_interruption() if is_interrupted and ttl_s else requests
@@ -48,12 +48,13 @@ class AsyncSession:
         self, requests: Requests, name: str = "", ttl_s: float = TTL_S, *, delete: bool = False,
         on_lost: Callable[[], None] = lambda: None, lock_delay_s: float | None = None,
     ) -> None:  # fmt: skip
-        """``on_lost`` is called when ``alive`` becomes False, by whatever renews the session."""
+        """Prepares a session. The renewing task or thread calls ``on_lost`` if the session is lost."""
         self._requests = requests
         self._name = name
         self._ttl_s = ttl_s
         self._lease_s = ttl_s or TTL_S
-        """For how long a renewal counts. A session without a TTL is renewed, too, since it can end with its node."""
+        """How long the session counts as alive after a renewal. A session without a TTL is renewed too, to notice if it
+        has ended with its node."""
         self._lock_delay_s = lock_delay_s
         self._behavior = "delete" if delete else "release"
         self._on_lost = on_lost
@@ -62,9 +63,10 @@ class AsyncSession:
         self._owner = Owner()
         self._inheritance: Inheritance | None = None
         self._agent = ""
-        """The address at which the session was created."""
+        """The address of the agent that created the session; empty for the client's first agent."""
         self.protected_threads: Collection[object] = ()
-        """While there are any, renewals outlive the cancellation of all tasks, with which ``asyncio.run`` ends."""
+        """The running threads that rely on this session. While there are any, renewals continue even when
+        ``asyncio.run`` ends and cancels all tasks."""
         self.id = ""
 
     @property
@@ -95,7 +97,10 @@ class AsyncSession:
         await begin_session(self, self._requests)
 
     async def _create(self) -> None:
-        """Only the first agent's error counts: the token may lack the permission for other nodes."""
+        """Creates the session at the client's first agent, or during an outage at another one.
+
+        If all fail, the first agent's error is raised, since the token may just lack the permission for other nodes.
+        """
         own, *others = self._requests.failover.as_given()
         try:
             await self._create_at(own)
@@ -175,8 +180,10 @@ class AsyncSession:
             raise
 
     async def _renew(self, transport: Transport) -> None:
-        """Renews the session periodically. A server that does not respond may be partitioned, so only the TTL
-        decides.
+        """Renews the session three times per TTL, and calls ``on_lost`` once it has ended.
+
+        Unless the servers report the session as gone, failures are retried until the TTL has passed: a server that does
+        not respond may merely be partitioned.
         """
         part_s = self._lease_s / 3
         path = f"/v1/session/renew/{self.id}"
@@ -198,21 +205,21 @@ class AsyncSession:
 
 
 def adopt_session(session: AsyncSession) -> bool:
-    """Makes a forked child the owner of a session that it is about to end, if it is the last to use it."""
+    """Lets a forked child take over a session to end it, if no other process uses it. Returns whether it did."""
     if is_adopted := bool(session._owner.is_inherited and session._inheritance and session._inheritance.claim()):
         session._owner = Owner()
     return is_adopted
 
 
 async def begin_session(session: AsyncSession, requests: Requests) -> None:
-    """Like ``session.begin``, with the retries of ``requests``."""
+    """Creates the session with the retry settings of ``requests``, and starts renewing it."""
     await requests.retry(session._create, _may_create_again)
     session._helper = session._requests.transport.beside(session._keep_renewing)
 
 
 async def end_session(session: AsyncSession, requests: Requests) -> None:
-    """Like ``session.end``, with the timeout and the retries of ``requests``."""
-    ended, session.id = session.id, ""  # nothing renews it from here on
+    """Stops renewing the session, and destroys it with the timeout and retry settings of ``requests``."""
+    ended, session.id = session.id, ""  # Clearing the ID stops further renewals.
     if session._inheritance is not None:
         session._inheritance.renounce()
     await shielded(requests, partial(session._destroy, ended, requests))
@@ -223,7 +230,10 @@ def _may_create_again(error: ClientError) -> bool:
 
 
 async def _is_remote(requests: Requests) -> bool:
-    """Whether the requests go to another datacenter than the agent's. Its servers tell, and need no permission."""
+    """Returns whether the requests go to another datacenter than the agent's.
+
+    It compares the Raft peers of both, because reading them needs no ACL permission.
+    """
     if not requests.datacenter:
         return False
     own = (await requests.local().send("GET", "/v1/status/peers")).json_strings()

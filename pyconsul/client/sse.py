@@ -11,7 +11,7 @@ EVENT_BYTES_MAX = 64 * 1024 * 1024
 
 
 class Message(NamedTuple):
-    """The fields before an empty line; None for those that were absent. Without ``data``, it is no event."""
+    """One block of Server-Sent Events fields, with None for absent ones. A block without ``data`` is not an event."""
 
     event: bytes | None
     id: bytes | None
@@ -19,20 +19,23 @@ class Message(NamedTuple):
 
 
 class Parser:
-    """For one response. The work is linear in its size, however it is cut into chunks."""
+    """An incremental parser for one response. It takes linear time, however the response is split into chunks."""
 
     def __init__(self, size_max: int = EVENT_BYTES_MAX) -> None:
         self._size_max = size_max
         self._line = bytearray()
-        """The line whose end has not arrived."""
+        """The start of a line whose end has not arrived yet."""
         self._fields: dict[bytes, bytearray] = {}
         self._after_cr = False
         self._at_start = True
         self.comments = 0
-        """How many there were after the first line."""
+        """The number of comment lines so far, which servers send as heartbeats. The first line is not counted."""
 
     def feed(self, chunk: bytes) -> list[Message]:
-        """The messages that this chunk completes. Raises AnswerError if an incomplete one exceeds ``size_max``."""
+        """Parses a chunk, and returns the messages that it completes.
+
+        Raises AnswerError if an incomplete message exceeds ``size_max``.
+        """
         if not chunk:
             return []
         if self._after_cr:

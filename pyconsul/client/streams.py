@@ -1,4 +1,4 @@
-"""Follows ``/v1/stream``: its events as records, across reconnects and from one agent to the next."""
+"""The client of ``/v1/stream``: parses its events, and resumes after a lost connection, also at another agent."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from pyconsul.system.retry import RetryPolicy
 
 T = TypeVar("T")
 Decode = Callable[[str, dict[str, Any]], T]
-"""Takes the type of an event and its data."""
+"""A function that converts an event's type and its JSON data to the object that the caller gets."""
 
 RETRY = RetryPolicy(0.1, 1.0, jitter=0.5)
 HEARTBEAT_S = 10.0
@@ -70,7 +70,7 @@ class StreamEvent(_EventFields):
     - ``reason``: the cause of a ``reset``.
     """
 
-    timeline: str = ""  # no item of the tuple: programs unpack it
+    timeline: str = ""  # This is not a tuple field, because one more would break programs that unpack the tuple.
 
 
 def event_of(kind: str, data: dict[str, Any]) -> StreamEvent:
@@ -90,12 +90,15 @@ def event_of(kind: str, data: dict[str, Any]) -> StreamEvent:
 
 
 def index_of(kind: str, data: dict[str, Any]) -> int:
-    """The index after which a stream can continue once this event is applied; 0 within a snapshot."""
+    """Returns the index after which a stream can continue once this event is applied; 0 within a snapshot."""
     return int(data["Index"]) if kind in ("change", "end-of-snapshot") else 0
 
 
 def decoded(message: Message, decode: Decode[T]) -> T | None:
-    """None for heartbeats and unknown events. Raises StatusError for ``end``, and AnswerError."""
+    """Converts a message to an event with ``decode``. Returns None for heartbeats and unknown event types.
+
+    Raises StatusError for the server's ``end`` event, and AnswerError for a malformed message.
+    """
     if message.id is not None and not message.id.isdigit():
         raise AnswerError(f"the id of an event is not an index: {message.id[:40]!r}")
     if message.data is None or message.event not in (*KINDS, b"end"):
@@ -111,7 +114,7 @@ def decoded(message: Message, decode: Decode[T]) -> T | None:
 
 
 class _Position:
-    """Where a stream resumes. ``last_id``: empty before the first event. ``timeline``: empty while it is not known."""
+    """The point from which a stream resumes. ``last_id`` and ``timeline`` are empty while they are unknown."""
 
     def __init__(self, index: int, timeline: str) -> None:
         self.last_id = str(index) if index else ""
@@ -119,14 +122,15 @@ class _Position:
 
     @property
     def has_state(self) -> bool:
-        """False before and within a snapshot."""
+        """Whether the consumer has a complete snapshot, so that the stream can resume with changes."""
         return self.last_id not in ("", "0")
 
     def accepts(self, first: Message) -> bool:
-        """Checks the first message of a response. If it is False, the next request asks for a reset.
+        """Returns whether a response may continue this stream, judging by its first message.
 
-        A server that knows timelines begins a resumed stream with its own. An older one accepts any index, although
-        it cannot belong to a cluster with a timeline.
+        A server that supports timelines begins a resumed stream with its timeline. An older server accepts any index,
+        but cannot belong to a cluster that has a timeline. So its response is rejected if this position has one, and
+        the next request asks for a reset.
         """
         if self.has_state and first.event not in (b"timeline", b"reset"):
             if self.timeline not in ("", NO_TIMELINE):
@@ -136,7 +140,10 @@ class _Position:
         return True
 
     def advance(self, message: Message, decode: Decode[T]) -> T | None:
-        """The message's event, if it is one for the caller. Raises StatusError for ``end``, and AnswerError."""
+        """Moves the position past a message, and returns its event, or None if it has none for the consumer.
+
+        Raises StatusError for the server's ``end`` event, and AnswerError for a malformed message.
+        """
         event = decoded(message, partial(self._decode, decode))
         if message.id is not None:
             self.last_id = message.id.decode()
@@ -154,10 +161,10 @@ class _Position:
 
 
 class _Freshness:
-    """Up to which time one response has delivered all changes.
+    """A tracker of the time up to which one streaming response has certainly delivered all changes.
 
-    The arrival of a heartbeat proves nothing: it may have lain in a buffer, or this process was paused. But the n-th
-    was sent no earlier than n intervals after the request.
+    A heartbeat's arrival time proves nothing: it may have waited in a buffer, or this process may have been paused. But
+    the n-th heartbeat was sent no earlier than n intervals after the request.
     """
 
     def __init__(self, now: Callable[[], float], on_current: Callable[[float], None]) -> None:
@@ -170,7 +177,10 @@ class _Freshness:
         self._on_current(self._requested_at - SERVER_LAG_S)
 
     def keeps_up(self, heartbeats: int) -> bool:
-        """Takes their number so far. False: it has fallen behind the clock, and a new request would prove more."""
+        """Reports to ``on_current`` how fresh the stream is, given the number of heartbeats so far.
+
+        Returns False if that estimate lags so far behind the clock that the caller should reconnect for a better one.
+        """
         if heartbeats == self._heartbeats:
             return True
         self._heartbeats = heartbeats
@@ -180,11 +190,12 @@ class _Freshness:
 
 
 class Streams:
-    """The streams of one client.
+    """The event streams of one client, which reconnect by themselves and can be closed together.
 
-    ``on_current``: gets each time up to which all changes are known to have been yielded. ``has_fallback``: status 404
-    is raised at once, without a search or a wait for an agent that has streams. ``on_outage``: is called when all
-    agents have failed in a row. ``on_resumed``: is called when a server continues without a reset.
+    - ``on_current`` is called with each time up to which all changes are known to have been yielded.
+    - With ``has_fallback``, status 404 is raised at once, instead of looking or waiting for an agent that has streams.
+    - ``on_outage`` is called when all agents have failed in a row.
+    - ``on_resumed`` is called when a server continues a stream without a reset.
     """
 
     def __init__(
@@ -199,7 +210,7 @@ class Streams:
         self._closings = 0
 
     def close(self) -> None:
-        """Ends the iterators that exist now. Also for another thread or a signal handler."""
+        """Ends all existing iterators. It may be called from another thread or a signal handler."""
         self._closings += 1
         for stream in list(self._open):
             stream.abort()
@@ -209,7 +220,8 @@ class Streams:
     ) -> AsyncGenerator[T, None]:
         """Returns an iterator over the events after ``index``, for the prefixes and services that ``query`` names.
 
-        ``addresses``: of further agents, beside the client's. ``timeline``: that of ``index``, if known.
+        ``addresses`` are agents to fail over to, besides the client's. ``timeline`` is the timeline to which ``index``
+        belongs, if that is known.
         """
         self._requests.warn(
             f"The prefix {prefix!r} begins with a slash, but keys do not, so it probably matches none. "
@@ -223,6 +235,7 @@ class Streams:
     async def _events(
         self, query: Query, position: _Position, decode: Decode[T], addresses: Sequence[str], closed: Callable[[], bool]
     ) -> AsyncGenerator[T, None]:
+        """Yields the events after ``position``, and reconnects after errors, until ``closed`` returns True."""
         addresses = [*self._requests.failover.in_order(), *addresses]
         retry = _Retry(self._requests, addresses, self._has_fallback, self._on_outage)
         while not closed():
@@ -240,7 +253,8 @@ class Streams:
                         for message in parser.feed(chunk):
                             if closed():
                                 return
-                            if is_first and message.event != b"end":  # which stands for the status of a refusal
+                            # A stream that begins with ``end`` was refused, and does not count as connected.
+                            if is_first and message.event != b"end":
                                 retry.connected(stream.url)
                                 if not position.accepts(message):
                                     raise RequestError(f'Get "{stream.url}": this is another cluster', sent=True)
@@ -271,7 +285,7 @@ def _require_events(head: Answer) -> None:
 
 
 class _Retry:
-    """Where and when to connect again: to each address in turn, at once in the first round, then with backoff."""
+    """A stream's reconnect policy. It tries each address in turn: at once in the first round, then with backoff."""
 
     def __init__(
         self, requests: Requests, addresses: Sequence[str], has_fallback: bool, on_outage: Callable[[], None]
@@ -282,13 +296,13 @@ class _Retry:
         self._addresses = list(dict.fromkeys(addresses))
         self._now = requests.transport.now
         self._deadline = self._now() + requests.retry_s
-        """For the first connection. After that, there is none."""
+        """When to give up on the first connection. Once a stream has connected, it retries forever."""
         self._connected_at = math.inf
         self._failures = 0
         self._was_connected = False
         self._without_stream: set[str] = set()
         self._logged: set[tuple[str, int]] = set()
-        """The failures of this outage, by address and kind."""
+        """The failures that were already logged during this outage, by address and kind."""
 
     @property
     def address(self) -> str:
@@ -302,14 +316,15 @@ class _Retry:
         self._connected_at, self._deadline = self._now(), math.inf
 
     async def failed(self, error: RequestError | StatusError) -> None:
-        """Returns when it is time for the next attempt. Raises the error if there is to be none."""
+        """Records a failure, moves on to the next address, and waits for the backoff. Raises ``error`` to give up."""
         if self._now() - self._connected_at >= RETRY.max_seconds:  # streams that end at once do not reset the backoff
             self._failures = 0
         self._connected_at = math.inf
         self._failures += 1
         address, count = self.address, len(self._addresses)
         kind = error.code if isinstance(error, StatusError) else error.refused
-        if kind == MISSING:  # during an upgrade, another agent may have the endpoint, or the newer server comes back
+        # A 404 may be temporary during an upgrade: another agent may have streams, or the newer server may come back.
+        if kind == MISSING:
             self._without_stream.add(address)
             mendable = self._was_connected or len(self._without_stream) < count
             mendable = mendable and not self._has_fallback

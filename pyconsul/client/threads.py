@@ -25,11 +25,11 @@ HELPER_END_S = 5.0
 
 
 class Stopped(BaseException):
-    """Stops a background thread, as a cancellation stops a task."""
+    """The exception that stops a background thread, as CancelledError stops a task."""
 
 
 def run(operation: Awaitable[T]) -> T:
-    """The result of an operation that never waits for an event loop."""
+    """Runs a coroutine in the calling thread, and returns its result. Raises RuntimeError if it suspends."""
     steps = operation.__await__()
     try:
         next(steps)
@@ -40,14 +40,14 @@ def run(operation: Awaitable[T]) -> T:
 
 
 class Latch:
-    """An event that is set once, for threads or for tasks, as the transport needs it."""
+    """An event that is set once: a threading event for the blocking transport, and otherwise an asyncio event."""
 
     def __init__(self, transport: Transport) -> None:
         self._event: ForkSafeEvent | asyncio.Event
         if isinstance(transport, ThreadTransport):
             self._event = ForkSafeEvent()
         else:
-            from asyncio import Event  # takes long to import, and blocking programs never get here
+            from asyncio import Event  # asyncio is slow to import, and blocking programs never need it.
 
             self._event = Event()
         self.set = self._event.set
@@ -65,22 +65,23 @@ class Latch:
 
 
 class _IdleClients:
-    """The pools that a transport shares with its helpers and siblings, and the thread that closes their surplus."""
+    """The connection pools that all transports of a client share, and the thread that closes surplus connections."""
 
     def __init__(self) -> None:
         self._pools: dict[str, Pool[Client]] = {}
-        """By the address of the agent."""
+        """One connection pool for each agent address."""
         self._trimming = PerProcess(lambda: threading.Lock())
-        """Held while the thread runs. Nobody waits for it."""
+        """A lock that is held while the trimming thread runs, so that only one is started. Nobody blocks on it."""
         self._trimmer: tuple[Owner, threading.Thread, threading.Event] | None = None
-        """The latest such thread, and the event that ends it early."""
-        weakref.finalize(self, _close_all, self._pools)  # for callers that never close the client
+        """The latest trimming thread, with the process that started it and the event that ends it early."""
+        # This closes the connections of a program that never closes its client.
+        weakref.finalize(self, _close_all, self._pools)
 
     def at(self, address: str) -> Pool[Client]:
         return self._pools.get(address) or self._pools.setdefault(address, Pool())
 
     def close(self) -> None:
-        """Closes all idle connections, and ends the thread."""
+        """Closes all idle connections, and stops the trimming thread."""
         _close_all(self._pools)
         if self._trimmer is not None:
             owner, thread, closed = self._trimmer
@@ -89,8 +90,9 @@ class _IdleClients:
                 thread.join(HELPER_END_S)
 
     def trim_later(self, pool: Pool[Client]) -> None:
-        """Starts the thread that closes surplus connections, if ``pool`` has any: an idle program sends no request
-        that could do it.
+        """Starts the thread that closes surplus idle connections, if ``pool`` has any.
+
+        Closing them at the next request would not do, because an idle program sends none.
         """
         if pool.has_surplus and (trimming := self._trimming.get()).acquire(blocking=False):
             closed = threading.Event()
@@ -106,7 +108,8 @@ class _IdleClients:
         while any(pool.has_surplus for pool in list(self._pools.values())) and not closed.wait(TRIM_INTERVAL_SECONDS):
             self._close_expired(now())
         trimming.release()
-        for pool in list(self._pools.values()):  # a request may have ended just before the release
+        # A request that ended just before the lock was released could not start a new thread, so this checks again.
+        for pool in list(self._pools.values()):
             self.trim_later(pool)
 
     def _close_expired(self, at: float) -> None:
@@ -142,7 +145,7 @@ class ThreadTransport:
         self._idle: _IdleClients = _IdleClients() if parent is None else parent._idle
         self._owns_idle = parent is None
         self._busy: set[Client] = set()
-        """Whoever removes a client from this set decides its fate: ``stop`` aborts it, ``request`` reuses it."""
+        """The HTTP clients in use. Whoever removes one owns it: ``stop`` aborts it, ``request`` reuses it."""
         self._awaited: set[Latch] = set()
         self._stopped = ForkSafeEvent()
 
@@ -161,7 +164,8 @@ class ThreadTransport:
         client = client or (self._client_at(call.address) if call.address else self._connect())
         client.timeout_s = call.timeout_s
         answer = None
-        self._busy.add(client)  # before checking ``_stopped``, which ``stop`` sets before it reads this
+        # The client is registered before ``_stopped`` is checked. ``stop`` uses the opposite order, so it misses none.
+        self._busy.add(client)
         try:
             self._raise_if_stopped()
             answer = client.request(call.method, call.path, call.query, call.body)
@@ -171,11 +175,12 @@ class ThreadTransport:
             with_remedy(error, client.settings)
             raise
         finally:
-            if answer is None:  # also after Ctrl-C, in the middle of a response
+            if answer is None:  # After an error or Ctrl-C, the connection may be in the middle of a response.
                 client.close()
             try:
                 self._busy.remove(client)
-            except KeyError:  # ``stop`` aborts it, which must not hit the request of another transport
+            # ``stop`` is aborting this client. In the pool, the abort could hit another transport's request.
+            except KeyError:
                 client.close()
             else:
                 pool.put(client, call, answer, now())
@@ -210,7 +215,7 @@ class ThreadTransport:
 
     async def wait(self, latch: Latch, timeout_s: float | None) -> None:
         """Waits for a latch that nobody else waits for. Like a pause, the wait raises ``Stopped`` after ``stop``."""
-        self._awaited.add(latch)  # before checking ``_stopped``, as for a request
+        self._awaited.add(latch)  # The latch is registered first, so that a concurrent ``stop`` cannot miss it.
         try:
             self._raise_if_stopped()
             await latch.wait(timeout_s)
@@ -219,11 +224,14 @@ class ThreadTransport:
         self._raise_if_stopped()
 
     def beside(self, work: Callable[[Transport], Awaitable[None]]) -> ThreadHelper:
-        """Starts the work in a thread. It stops in a forked child, where it would go on as a greenlet of gevent."""
+        """Starts the work in a background thread.
+
+        The work is stopped in a forked child, where it would otherwise keep running as a greenlet under gevent.
+        """
         return ThreadHelper(ThreadTransport(self._connect, self.agent_address, Owner(), parent=self), work)
 
     def sibling(self) -> ThreadTransport:
-        """A transport with the same agents and idle connections, which is stopped separately."""
+        """Returns a transport with the same agents and idle connections, which is stopped separately."""
         return ThreadTransport(self._connect, self.agent_address, parent=self)
 
     async def close(self) -> None:
@@ -231,7 +239,7 @@ class ThreadTransport:
             self._idle.close()
 
     def stop(self) -> None:
-        """Makes requests, streams, pauses and waits raise ``Stopped``. For another thread."""
+        """Makes current and later requests, streams, pauses and waits raise ``Stopped``. Any thread may call it."""
         self._stopped.set()
         for latch in list(self._awaited):
             latch.set()

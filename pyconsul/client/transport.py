@@ -17,9 +17,9 @@ Query = Sequence[tuple[str, str]]
 
 
 def _clock_with_suspension() -> int | None:
-    """None where ``time.monotonic`` is the best there is."""
+    """Returns the ID of a clock that keeps running while the host is suspended, or None to use ``time.monotonic``."""
     if sys.platform == "linux":
-        return getattr(time, "CLOCK_BOOTTIME", 7)  # a Python that was built for old systems lacks the name
+        return getattr(time, "CLOCK_BOOTTIME", 7)  # A Python that was built for old systems lacks this constant.
     return getattr(time, "CLOCK_MONOTONIC_RAW", None) if sys.platform == "darwin" else None
 
 
@@ -27,15 +27,16 @@ _CLOCK = _clock_with_suspension()
 
 
 def now() -> float:
-    """Seconds since boot, including suspension: a suspended host's locks may have expired."""
+    """Returns the seconds since boot, including any time in suspension, during which the host's locks may expire."""
     return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
 
 class Call(NamedTuple):
-    """A request. ``path`` is not escaped. ``timeout_s``: the timeout for the whole response.
+    """An HTTP request for a transport to send.
 
-    ``address``: of another agent than the transport's own, or empty. ``releases``: the request is a step of giving up
-    a lock, so that it may use the connection that is kept for renewals.
+    ``path`` is not escaped, and ``timeout_s`` covers the whole response. ``address`` names the agent, or is empty for
+    the transport's default one. ``releases`` marks a step of releasing a lock, which may use the connection that is
+    reserved for renewals.
     """
 
     method: str
@@ -54,10 +55,10 @@ class Stream(Protocol):
     head: Answer
 
     async def read(self) -> bytes | None:
-        """The next chunk; None at the end. Raises RequestError."""
+        """Returns the next chunk of the body, or None at its end. Raises RequestError."""
 
     def abort(self) -> None:
-        """Ends a read in progress. For another task or thread."""
+        """Interrupts a read that another task or thread has in progress."""
 
     def close(self) -> None: ...
 
@@ -70,18 +71,23 @@ class Helper(Protocol):
 
 
 class Transport(Protocol):
-    """With an attribute ``agent_address``, its registrations are shared with other processes of this host."""
+    """The IO that the client's operations need, implemented with asyncio or with threads.
+
+    If a transport has the attribute ``agent_address``, its service registrations are shared with the other processes of
+    this host.
+    """
 
     def now(self) -> float:
-        """A monotonic clock, in seconds."""
+        """Returns the time of a monotonic clock, in seconds."""
 
     async def request(self, call: Call) -> Answer:
-        """Raises RequestError when there is no response; any status is returned."""
+        """Sends a request and returns the response, whatever its status. Raises RequestError if there is none."""
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> Stream:
-        """Like ``request``, but the call's timeout is for the head, and ``silence_s`` for each read after it.
+        """Sends a request, and returns the response as a stream once its headers have arrived.
 
-        ``address``: of another agent, or empty.
+        The call's timeout applies to the headers, and ``silence_s`` to each later read. ``address`` names the agent, or
+        is empty for the default one.
         """
 
     async def pause(self, seconds: float) -> None: ...

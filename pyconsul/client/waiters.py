@@ -24,7 +24,7 @@ STUCK_SECONDS = QUERY_SECONDS + 1.5
 
 
 class Line:
-    """The waiters for one lock, in the order of their turns. It exists only while it has any."""
+    """The queue of a client's tasks or threads that wait for one lock. It exists only while it has waiters."""
 
     def __init__(self, changing: threading.RLock, now: float) -> None:
         self.changing = changing
@@ -33,7 +33,7 @@ class Line:
         self.attempted_at = now
         """When the first waiter began its latest attempt, or got the turn from one that was stuck."""
         self.answered_at = -math.inf
-        """When an attempt of any waiter last got its responses. It is reset when one fails or is stuck."""
+        """When the servers last answered an attempt of any waiter. It is reset when an attempt fails or is stuck."""
 
     def wake_front(self) -> None:
         """Tells the first two waiters that they have moved up."""
@@ -43,12 +43,12 @@ class Line:
 
 
 class Waiter:
-    """One contender's place in a line."""
+    """One task's or thread's place in the queue for a lock."""
 
     def __init__(self, line: Line, transport: Transport) -> None:
         self.line = line
         self.moved: Latch | None = None
-        """What the waiter sleeps on. Each sleep has a new one."""
+        """The event that wakes this waiter when it has moved up. Each wait uses a new one."""
         self._transport = transport
         self._arrived_at = transport.now()
 
@@ -58,7 +58,7 @@ class Waiter:
         return self.line.answered_at > self._arrived_at
 
     async def wait_for_place(self, place: int, deadline: float) -> bool:
-        """Waits until this waiter is at ``place``, 1 or 2, or further ahead. Returns False at the deadline."""
+        """Waits until this waiter is among the first ``place`` (1 or 2) in the queue. Returns False at the deadline."""
         line, transport = self.line, self._transport
         while True:
             with line.changing:
@@ -79,11 +79,11 @@ class Waiter:
 
 
 class Lines:
-    """The lines of one client. A forked child begins with none, because it has not inherited their waiters' threads."""
+    """A client's queues of waiters, one per lock. A forked child starts with none, since it inherits no threads."""
 
     def __init__(self) -> None:
         self._lines: PerProcess[dict[Hashable, Line]] = PerProcess(dict)
-        # Reentrant, because a signal handler or the garbage collector may come here while its thread holds the mutex.
+        # The mutex is reentrant: a signal handler or the garbage collector may need it in the thread that holds it.
         self._changing = PerProcess(lambda: threading.RLock())
 
     @contextmanager

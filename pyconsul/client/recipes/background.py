@@ -17,7 +17,7 @@ from pyconsul.system.forks import Owner
 
 @contextmanager
 def best_effort(requests: Requests, subject: str) -> Iterator[None]:
-    """For a cleanup that a TTL makes up for: its error is a warning."""
+    """Turns a ClientError during a cleanup into a warning, because ``subject`` expires by its TTL anyway."""
     try:
         yield
     except ClientError as error:
@@ -25,8 +25,9 @@ def best_effort(requests: Requests, subject: str) -> Iterator[None]:
 
 
 class AsyncRecipe(ABC):
-    """Runs ``_maintain`` during a ``with`` block. An error that ends it is logged at once, and raised by ``wait`` and
-    at the end of the block.
+    """The base class of the objects that a background task or thread maintains during a ``with`` block.
+
+    An error that ends the background work is logged at once, and raised by ``wait`` and at the end of the block.
     """
 
     def __init__(self, requests: Requests, subject: str) -> None:
@@ -40,15 +41,15 @@ class AsyncRecipe(ABC):
 
     @abstractmethod
     async def _maintain(self, transport: Transport) -> None:
-        """Sets ``_ready`` when the block may begin, and goes on until it is stopped."""
+        """Does the background work until it is stopped. It must set ``_ready`` once the ``with`` block may begin."""
 
     @abstractmethod
     async def _clean_up(self) -> None:
-        """Shields its requests from cancellation."""
+        """Removes what the recipe has created at the agent. It must shield its requests from cancellation."""
 
     @abstractmethod
     async def _leave_inherited(self) -> None:
-        """In a forked child: cleans up only if the owner has ended, and no other process is in the block."""
+        """Leaves the block in a forked child, and cleans up only if no other process, including the owner, is in it."""
 
     async def __aenter__(self) -> Self:
         if self._helper is not None:

@@ -1,7 +1,8 @@
-"""Leader election: a lock that is contended for again and again, with a fencing token for each term.
+"""Leader election: a lock that is acquired again and again, with a fencing token for each term.
 
-A leader stops less than one TTL after it sent its last successful renewal. Its session cannot expire before that. It
-can be invalidated, as when its agent leaves, but only after that renewal, and then the lock-delay of one TTL follows.
+Terms do not overlap, because a leader stops less than one TTL after it sent its last successful renewal. Its session
+cannot expire earlier. The session can be invalidated earlier, as when its agent leaves, but only after that renewal,
+and then a lock-delay of one TTL keeps other candidates out.
 """
 
 from __future__ import annotations
@@ -36,11 +37,11 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 MARGIN = 0.2
-"""The share of the TTL that is left when a term ends: for the work to stop, and for clock drift."""
+"""The fraction of the TTL by which a term ends early without renewals, to allow for stopping and for clock drift."""
 LOCK_DELAY_MAX_S = 60.0
-"""Servers cut a longer one."""
+"""The longest lock-delay that servers apply. It limits an election's TTL, which is also its lock-delay."""
 CLOCK_CHECK_S = 1.0
-"""Timers stand still while the host is suspended, so a sleeper reads the clock this often."""
+"""How often ``leadership.sleep`` reads the clock, because timers stand still while the host is suspended."""
 BETWEEN_TERMS = RetryPolicy(1.0)
 CONSISTENT = (("consistent", ""),)
 
@@ -53,7 +54,7 @@ class Leader(NamedTuple):
 
 
 class _Candidacy(RecipeLock):
-    """The lock of one term."""
+    """The lock with which a candidate wins and holds one term as leader."""
 
     KIND = "election"
 
@@ -63,9 +64,9 @@ class _Candidacy(RecipeLock):
         self.ended = Latch(requests.transport)
         self._on_lost = self.ended.set
         self.threads: dict[asyncio.Future[Any], Future[None]] = {}
-        """The blocking work that has not stopped yet, each with a future that can be cancelled until it begins."""
+        """The unfinished ``to_thread`` calls, each with a future whose cancellation keeps the call from starting."""
         self.work: asyncio.Future[None] | None = None
-        """The task of the work, until the campaign has cancelled it."""
+        """The task that runs the leader's work; None once the campaign has cancelled it."""
         self._has_warned = False
 
     @property
@@ -73,7 +74,10 @@ class _Candidacy(RecipeLock):
         return self._session.remaining_s - MARGIN * self._ttl_s
 
     async def _try_acquire(self, response: Answer) -> bool:
-        """The token is the key's modify index. Its lock index would begin again after a deletion."""
+        """Tries to acquire the key, and stores its modify index as the fencing token.
+
+        The key's lock index would not do, because it restarts when the key is deleted.
+        """
         if not self._is_holder(response):
             if not await super()._try_acquire(response):
                 return False
@@ -82,17 +86,17 @@ class _Candidacy(RecipeLock):
         return self._is_holder(response)
 
     async def is_current(self) -> bool:
-        """Whether the key still passes a check of the fencing token."""
+        """Returns whether the key's modify index still equals this term's fencing token."""
         return self._holders(await self._requests.for_release().read(*self._watched))[0] == self.token
 
     async def hand_over(self) -> None:
-        """Releases the key if the servers still have the session, which spares the next leader TTL and lock-delay."""
+        """Releases the key if the session still holds it, which saves the next leader the TTL and lock-delay."""
         requests = self._requests.for_release()
         if self._is_holder(await requests.read(*self._watched)):
             await self._release_key(requests)
 
     def protect(self, thread: asyncio.Future[Any], start: Future[None]) -> None:
-        """Keeps the session until this blocking work has stopped."""
+        """Registers a ``to_thread`` call, so that the session is renewed until that call has finished."""
         self._session.protected_threads = self.threads
         self.threads[thread] = start
         thread.add_done_callback(self.threads.pop)
@@ -106,7 +110,7 @@ class _Candidacy(RecipeLock):
             self._requests.warn([f"{late}. For cleanup, use asyncio.to_thread"])
 
     def warn_if_failed(self, work: asyncio.Future[Any]) -> None:
-        """For work whose result nobody awaits."""
+        """Logs the exception, if any, of a finished task or thread whose result nobody awaits."""
         if not work.cancelled() and (error := work.exception()):
             self._requests.warn([f"The work of the leader of {self.key} failed while it stopped: {error!r}"])
 
@@ -130,7 +134,8 @@ class AsyncLeadership:
         It reads the clock, so it is correct even right after the process was paused.
         """
         if self._candidacy.remaining_s <= 0:
-            self._has_expired = True  # other threads may read this property, but must not set an event of asyncio
+            # A plain flag records the expiry: other threads may read ``held``, and must not set an asyncio event.
+            self._has_expired = True
         return not (self._has_expired or self._candidacy.ended.is_set())
 
     def end(self) -> None:
@@ -156,7 +161,8 @@ class AsyncLeadership:
         from concurrent.futures import Future
 
         if not self.held and (self._candidacy.work in (None, asyncio.current_task()) or sys.exception()):
-            self._candidacy.warn_of_late_call(function)  # other callers are subtasks that race with the end
+            # A subtask of the work that merely races with the end of the term gets no warning.
+            self._candidacy.warn_of_late_call(function)
         context, start = copy_context(), Future[None]()
 
         def call() -> Any:
@@ -174,7 +180,8 @@ class AsyncLeadership:
             thread.add_done_callback(self._candidacy.warn_if_failed)
             raise
         if not (start.running() or self.held):
-            self.end()  # so that the work is cancelled before a ``TaskGroup`` takes this call for done
+            # Ending the term first cancels the work before a ``TaskGroup`` can take this call for completed.
+            self.end()
             raise asyncio.CancelledError
         return thread.result()
 
@@ -221,7 +228,8 @@ class AsyncElection:
         await self.run_terms(partial(self._lead_in_task, work), self._requests.transport)
 
     async def _lead_in_task(self, work: Work, leadership: AsyncLeadership) -> None:
-        import asyncio  # takes long to import, and blocking programs never get here
+        """Runs the work in a task until the term ends, then cancels it and waits for it and its threads."""
+        import asyncio  # asyncio is slow to import, and blocking programs never need it.
 
         task = leadership._candidacy.work = asyncio.ensure_future(work(leadership))
         task.add_done_callback(lambda _: leadership.end())
@@ -233,7 +241,7 @@ class AsyncElection:
                 task.cancel()
                 leadership._candidacy.work = None
                 try:
-                    with anyio_shield():  # ``gather`` also waits if it is cancelled itself
+                    with anyio_shield():  # ``gather`` waits for the task even if it is cancelled itself.
                         await asyncio.gather(task, return_exceptions=True)
                 finally:
                     await outlast(leadership._candidacy.threads)
@@ -254,7 +262,7 @@ class AsyncElection:
         campaigner = self._campaigner = Owner()
         self._requests.warn(uwsgi_warnings(f"The campaign for {self._key}", os.getpid()))
         try:
-            while not campaigner.is_inherited:  # a child that returns from the work does not campaign
+            while not campaigner.is_inherited:  # A child that was forked during the work does not campaign.
                 candidacy = self._new_candidacy()
                 await candidacy.contend(waits)
                 try:
@@ -274,7 +282,11 @@ class AsyncElection:
             self._campaigner = None
 
     async def _run_term(self, lead: Work, candidacy: _Candidacy, waits: Requests, campaigner: Owner) -> None:
-        """An outage and a transaction that the fence has refused end only the term. Other errors are raised."""
+        """Runs the work for one term as leader, and then releases the key.
+
+        An outage, or a failed transaction after the fencing token became stale, ends only the term. Other errors are
+        raised.
+        """
         leadership = AsyncLeadership(candidacy, waits.transport.now)
         try:
             if leadership.held:
@@ -293,7 +305,7 @@ class AsyncElection:
 
 
 def _members(error: BaseException) -> Iterator[BaseException]:
-    """The exceptions in a group and its subgroups, or the exception itself."""
+    """Yields the exceptions in an exception group and its subgroups, or the exception itself if it is no group."""
     if isinstance(error, BaseExceptionGroup):
         for each in error.exceptions:
             yield from _members(each)

@@ -13,16 +13,22 @@ from pyconsul.client.requests import Requests, objects
 from pyconsul.client.transport import Transport
 
 CHECK_INTERVAL_S = 0.5
-"""How often ``held`` is looked at, which also limits the rate at which a key is created again."""
+"""How often the background work checks whether the key was lost. This also limits how fast it is recreated."""
 
 
 class _BoundKey(RecipeLock):
+    """The lock behind an ephemeral key. It remembers the key's latest value, to restore it after a loss."""
+
     KIND = "ephemeral key"
     DELETES = ENDS_WITH_SESSION = True
     _was_held = False
 
     def _holders(self, response: Answer) -> tuple[int, set[str]]:
-        """A plain write resets the flags. Only a free key that this object has never held is somebody else's."""
+        """Returns the key's modify index and the session that holds it, if any.
+
+        A plain write resets the key's flags. So they are checked only for a free key that this object has never held,
+        which may belong to somebody else.
+        """
         for entry in map(entry_of, objects(response)):
             if entry.session or self._was_held:
                 return entry.modify_index, {entry.session} - {""}
@@ -41,7 +47,7 @@ class _BoundKey(RecipeLock):
         return is_acquired
 
     async def _release_key(self, requests: Requests) -> None:
-        """The key stays bound, so that the end of the session deletes it."""
+        """Does nothing: the key must stay locked, so that destroying the session deletes it."""
 
 
 class AsyncEphemeralKey(AsyncRecipe):

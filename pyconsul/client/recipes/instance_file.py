@@ -28,11 +28,11 @@ from pyconsul.client.requests import LOGGER
 from pyconsul.system.forks import PerProcess
 
 VACANT = b"-" * 16
-"""As long as a mark, which it overwrites."""
+"""The file's content when some process has to register again. It has the length of a mark, which it overwrites."""
 PREFIX, OFFSET, DEFINITION = b"lock", slice(4, 10), slice(10, 16)
-"""The parts of a mark."""
+"""The parts of the file's content: a constant, the offset of the writer's byte lock, and a hash of its definition."""
 HEIRS_OFFSET = 0
-"""Forked children share a lock on this byte until they leave the block."""
+"""The byte on which forked children hold a shared lock until they leave the ``with`` block."""
 
 _offset = PerProcess(lambda: os.urandom(OFFSET.stop - OFFSET.start))
 _instances: weakref.WeakValueDictionary[int, InstanceFile] = weakref.WeakValueDictionary()
@@ -44,12 +44,15 @@ def _after_fork() -> None:
             instance.become_heir()
 
 
-if hasattr(os, "register_at_fork"):  # not on Windows
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(after_in_child=_after_fork)
 
 
 class InstanceFile:
-    """Without an ``agent``, or where the file cannot be locked, a process acts as the instance's only one."""
+    """One process's handle on the lock file of a service instance that several processes may share.
+
+    If the address ``agent`` is empty, or the file cannot be locked, the process acts as the instance's only user.
+    """
 
     def __init__(self, agent: str, definition: dict[str, Any]) -> None:
         self._digest = sha256(repr((socket.gethostname(), agent, definition["ID"])).encode()).hexdigest()[:32]
@@ -69,7 +72,10 @@ class InstanceFile:
         return PREFIX + _offset.get() + self._definition
 
     def join(self) -> bool:
-        """Holds a shared lock on the file at the path, creating it if need be. False while the last one deregisters."""
+        """Takes a shared lock on the instance file, and creates the file if necessary.
+
+        Returns False while another process holds the exclusive lock to deregister the instance.
+        """
         try:
             while self.is_usable and not is_at(self._file, self._path):
                 self._lock_anew()
@@ -93,13 +99,17 @@ class InstanceFile:
         self._byte_locks.path = self._path.with_name(f"pyconsul-locks-{os.geteuid()}")
         self._file = open_own_file(self._path)
         fcntl.flock(self._file.number, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        if was_removed and not self._read():  # by a cleaner, and the mark with it
+        # If a cleaner of temporary files has deleted the file, nobody knows which process has registered last.
+        if was_removed and not self._read():
             self._write(VACANT)
 
     @contextmanager
     def registering(self) -> Iterator[None]:
-        """Marks the file before the request, during which this process may die. If it is open afterwards whose
-        definition the agent has, the instance is vacant.
+        """Wraps a registration request, and records in the file that this process has registered last.
+
+        The file is written first, because the process may die during the request. If the request fails, or races with
+        one for another definition, it is unknown which definition the agent has. The file is then marked as vacant,
+        which causes another registration.
         """
         self._byte_locks.share(int.from_bytes(_offset.get()))
         self._write(self._mark)
@@ -115,11 +125,11 @@ class InstanceFile:
         if self._file is not None:
             try:
                 os.pwrite(self._file.number, content, 0)
-            except OSError as error:  # the lock works on a full disk, too
+            except OSError as error:  # A failed write is tolerable: the lock needs no disk space.
                 LOGGER.info("%s cannot be written: %s", self._path, error)
 
     def is_vacant(self) -> bool:
-        """Whether the process whose definition the agent has is gone."""
+        """Returns whether the instance must be registered again, as when the last process to do so is gone."""
         mark = self._read()
         if mark.startswith(PREFIX) and mark[OFFSET] != _offset.get():
             return self._byte_locks.is_free(int.from_bytes(mark[OFFSET]))
@@ -129,15 +139,21 @@ class InstanceFile:
         return b"" if self._file is None else os.pread(self._file.number, len(VACANT), 0)
 
     def become_heir(self) -> None:
-        """In a forked child, which would keep the lock of a parent that was killed."""
+        """Replaces the inherited file lock of a newly forked child by the byte lock that all such children share.
+
+        With the inherited descriptor, the child would keep its parent's lock even after the parent was killed.
+        """
         self._close_file()
         self._byte_locks.share(HEIRS_OFFSET)
 
     def adopt(self) -> bool:
-        """Joins in place of an owner that has ended. False if the heirs of another one remain, or that is unknown."""
+        """Locks the instance file in a daemon whose original process has exited. Returns whether it may clean up.
+
+        The result is False if forked children of another process still use the instance, or if that is unknown.
+        """
         path = self._path
         is_joined = self.join()
-        if self._path != path:  # as after it has changed its user
+        if self._path != path:  # The path differs if, for example, the daemon has switched to another user.
             self.leave(vacates=False)
             self.close()
             self.is_usable = False
@@ -147,9 +163,10 @@ class InstanceFile:
         return False
 
     def leave(self, vacates: bool) -> bool:
-        """Returns whether this process is the last. Then none can join until ``close``.
+        """Gives up the shared lock, and returns whether this process was the last to use the instance.
 
-        ``vacates``: the others are to register anew, even if the agent has the definition of one of them.
+        The last process keeps an exclusive lock, so that none can join until ``close``. With ``vacates``, the remaining
+        processes register again, even if the agent already has the definition of one of them.
         """
         if self._file is None:
             return True
@@ -165,8 +182,8 @@ class InstanceFile:
         return self._file is not None
 
     def close(self) -> None:
-        """After ``leave``. The last process removes the instance's file."""
-        with suppress(OSError):  # as after it has changed its user
+        """Releases all locks after ``leave``, and deletes the instance file if this process was the last."""
+        with suppress(OSError):  # Deleting fails if, for example, the process has switched to another user.
             if is_at(self._file, self._path):
                 self._path.unlink()
         self.drop()

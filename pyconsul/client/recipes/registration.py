@@ -20,7 +20,7 @@ from pyconsul.client.transport import Transport
 Status = Literal["passing", "warning", "critical"]
 
 CHECK_INTERVAL_S = 0.5
-"""How often a process looks whether another one has left the instance to it."""
+"""How often a process checks whether it must register a shared instance again, because another process has ended."""
 JOIN_PAUSE_S = 0.02
 
 
@@ -76,24 +76,27 @@ class AsyncRegistration(AsyncRecipe):
         try:
             await self._sync(agent)
         except PermissionDenied:
-            # An agent also denies a token that it cannot resolve, as after a restart. Then this raises the outage.
+            # An agent also denies a token that it cannot resolve, as after a restart. In that case this request fails
+            # with an outage error, so that the heartbeat is retried.
             await agent.send("GET", "/v1/acl/token/self", refused=403)
             await self._sync(agent)
 
     async def _sync(self, agent: Requests) -> None:
+        """Updates the TTL check, and registers the service if the agent lacks it or may have an outdated definition."""
         if self._file.is_vacant() or not (self._is_registered and await self._update_check(agent)):
             check = {**self._definition["Check"], "Status": self._health["Status"]}
-            was_registered, self._is_registered = self._is_registered, True  # an interrupted request may be executed
+            # The flag is set first, because the agent may execute the request even if it is interrupted.
+            was_registered, self._is_registered = self._is_registered, True
             try:
                 with self._file.registering():
                     await agent.put_json("/v1/agent/service/register", {**self._definition, "Check": check})
             except ClientError:
                 self._is_registered = was_registered
                 raise
-            await self._update_check(agent)  # a check that was there before has kept its status
+            await self._update_check(agent)  # Registering does not change the status of an existing check.
 
     async def _update_check(self, agent: Requests) -> bool:
-        """Returns False if the agent has lost it."""
+        """Sends the current status to the TTL check. Returns False if the agent does not know the check."""
         try:
             await agent.put_json(f"/v1/agent/check/update/{self._definition['Check']['CheckID']}", self._health)
         except StatusError as error:

@@ -25,26 +25,28 @@ from pyconsul.system.forks import ForkSafeEvent, Owner, PerProcess
 T_co = TypeVar("T_co", covariant=True)
 Rows = dict[Any, Any]
 Changes = Iterable[tuple[Any, Any]]
-"""Rows by their keys; None for one that is gone."""
+"""Changes to a view, as pairs of a key and its new row. None as the row means that it was deleted."""
 
 WAIT_S = 9.0
-"""Of a blocking query. A healthy view that uses them is at most two queries stale."""
+"""The wait time of a view's blocking queries. A healthy view that uses them lags by at most two queries."""
 QUERY_PAUSE_S = 0.05
-"""Limits the rate of blocking queries, each of which transfers everything."""
+"""The pause between blocking queries. It limits their rate, because each one transfers all of the view's data."""
 RESUMABLE_S = 60.0
-"""A forked child reloads an older copy in any case, since the index of a prefix forgets deletions after a while."""
+"""The age above which a forked child reloads an inherited view, even if its index is unchanged. After a while, the
+index of a prefix no longer reflects deletions."""
 RELOAD_S = 2.0
 """How long the first read in a forked child waits for the current state, unless the attempt to load it fails."""
 RELOAD_IN_OUTAGE_S = 0.2
-"""How long it waits for a first response, if the parent had lost its agent."""
+"""How long the first read in a forked child waits for any response, if the parent could not reach its agent."""
 WITHOUT_STREAM = (MISSING, 400)
-"""The status of Consul or an older pyconsul, and that for another datacenter."""
+"""The HTTP statuses at which a view falls back to blocking queries: 404 from Consul or an older pyconsul, and 400 for a
+stream from another datacenter."""
 
 
 class Source(Protocol[T_co]):
-    """What a view copies: by the stream of ``topic``, or by reads of ``path`` with ``query``.
+    """The data that a view caches, and how to fetch it: by streaming ``topic``, or by reading ``path`` with ``query``.
 
-    With ``index_query``, a read has the same index and a small body.
+    Reading ``path`` with ``index_query`` returns the same index with a small body, as a cheap check for changes.
     """
 
     topic: tuple[str, str]
@@ -112,12 +114,12 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._source = source
         self._rows: Rows = {}
         self._frozen: T_co | None = None
-        """Made by the first read after a change, so that a change costs no copy."""
+        """The immutable copy that ``value`` returns. The first read after a change makes it, so changes stay cheap."""
         self._changing = PerProcess(lambda: threading.Lock())
         self._applying: Changes = ()
-        """Those of the current transaction, for a child that is forked in its middle."""
+        """The changes that are being applied, so that a child that is forked midway can complete the transaction."""
         self._reloaded = ForkSafeEvent()
-        """Reads wait for it. It is unset only while a forked child loads the current state."""
+        """An event that reads of the view wait for. It is unset only while a forked child loads the current state."""
         self._reloaded.set()
         self._position = (0, "")
         """The index and timeline of the rows. Blocking queries have no timeline."""
@@ -148,7 +150,10 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         return self._requests.transport.now() - self._current_at
 
     def _follow_after_fork(self) -> None:
-        """On first use, so that children that never read the view do not connect."""
+        """Restarts the background thread in a forked child, and waits briefly for the current state.
+
+        This happens at the first use of the view, so that children that never read it do not connect.
+        """
         if self._owner.is_inherited and self._helper is not None and not self._ended.is_set():
             if not isinstance(self._requests.transport, ThreadTransport):
                 raise RuntimeError(f"{self._subject} belongs to the parent process: enter a view after the fork")
@@ -181,7 +186,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
 
     async def _maintain(self, transport: Transport) -> None:
         requests = self._requests.on(transport)
-        if self._ready.is_set():  # in a forked child, no outage is one at the start
+        if self._ready.is_set():  # A forked child continues a loaded view, so it retries without a limit.
             requests.retry_s = math.inf
         known_at, checked_at = self._current_at, transport.now()
         position = self._position if await self._is_unchanged(requests) else (0, "")
@@ -197,7 +202,10 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         await self._poll(requests, 0 if position[1] else position[0])
 
     async def _is_unchanged(self, requests: Requests) -> bool:
-        """Whether a forked child has inherited the latest change. A resumed stream does not tell when it has all."""
+        """Asks the servers whether the rows that a forked child has inherited are still current.
+
+        Resuming the stream is not enough, because a resumed stream does not signal when it has caught up.
+        """
         index, timeline = self._position
         if not index:
             return False
@@ -212,7 +220,10 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         return 0 < latest <= index if timeline else latest == index
 
     async def _follow(self, requests: Requests, index: int, timeline: str, checked_at: float) -> None:
-        """``checked_at``: when the rows were known to be current, provided that the stream resumes from ``index``."""
+        """Keeps the rows current from the event stream, resuming after ``index`` unless that is 0.
+
+        If the server does resume from there, the rows count as current as of the time ``checked_at``.
+        """
         on_resumed = partial(self._confirm, checked_at if index else -math.inf)
         streams = Streams(requests, self._confirm, True, self._note_outage, on_resumed)
         snapshot: Rows = {}  # readers keep the former state until this is complete
@@ -222,7 +233,8 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                     snapshot = {}
                 elif event.kind == "snapshot":
                     _apply(self._source.of_event(event), snapshot)
-                    await requests.transport.pause(0)  # reads from a full buffer would let no other task run
+                    # This lets other tasks run, since reads from a full buffer never suspend.
+                    await requests.transport.pause(0)
                 elif event.kind == "end-of-snapshot":
                     self._replace(snapshot, event.index < index or timeline not in ("", NO_TIMELINE, event.timeline))
                     snapshot = {}
@@ -236,13 +248,16 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                     index, timeline = self._position = event.index, event.timeline
 
     async def _poll(self, requests: Requests, index: int) -> None:
-        """Reads are consistent: Consul's client agents serve others from a cache, whatever its age."""
+        """Keeps the rows current with blocking queries.
+
+        The reads are consistent, because Consul's client agents serve other reads from a cache of any age.
+        """
         read = partial(requests.changed, self._source.path, [*self._source.query, ("consistent", "")], retry_s=0)
         waits_for = index
 
         async def refresh() -> None:
             nonlocal index, waits_for
-            known, waits_for = waits_for, 0  # after an error, a read does not wait
+            known, waits_for = waits_for, 0  # If this read fails, index 0 makes the next one return at once.
             sent_at = requests.transport.now()
             try:
                 response = await read(known, WAIT_S)
@@ -292,13 +307,13 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._reloaded.set()
 
     async def _clean_up(self) -> None:
-        """A view leaves nothing at the agent."""
+        """Does nothing, because a view creates nothing at the agent."""
 
     _leave_inherited = _clean_up
 
 
 def _apply(changes: Changes, rows: Rows) -> bool:
-    """Returns whether a row has changed."""
+    """Applies the changes to ``rows``, and returns whether any row has changed."""
     changed = False
     for key, row in changes:
         changed = changed or rows.get(key) != row
