@@ -90,7 +90,7 @@ def _keyrings(client: Client, self_info: Mapping[str, Any]) -> list[dict[str, An
 
 
 def _datacenters(client: Client, own: str) -> Datacenters:
-    """Each datacenter's ACL replication status, or the error. It is empty where ACLs are disabled."""
+    """Returns each datacenter's ACL replication status or error text. The status is empty where ACLs are disabled."""
     found: dict[str, Mapping[str, Any] | str] = {}
     try:
         names = client.get("/v1/catalog/datacenters").json_strings()
@@ -109,7 +109,7 @@ def _datacenters(client: Client, own: str) -> Datacenters:
 
 
 def _anonymous(client: Client) -> list[str]:
-    """The names of the anonymous token's policies, roles and identities."""
+    """Returns the names of the anonymous token's policies, roles and identities."""
     from pyconsul.acl.resolver import ANONYMOUS_ID
 
     token = client.get(f"/v1/acl/token/{ANONYMOUS_ID}").json_object()

@@ -20,7 +20,7 @@ from pyconsul_cli.dns_access import wider_access
 from pyconsul_cli.output import to_json
 
 TIMEOUT_SECONDS = 3.0
-"""Per request to an agent."""
+"""The timeout of each request to a probed agent."""
 HTTP_PORT, HTTPS_PORT = 8500, 8501
 SERVER_PORT, TLS_FOLLOWS = 8300, b"\x03"
 PERMISSIONS = (
@@ -30,12 +30,16 @@ PERMISSIONS += "query:write keyring:write operator:write acl:write"
 
 
 def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[str, Any]) -> AgentProbe:
-    """Probes one member. ``local_info``: ``/v1/agent/self`` of the agent that the command talks to."""
+    """Reads a member's settings, tries its HTTP ports without a token, and finds out when its certificates expire.
+
+    ``local_info`` is the ``/v1/agent/self`` response of the agent that the command talks to.
+    """
     settings = client.settings
     name, address, tags = member["Name"], member["Addr"], member.get("Tags") or {}
     is_own = name == local_info["Member"]["Name"]
     told = dict(local_info) if is_own else _self_info_of(settings, address)
-    is_hidden = told is not None and told.get("Member", {}).get("Name") != name  # by another agent on its host
+    # Another agent on the member's host may have answered at that port.
+    is_hidden = told is not None and told.get("Member", {}).get("Name") != name
     told = None if is_hidden else told
     ports = (told or local_info).get("DebugConfig", {})
     http, https = _port(ports.get("HTTPPort"), HTTP_PORT), _port(ports.get("HTTPSPort"), HTTPS_PORT)
@@ -50,7 +54,8 @@ def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[s
         results = (_allowed(client, scheme, host if each.is_wildcard else each.host, each.port) for each in found)
         anonymous_access[scheme] = next((result for result in results if result is not None), None)
     expiries = {https: _certificate_expiry(address, https, RELEASE_TAG in tags)}
-    # Without TLS settings, our servers warn of the handshake, and Consul's show a certificate that they renew.
+    # The RPC port is probed only if TLS is configured. Otherwise pyconsul's servers would warn of the handshake, and
+    # Consul's would show a certificate that they renew by themselves.
     tls = ports.get("TLS", {}).get("InternalRPC", {})
     has_tls = "use_tls" in tags or (RELEASE_TAG in tags and any(map(tls.get, ("CertFile", "CAFile", "CAPath"))))
     if tags.get("role") == "consul" and has_tls:
@@ -67,7 +72,7 @@ def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[s
 
 
 def settings_of(settings: Settings, agent: AgentProbe, local_info: Mapping[str, Any]) -> Settings:
-    """How an agent that has told its settings is reached. As in ``_self_info_of``, only TLS carries the token."""
+    """Returns the client settings for reaching a probed agent. Other agents get the ACL token only over TLS."""
     if agent.name == local_info["Member"]["Name"]:
         return settings
     other = settings.at(join_host_port(agent.member["Addr"], settings.connect_port))
@@ -76,7 +81,7 @@ def settings_of(settings: Settings, agent: AgentProbe, local_info: Mapping[str, 
 
 
 def _port(configured: object, default: int) -> int:
-    """If it is disabled, the default port is probed: another agent may have it open."""
+    """Returns the configured port, or if that is disabled the default one, which another agent may have open."""
     return configured if isinstance(configured, int) and configured > 0 else default
 
 
@@ -88,7 +93,10 @@ def _client(address: str, scheme: str, port: int, token: str = "") -> Client:
 
 
 def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
-    """Another agent's ``/v1/agent/self``, at the same port. The token is sent only over verified TLS."""
+    """Fetches another agent's ``/v1/agent/self`` from the port that the command uses. Returns None if that fails.
+
+    The ACL token is sent only over verified TLS.
+    """
     encrypted = settings.scheme == "https"
     with _client(address, settings.scheme, settings.connect_port, settings.token if encrypted else "") as client:
         client.settings.tls_context = settings.tls_context
@@ -100,7 +108,10 @@ def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
 
 
 def _allowed(own: Client, scheme: str, address: str, port: int) -> Sequence[str] | None:
-    """What this port allows without a token; None if it cannot be reached. ``own``: the command's client."""
+    """Returns the permissions that a request without a token has at this port, or None if the port is unreachable.
+
+    ``own`` is the command's client, which has the operator's token.
+    """
     checks = [
         dict(zip(("Resource", "Access"), permission.split(":"), strict=True)) for permission in PERMISSIONS.split()
     ]
@@ -124,9 +135,10 @@ def _allowed(own: Client, scheme: str, address: str, port: int) -> Sequence[str]
 
 
 def _certificate_expiry(address: str, port: int, is_ours: bool, first: bytes = b"") -> datetime.datetime | None:
-    """``first``: the protocol byte to send before the handshake. None if there is no TLS.
+    """Returns when the TLS certificate at this port expires, or None if no TLS handshake succeeds.
 
-    Our agents do not get the handshake's last message: they would warn that it has no certificate.
+    ``first`` is the protocol byte to send before the handshake. An agent of pyconsul (``is_ours``) does not get the
+    handshake's last message, because it would warn of the missing client certificate.
     """
     from cryptography import x509
 

@@ -121,7 +121,10 @@ def _summary(count: int, *, has_leader: bool, is_complete: bool) -> str:
 
 
 def _is_out_of_service(client: Client) -> bool:
-    """Whether the agent serves nothing because its state differs. Its other responses say that there is no leader."""
+    """Returns whether the agent is a server that refuses requests because its state has diverged from the others'.
+
+    Only its readiness endpoint says so. Its other responses claim that there is no leader.
+    """
     from pyconsul_cli.hint_tools import lookup_client
 
     try:
@@ -133,7 +136,10 @@ def _is_out_of_service(client: Client) -> bool:
 
 
 def _explain_out_of_service(context: Context, client: Client) -> int:
-    """With ACLs, such a server resolves no token, so the tables stay unknown."""
+    """Prints the report for a server whose state has diverged, and returns the exit code.
+
+    With ACLs, such a server cannot resolve any token, so the report cannot name the tables that differ.
+    """
     from pyconsul_cli.terminal import one_line
     from pyconsul_cli.verification import ASK_ANOTHER, REMEDY
 
@@ -144,7 +150,7 @@ def _explain_out_of_service(context: Context, client: Client) -> int:
 
 
 def _last_verification(client: Client, *, has_leader: bool = True) -> tuple[list[Finding], list[str]]:
-    """Findings and notes from the servers' last comparison of their state. It starts no new one."""
+    """Returns findings and notes from the servers' last comparison of their state, without starting a new one."""
     from pyconsul_cli import verification
     from pyconsul_cli.diagnostics import Finding
     from pyconsul_cli.hint_tools import lookup_client
