@@ -30,7 +30,7 @@ def test_an_exact_rule_takes_precedence_over_the_longest_prefix() -> None:
     assert not may(rules, "key:read", "b")
 
 
-def test_the_strictest_of_equal_rules_counts() -> None:
+def test_rules_for_the_same_key_merge_to_deny_or_else_the_highest_level() -> None:
     twice = 'key "a" {{ policy = "{}" }} key "a" {{ policy = "{}" }}'
     assert not may(twice.format("deny", "write"), "key:read", "a")
     assert not may(twice.format("write", "deny"), "key:read", "a")
@@ -38,14 +38,14 @@ def test_the_strictest_of_equal_rules_counts() -> None:
     assert may(twice.format("list", "read"), "key:list", "a")
 
 
-def test_levels_in_capital_letters_give_way() -> None:
+def test_a_capitalized_level_loses_to_a_lowercase_or_earlier_rule_for_the_same_key() -> None:
     twice = 'key "a" {{ policy = "{}" }} key "a" {{ policy = "{}" }}'
     assert not may(twice.format("Write", "read"), "key:write", "a")
     assert may(twice.format("Deny", "write"), "key:write", "a")
     assert may(twice.format("Write", "Deny"), "key:write", "a")
 
 
-def test_intentions_follow_from_all_rules_for_the_service() -> None:
+def test_intention_permissions_derive_from_the_merged_rules_of_the_service() -> None:
     """Each policy may speak of another part of it."""
     read, deny = 'service "a" { policy = "read" }', 'service "a" { policy = "deny" }'
     written = 'service "a" { policy = "write" intentions = "write" }'
@@ -84,11 +84,11 @@ def test_a_token_with_an_unreadable_policy_may_do_nothing(default: bool) -> None
         assert not judge.allows(right, "a")
 
 
-def test_keys_that_differ_in_their_case_are_apart() -> None:
+def test_key_rules_are_case_sensitive() -> None:
     assert may('key "a" { policy = "deny" } key "A" { policy = "write" }', "key:write", "A")
 
 
-def test_levels_include_the_lower_ones() -> None:
+def test_write_permission_implies_list_and_list_implies_read() -> None:
     allowed = {
         level: [
             right
@@ -100,7 +100,7 @@ def test_levels_include_the_lower_ones() -> None:
     assert allowed == {"deny": [], "read": ["read"], "list": ["read", "list"], "write": ["read", "list", "write"]}
 
 
-def test_a_tree_needs_write_on_all_of_it() -> None:
+def test_writing_a_key_prefix_needs_write_permission_on_every_key_under_it() -> None:
     rules = 'key_prefix "a/" { policy = "write" }'
     assert may(rules, "key_prefix:write", "a/")
     assert may(rules, "key_prefix:write", "a/b")
@@ -112,13 +112,13 @@ def test_a_tree_needs_write_on_all_of_it() -> None:
     assert not may('key "ab" { policy = "read" }', "key_prefix:write", "a", default=True)
 
 
-def test_mesh_follows_operator() -> None:
+def test_mesh_permission_falls_back_to_the_operator_rule() -> None:
     assert may('operator = "write"', "mesh:write")
     assert not may('operator = "write"\nmesh = "read"', "mesh:write")
     assert may("", "peering:read", default=True)
 
 
-def test_the_mesh_has_one_rule_whatever_its_entries_are_called() -> None:
+def test_the_mesh_rule_applies_regardless_of_the_config_entry_name() -> None:
     assert may('mesh = "write"', "mesh:write", "global")
     assert not may('mesh = "deny"\noperator = "write"', "mesh:write", "mesh", default=True)
 
@@ -141,20 +141,20 @@ def test_the_mesh_has_one_rule_whatever_its_entries_are_called() -> None:
         ('service_prefix "" { policy = "deny" }', True, False, False),
     ],
 )
-def test_an_intention_for_all_services_concerns_each_of_them(
+def test_wildcard_intentions_are_readable_if_any_is_and_writable_only_if_all_are(
     rules: str, default: bool, reads: bool, writes: bool
 ) -> None:
     judged = [may(rules, f"intention:{access}", "*", default=default) for access in ("read", "write")]
     assert judged == [reads, writes]
 
 
-def test_keys_that_are_not_utf_8_stay_apart() -> None:
+def test_an_invalid_utf_8_key_does_not_match_a_rule_with_the_replacement_character() -> None:
     authorizer = Authorizer([Rule("key", "a\ufffd", False, "write")], default=False)
     assert authorizer.allows("key:write", "a\ufffd".encode())
     assert not authorizer.allows("key:write", b"a\xff")
 
 
-def test_questions_about_long_names_take_no_memory() -> None:
+def test_permission_checks_do_not_keep_long_names_in_memory() -> None:
     rules = Authorizer(parse_rules('key_prefix "" { policy = "read" }'), default=False)
     tracemalloc.start()
     try:
@@ -165,7 +165,7 @@ def test_questions_about_long_names_take_no_memory() -> None:
         tracemalloc.stop()
 
 
-def test_access_control_itself_is_never_open_by_default() -> None:
+def test_default_allow_does_not_grant_acl_permissions() -> None:
     assert ALLOW_ALL.allows("key:write", "a")
     assert not ALLOW_ALL.allows("acl:read")
     assert MANAGE_ALL.allows("acl:write")
@@ -177,7 +177,9 @@ key_rules = st.lists(st.builds(Rule, st.just("key"), names, st.booleans(), st.sa
 
 
 @given(key_rules, names, st.booleans())
-def test_agrees_with_a_search_through_all_rules(rules: list[Rule], name: str, default: bool) -> None:
+def test_key_decisions_agree_with_a_linear_search_through_all_rules(
+    rules: list[Rule], name: str, default: bool
+) -> None:
     def strictest(found: list[Rule]) -> int:
         levels = [ORDER.index(rule.level) for rule in found]
         return 0 if 0 in levels else max(levels)
@@ -211,7 +213,7 @@ def test_agrees_with_a_search_through_all_rules(rules: list[Rule], name: str, de
         ),
     ],
 )
-def test_a_refusal_names_token_and_right(accessor: str, right: str, text: str) -> None:
+def test_permission_denied_names_the_token_and_the_missing_permission(accessor: str, right: str, text: str) -> None:
     with pytest.raises(CallerError) as refused:
         ResolvedToken(accessor, DENY_ALL).require(right, "a")
     assert str(refused.value) == text
@@ -237,7 +239,9 @@ def seen(authorizer: Authorizer, prefix: bytes, keys: list[bytes]) -> list[bytes
 
 
 @given(rules=RULES, keys=st.sets(NAMES, max_size=20), prefix=st.sampled_from([b"", b"a", b"\xff", b"\xc3"]))
-def test_many_keys_are_judged_like_each_of_them(rules: list[Rule], keys: set[bytes], prefix: bytes) -> None:
+def test_readable_key_ranges_agree_with_per_key_permission_checks(
+    rules: list[Rule], keys: set[bytes], prefix: bytes
+) -> None:
     authorizer = Authorizer(rules, default=False)
     listed = [key for key in sorted(keys) if key.startswith(prefix)]
     expected = [key for key in listed if authorizer.allows("key:read", key)]
@@ -246,7 +250,7 @@ def test_many_keys_are_judged_like_each_of_them(rules: list[Rule], keys: set[byt
         assert expected == listed
 
 
-def test_a_prefix_that_ends_within_a_letter_opens_nothing() -> None:
+def test_a_prefix_ending_inside_a_utf_8_character_does_not_bypass_a_deny_rule() -> None:
     authorizer = Authorizer(
         parse_rules('key_prefix "" { policy = "write" } key_prefix "é" { policy = "deny" }'), default=False
     )

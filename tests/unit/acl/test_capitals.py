@@ -53,7 +53,7 @@ def test_servers_and_client_agents_agree_on_levels_with_capital_letters(texts, d
         assert [each.allows(*question.split()) for each in (server, client)] == [allowed, allowed]
 
 
-def test_a_stored_denial_stays_although_the_text_is_read_again():
+def test_a_stored_deny_rule_survives_reparsing_of_the_policy_text():
     stored = Policy("p", "p", "", 'Operator = "deny"\noperator = "write"', [Rule("operator", "", False, "deny")])
     assert not Authorizer(rules_of(stored), default=True).allows("operator:read")
 

@@ -42,7 +42,7 @@ def doubts(text: str) -> list[str]:
         ),
     ],
 )
-def test_a_doubtful_rule_gets_a_warning(text: str, doubt: str) -> None:
+def test_a_misspelled_or_ineffective_rule_gets_a_warning(text: str, doubt: str) -> None:
     [found] = doubts(text)
     assert found.startswith(doubt)
 
@@ -59,7 +59,7 @@ def test_an_unambiguous_rule_gets_no_warning(text: str) -> None:
     assert doubts(text) == []
 
 
-def test_many_mistakes_take_no_longer_than_a_few() -> None:
+def test_warnings_are_limited_in_number_and_length() -> None:
     text = "\n".join(f"{'x' * 100}{number} = 1" for number in range(2000))
     document, mistake = parse_document(text)
     found = lint_policy(document, mistake)

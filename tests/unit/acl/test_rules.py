@@ -99,13 +99,13 @@ def test_a_stored_policy_does_not_keep_rights_that_earlier_versions_gave_by_mist
     assert Authorizer(rules_of(stored), default=False).rules == []
 
 
-def test_a_stored_policy_keeps_its_meaning() -> None:
+def test_a_stored_policy_keeps_its_parsed_rules_even_if_its_text_disagrees() -> None:
     rules = [key("a", "write")]
     for text in ("", 'key "a" { politics = ', '# For Acme\nkey "A" { policy = "read" }'):
         assert rules_of(Policy("p", "p", text=text, rules=rules)) is rules
 
 
-def test_a_text_that_another_version_could_not_read_is_read() -> None:
+def test_a_policy_stored_as_unparsable_by_another_version_is_parsed_again() -> None:
     assert rules_of(Policy("p", "p", text='key "a" { policy = "read" }', rules=DENY_ALL_RULES)) == [key("a", "read")]
     assert rules_of(Policy("p", "p", text="{", rules=DENY_ALL_RULES)) == []
     assert rules_of(Policy("p", "p", text="key a", rules=DENY_ALL_RULES)) == DENY_ALL_RULES

@@ -54,7 +54,7 @@ def test_rules_that_hide_no_node_or_service_do_not_change_the_catalog_scope(open
 
 
 @pytest.mark.parametrize("default", [False, True])
-def test_questions_about_any_or_all_intentions_agree_with_those_about_each_service(default: bool) -> None:
+def test_wildcard_intention_permissions_agree_with_per_service_permissions(default: bool) -> None:
     for rules in rule_sets("intention"):
         authorizer = Authorizer(rules, default=default)
         reads, writes = ([authorizer.allows(f"intention:{to}", name) for name in NAMES] for to in ("read", "write"))
@@ -66,7 +66,7 @@ def test_questions_about_any_or_all_intentions_agree_with_those_about_each_servi
 
 @pytest.mark.parametrize("right", ["key:read", "key:list"])
 @pytest.mark.parametrize("default", [False, True])
-def test_readable_ranges_hold_exactly_the_allowed_keys_and_never_touch(right: str, default: bool) -> None:
+def test_readable_key_ranges_are_maximal_and_hold_exactly_the_allowed_keys(right: str, default: bool) -> None:
     keys = [b"", b"\0", b"a", b"a\0", b"aX", b"aX\0", b"aY", b"ab", b"a\xff", b"b", b"b\0", b"c", b"\xff\xff"]
     for rules in [*rule_sets("key"), (Rule("key", "aX", True, "list"),), (Rule("key", "aX", True, "deny"),)]:
         authorizer = Authorizer(rules, default=default)
@@ -77,7 +77,7 @@ def test_readable_ranges_hold_exactly_the_allowed_keys_and_never_touch(right: st
         assert bounds == sorted(set(bounds)), rules
 
 
-def test_a_question_without_a_name_is_about_the_empty_name() -> None:
+def test_a_permission_check_without_a_name_uses_the_empty_name() -> None:
     authorizer = Authorizer([Rule("key", "", False, "read")], default=False)
     assert authorizer.allows("key:read") and authorizer.as_written("key:read")
 
@@ -110,7 +110,7 @@ def test_the_management_authorizer_reads_everything_and_allows_by_default() -> N
     assert MANAGE_ALL.readable(b"a") == [(b"a", None)]
 
 
-def test_questions_about_ever_new_names_take_bounded_memory() -> None:
+def test_permission_checks_on_many_distinct_names_take_bounded_memory() -> None:
     authorizer = Authorizer((), default=True)
     tracemalloc.start()
     try:

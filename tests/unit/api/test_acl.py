@@ -73,7 +73,7 @@ async def test_a_policy_that_cannot_be_read_does_not_stop_a_restore(caplog: pyte
     await new.ask("GET", "/v1/kv/a", status=403, token=token["SecretID"])
 
 
-async def test_a_link_survives_the_new_name_of_its_policy() -> None:
+async def test_a_role_keeps_its_policy_when_the_policy_is_renamed() -> None:
     agent = await guarded()
     policy = await agent.ask("PUT", "/v1/acl/policy", {"Name": "old", "Rules": 'operator = "read"'}, token=MANAGEMENT)
     await agent.ask("PUT", "/v1/acl/role", {"Name": "r", "Policies": [{"Name": "old"}]}, token=MANAGEMENT)
@@ -90,7 +90,7 @@ async def test_an_unknown_secret_gives_acl_not_found(secret: str) -> None:
     assert await agent.ask("GET", "/v1/kv/a", status=403, token=secret) == "ACL not found"
 
 
-async def test_a_long_list_comes_in_parts() -> None:
+async def test_a_long_token_list_is_streamed_in_sorted_chunks() -> None:
     agent = await guarded()
     for at in range(1200):
         agent.backend.consensus.apply(AclSet(Token(f"a{at:04}", f"s{at:04}", policies=[MANAGEMENT_ID])))
@@ -103,7 +103,7 @@ async def test_a_long_list_comes_in_parts() -> None:
     assert len(found) == 1202
 
 
-async def test_only_what_may_be_changed_shows_its_secret() -> None:
+async def test_acl_read_permission_shows_secret_ids_only_through_token_self() -> None:
     agent = await guarded()
     token = await agent.create_token('acl = "read"')
     listed = await agent.ask("GET", "/v1/acl/tokens", token=token["SecretID"])
@@ -117,7 +117,7 @@ async def test_acl_endpoints_are_closed_while_acls_are_disabled(path: str) -> No
     assert await MemoryAgent().ask("GET", path, status=401) == "ACL support disabled"
 
 
-async def test_bootstrapping_gives_one_token() -> None:
+async def test_bootstrap_returns_a_working_token_and_is_refused_the_second_time() -> None:
     agent = MemoryAgent()
     agent.api.resolver = await tokens_of(agent.backend, "")
     first = await agent.ask("PUT", "/v1/acl/bootstrap")
@@ -137,7 +137,7 @@ async def test_an_empty_field_of_an_update_counts_as_absent() -> None:
     await agent.ask("PUT", f"/v1/acl/policy/{policy['ID']}", {"ID": "", "Name": "b"}, token=MANAGEMENT)
 
 
-async def test_a_name_with_a_slash_is_escaped_twice() -> None:
+async def test_a_policy_name_with_a_slash_is_found_when_url_escaped_once_or_twice() -> None:
     agent = await guarded()
     for path in ("builtin%2Fglobal-read-only", "builtin%252Fglobal-read-only"):
         found = await agent.ask("GET", f"/v1/acl/policy/name/{path}", token=MANAGEMENT)

@@ -90,7 +90,7 @@ async def test_a_refused_write_changes_nothing(
     assert await records(agent) == before
 
 
-async def test_operators_cannot_delete_what_lets_them_in(agent: MemoryAgent) -> None:
+async def test_the_management_policy_anonymous_token_and_own_token_cannot_be_deleted(agent: MemoryAgent) -> None:
     before = await records(agent)
     own = await agent.ask("GET", "/v1/acl/token/self", token=MANAGEMENT)
     for path in (MANAGEMENT_POLICY, f"token/{ANONYMOUS_ID}", f"token/{own['AccessorID']}"):
@@ -106,7 +106,9 @@ async def test_operators_cannot_delete_what_lets_them_in(agent: MemoryAgent) -> 
         ('service_prefix "" { policy = "write" }', False),
     ],
 )
-async def test_whether_any_intention_may_be_written(agent: MemoryAgent, rules: str, allowed: bool) -> None:
+async def test_intention_write_any_needs_intention_write_on_some_service(
+    agent: MemoryAgent, rules: str, allowed: bool
+) -> None:
     await agent.ask("PUT", "/v1/acl/policy", {"Name": "some", "Rules": rules}, token=MANAGEMENT)
     token = await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "some"}]}, token=MANAGEMENT)
     asked = [{"Resource": "intention", "Access": "write-any"}]

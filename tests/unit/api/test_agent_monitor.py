@@ -75,7 +75,7 @@ async def chunk(reader: asyncio.StreamReader) -> bytes:
     return (await asyncio.wait_for(reader.readexactly(size + 2), DEADLINE_S))[:-2]
 
 
-async def test_lines_come_as_they_are_written(site: MonitoredAgent) -> None:
+async def test_monitor_streams_log_lines_as_they_are_written(site: MonitoredAgent) -> None:
     head, reader, writer = await site.ask("/v1/agent/monitor")
     assert head.startswith(b"HTTP/1.1 200 OK\r\n") and b"\r\nTransfer-Encoding: chunked\r\n" in head
     site.logger.debug("not of this level")
@@ -96,7 +96,7 @@ async def test_a_monitor_may_be_more_verbose_than_the_log(site: MonitoredAgent) 
     await until(lambda: not site.logger.isEnabledFor(logging.DEBUG))
 
 
-async def test_the_end_of_the_server_ends_the_stream(site: MonitoredAgent) -> None:
+async def test_server_shutdown_flushes_and_ends_the_monitor_stream(site: MonitoredAgent) -> None:
     _, reader, writer = await site.ask("/v1/agent/monitor")
     site.logger.info("last words")
     await asyncio.gather(site.server.close(5), ended(reader))
@@ -109,7 +109,7 @@ async def ended(reader: asyncio.StreamReader) -> None:
     assert await asyncio.wait_for(reader.read(), DEADLINE_S) == b"0\r\n\r\n"
 
 
-async def test_old_clients_get_plain_lines(site: MonitoredAgent) -> None:
+async def test_http_1_0_clients_get_log_lines_without_chunking(site: MonitoredAgent) -> None:
     head, reader, writer = await site.ask("/v1/agent/monitor", "1.0")
     assert head.startswith(b"HTTP/1.0 200 OK\r\n") and b"chunked" not in head
     site.logger.info("plain")
@@ -156,7 +156,7 @@ async def test_agent_host_reports_facts_of_the_machine(site: MonitoredAgent) -> 
     assert found["CollectionTime"] > 10**18 and found["Errors"] is None
 
 
-async def test_requests_are_measured(site: MonitoredAgent) -> None:
+async def test_http_requests_appear_in_the_metrics_by_path(site: MonitoredAgent) -> None:
     for path in ("kv/?keys", "kv/a?keys", "agent/host", "status/leader"):
         _, _, writer = await site.ask(f"/v1/{path}")
         writer.close()
@@ -168,7 +168,7 @@ async def test_requests_are_measured(site: MonitoredAgent) -> None:
     assert found["Timestamp"].endswith("0 +0000 UTC")
 
 
-async def test_answers_that_come_later_are_measured(site: MonitoredAgent) -> None:
+async def test_requests_with_deferred_responses_appear_in_the_metrics(site: MonitoredAgent) -> None:
     reader, writer = await asyncio.open_connection(site.host, site.port)
     writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx")
     await reader.readuntil(b"true")
@@ -192,7 +192,7 @@ async def test_metrics_are_served_in_prometheus_format(site: MonitoredAgent) -> 
     writer.close()
 
 
-async def test_the_stream_has_each_interval(site: MonitoredAgent) -> None:
+async def test_the_metrics_stream_sends_one_summary_per_interval(site: MonitoredAgent) -> None:
     metrics = site.api.metrics
     _, reader, writer = await site.ask("/v1/agent/metrics/stream")
     await until(lambda: metrics.watchers)
@@ -207,7 +207,7 @@ async def test_the_stream_has_each_interval(site: MonitoredAgent) -> None:
     writer.close()
 
 
-async def test_usage_counts_the_catalog(site: MonitoredAgent) -> None:
+async def test_operator_usage_counts_nodes_services_and_instances(site: MonitoredAgent) -> None:
     found = await site.json("/v1/operator/usage")
     assert found["Usage"]["dc1"] == {
         "Nodes": 1,

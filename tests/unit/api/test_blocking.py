@@ -59,7 +59,7 @@ async def settle() -> None:
         await asyncio.sleep(0)
 
 
-async def test_a_key_wakes_its_reader_only() -> None:
+async def test_a_blocking_query_on_a_key_wakes_only_when_that_key_changes() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a", b"1"))
     pending = Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}")
@@ -73,7 +73,7 @@ async def test_a_key_wakes_its_reader_only() -> None:
     assert len(agent.store.watches) == 0
 
 
-async def test_a_transaction_is_seen_whole() -> None:
+async def test_a_blocking_query_sees_a_transaction_atomically() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a/1", b"1"))
     pending = Pending(agent, f"/v1/kv/a?recurse&index={agent.store.applied_index}")
@@ -83,7 +83,7 @@ async def test_a_transaction_is_seen_whole() -> None:
     assert [entry["Key"] for entry in json.loads(pending.response.body)] == ["a/2"]
 
 
-async def test_a_delete_wakes_the_lists_above_it() -> None:
+async def test_a_tree_delete_wakes_blocking_lists_of_enclosing_prefixes_only() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a/x/1", b"1"))
     index = agent.store.applied_index
@@ -117,7 +117,7 @@ async def test_a_blocking_query_that_times_out_returns_the_unchanged_result() ->
     assert len(agent.store.watches) == 0
 
 
-async def test_a_future_index_waits_and_answers_with_the_lower_one() -> None:
+async def test_a_query_with_a_future_index_blocks_and_times_out_with_the_current_index() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a", b"1"))
     pending = Pending(agent, "/v1/kv/a?index=18446744073709551615&wait=5m")
@@ -129,7 +129,7 @@ async def test_a_future_index_waits_and_answers_with_the_lower_one() -> None:
 
 
 @pytest.mark.storage
-async def test_a_restored_snapshot_wakes_everybody() -> None:
+async def test_a_snapshot_restore_wakes_a_blocking_query_with_the_restored_index() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a", b"1"))
     chunks = list(agent.backend.consensus.machine.snapshot())
@@ -162,7 +162,7 @@ async def test_shutdown_ends_a_blocking_query_at_once() -> None:
     pending.deferred.cancel()
 
 
-async def test_reads_of_sessions_and_of_the_catalog_block() -> None:
+async def test_destroying_a_session_wakes_session_queries_but_not_catalog_queries() -> None:
     agent = MemoryAgent()
     created = await response_of(agent.app.handle(Request(b"PUT", b"/v1/session/create")))
     session_id = json.loads(created.body)["ID"]
@@ -216,7 +216,7 @@ async def test_a_blocking_query_returns_on_every_change_of_its_result(read: str)
         before = after
 
 
-async def test_a_flapping_instance_wakes_only_who_asked_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_check_change_wakes_only_queries_on_its_service_or_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """5,000 reads about 500 services, each on a node of its own."""
     agent, woken = MemoryAgent(), []
     real = BlockedRequest._woken
@@ -252,7 +252,7 @@ async def test_a_flapping_instance_wakes_only_who_asked_for_it(monkeypatch: pyte
     assert len(agent.store.watches) == 5000 - 8
 
 
-async def test_events_wait_while_the_index_is_the_same() -> None:
+async def test_the_event_list_blocks_only_while_its_index_equals_the_requested_index() -> None:
     agent = MemoryAgent()
     agent.backend.agent.deliver = lambda name, payload, time: agent.api.events.receive(name, payload, time, "local", {})
     pending, named = Pending(agent, "/v1/event/list?index=1"), Pending(agent, "/v1/event/list?index=1&name=b")

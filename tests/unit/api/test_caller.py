@@ -71,7 +71,7 @@ async def test_errors_of_the_leader_have_consuls_rpc_prefix_at_a_client_agent(me
     assert forwarded.body == b"rpc error making call: " + local.body
 
 
-async def test_a_blank_server_catches_up_before_it_fetches_a_token(monkeypatch):
+async def test_a_server_without_state_catches_up_before_it_fetches_a_token(monkeypatch):
     """Only its state tells whether the primary datacenter owns the tokens."""
     agent, steps = await MemoryAgent().with_acls(), []
     monkeypatch.setattr(type(agent.api), "is_primary_unknown", True)

@@ -17,7 +17,7 @@ def endpoint(method: str, path: str) -> Endpoint:
     return next(route.endpoints[method.encode()] for route in ROUTES if route.template == path)
 
 
-async def test_typed_values_mean_what_a_query_string_means() -> None:
+async def test_invoking_an_endpoint_directly_gives_the_same_result_as_http() -> None:
     agent = MemoryAgent()
     for number in range(3):
         node: dict[str, Any] = {
@@ -35,7 +35,7 @@ async def test_typed_values_mean_what_a_query_string_means() -> None:
     assert [each["Node"]["Node"] for each in shown] == ["n1"]
 
 
-async def test_a_call_waits_for_a_change() -> None:
+async def test_a_directly_invoked_read_with_an_index_blocks_until_a_change() -> None:
     agent = MemoryAgent()
     index = agent.backend.consensus.machine.applied_index
     waiting = endpoint("GET", "/v1/kv/{key}").invoke(agent.caller, b"a", ReadOptions(index=max(index, 1)))

@@ -48,7 +48,9 @@ async def test_the_most_specific_proxy_setting_wins(agent: MemoryAgent) -> None:
 
 
 @pytest.mark.parametrize("path", ["health/service/px", "catalog/node-services/n1"])
-async def test_a_new_entry_wakes_the_reader(agent: MemoryAgent, path: str) -> None:
+async def test_a_new_config_entry_wakes_blocking_queries_with_merge_central_config(
+    agent: MemoryAgent, path: str
+) -> None:
     target = f"/v1/{path}?{MERGED}"
     index = index_of(await agent.respond("GET", target))
     waiting = asyncio.ensure_future(agent.ask("GET", f"{target}&index={index}"))

@@ -25,7 +25,7 @@ async def agent() -> MemoryAgent:
     return agent
 
 
-async def test_a_protocol_that_routes_need_cannot_be_changed(agent: MemoryAgent) -> None:
+async def test_a_service_with_a_router_cannot_have_its_protocol_changed_to_tcp(agent: MemoryAgent) -> None:
     why = 'discovery chain "web" uses a protocol "tcp" that does not permit advanced routing or splitting behavior'
     assert await write(agent, "service-defaults", "web", 500, Protocol="tcp") == why
     assert await agent.ask("DELETE", "/v1/config/service-defaults/web", status=500) == why
@@ -34,7 +34,7 @@ async def test_a_protocol_that_routes_need_cannot_be_changed(agent: MemoryAgent)
     assert await agent.ask("DELETE", "/v1/config/proxy-defaults/global", status=500) == why
 
 
-async def test_gateways_and_rules_about_requests_fit_the_protocol(agent: MemoryAgent) -> None:
+async def test_http_listeners_and_l7_intentions_are_refused_for_a_tcp_service(agent: MemoryAgent) -> None:
     listener = {"Port": 80, "Protocol": "http", "Services": [{"Name": "db"}]}
     why = 'service "db" has protocol "tcp", which '
     assert why + "does not match" in await write(agent, "ingress-gateway", "edge", 500, Listeners=[listener])

@@ -122,7 +122,7 @@ def test_a_certificate_must_fit_its_key() -> None:
     assert said(cut, one.private_key) == "failed to parse certificate: x509: malformed certificate"
 
 
-async def test_entries_must_agree_with_each_other() -> None:
+async def test_config_writes_and_deletes_that_conflict_with_other_entries_are_refused() -> None:
     agent = MemoryAgent()
 
     async def put(kind: str, name: str, status: int = 200, **fields: Any) -> Any:
@@ -153,7 +153,7 @@ async def test_entries_must_agree_with_each_other() -> None:
     await agent.ask("DELETE", "/v1/config/jwt-provider/okta")
 
 
-async def test_intentions_by_their_own_endpoints_keep_the_same_rules() -> None:
+async def test_the_intention_endpoints_refuse_invalid_permissions() -> None:
     agent = MemoryAgent()
     permissions = [{"Action": "allow", "HTTP": {"PathExact": "a"}}]
     path = "/v1/connect/intentions/exact?source=api&destination=web"
@@ -166,7 +166,7 @@ async def test_intentions_by_their_own_endpoints_keep_the_same_rules() -> None:
     )
 
 
-async def test_what_another_version_stored_against_the_rules_can_be_taken_back() -> None:
+async def test_an_intention_can_be_deleted_from_an_invalid_entry_stored_by_another_version() -> None:
     agent = MemoryAgent()
     sources = [
         {"Name": "a", "Permissions": [{"Action": "allow"}], "Type": "consul", "Precedence": 6},

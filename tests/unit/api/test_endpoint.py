@@ -60,7 +60,9 @@ async def test_an_unknown_datacenter_is_refused_before_any_handler(
 
 
 @pytest.mark.parametrize(("path", "method", "endpoint"), OF_THE_CLUSTER)
-async def test_the_consistency_mode_is_validated_first(path: bytes, method: bytes, endpoint: Endpoint) -> None:
+async def test_conflicting_consistency_modes_are_reported_before_other_parameter_errors(
+    path: bytes, method: bytes, endpoint: Endpoint
+) -> None:
     if not endpoint.consistency:
         return
     target = path + (b"x" if path.endswith(b"/") else b"")

@@ -53,6 +53,6 @@ def test_too_expensive_event_filters_are_refused(asked: UserEvent, services: dic
     assert len(events) == 0
 
 
-def test_an_agent_of_many_services_keeps_events_with_ordinary_filters() -> None:
+def test_ordinary_event_filters_stay_within_budget_on_an_agent_with_2000_services() -> None:
     services = {f"service-with-a-long-name-{number}": ["production", f"v{number}"] for number in range(2000)}
     assert concerns(event(service="^service-.*-1999$", tag="^v[0-9]+$"), "host-1", services)

@@ -61,7 +61,7 @@ def names(instances: Any) -> list[str]:
     return [each["Service"]["Service"] for each in instances]
 
 
-async def test_a_terminating_gateway_is_a_connect_instance_for_every_reader() -> None:
+async def test_connect_queries_list_the_terminating_gateway_over_http_and_rpc() -> None:
     agent = mesh()
     await agent.ask("POST", "/v1/query", {"Name": "q", "Service": {"Service": "web", "Connect": True}})
     expected = ["web-proxy", "egress"]
@@ -72,7 +72,7 @@ async def test_a_terminating_gateway_is_a_connect_instance_for_every_reader() ->
     assert {*names((await agent.ask("GET", "/v1/query/q/execute"))["Nodes"])} == {*expected}
 
 
-async def test_a_terminating_wildcard_stands_for_ordinary_services_and_destinations() -> None:
+async def test_a_terminating_gateway_wildcard_links_only_plain_services_and_destinations() -> None:
     agent = mesh()
     register(agent, "consul")
     register(agent, "native", connect={"Native": True})
@@ -106,7 +106,7 @@ async def test_a_listed_service_replaces_the_wildcard_only_on_its_own_port() -> 
     ]
 
 
-async def test_an_ingress_wildcard_follows_protocols_and_sidecars() -> None:
+async def test_an_ingress_wildcard_links_a_service_once_it_has_the_protocol_and_a_sidecar() -> None:
     agent = mesh()
     write(agent, "service-defaults", "only-a-sidecar", Protocol="http")
     for name, change in (
@@ -152,7 +152,7 @@ async def test_a_token_sees_only_the_gateways_and_services_that_it_may_read() ->
     assert topology.result["ServiceTopology"]["DownstreamDecisions"] == {}
 
 
-async def test_a_service_that_a_wildcard_no_longer_publishes_is_logged_once(
+async def test_a_service_skipped_by_an_ingress_wildcard_for_its_protocol_is_logged_once(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(warnings, "SUBJECTS_MAX", 2)
@@ -195,7 +195,7 @@ async def test_the_cost_of_a_registration_does_not_grow_with_the_services_of_a_w
 
 
 @pytest.mark.parametrize("more", [0, BATCH_ROWS + 1])
-async def test_the_service_dump_for_the_web_ui_of_consuls_agents_has_the_links(more: int) -> None:
+async def test_internal_service_dump_includes_the_gateway_services(more: int) -> None:
     agent = mesh()
     for number in range(more):
         register(agent, f"s{number}")

@@ -59,7 +59,7 @@ async def test_a_key_is_written_read_and_deleted() -> None:
     assert (await agent.fetch("GET", "/v1/kv/a")).status == 404
 
 
-async def test_a_raw_value_cannot_run_as_a_page() -> None:
+async def test_raw_values_are_served_as_sandboxed_plain_text() -> None:
     agent = MemoryAgent()
     await agent.fetch("PUT", "/v1/kv/page", b"<script>alert(1)</script>")
     answer = await agent.fetch("GET", "/v1/kv/page?raw")
@@ -92,7 +92,7 @@ async def test_paths_are_cleaned_by_redirect(target: str, status: int, location:
     assert answer.headers.get("Location", "").encode() == location
 
 
-async def test_a_redirect_shows_no_markup_of_the_path() -> None:
+async def test_a_redirect_body_escapes_html_in_the_url() -> None:
     answer = await MemoryAgent().fetch("GET", '/v1//kv/<script>?"><script>&')
     assert b"<script>" not in answer.body
     assert b"&amp;" in answer.body
@@ -108,12 +108,12 @@ async def test_unprintable_paths_are_refused_unless_the_filter_is_disabled(setti
 
 
 @pytest.mark.parametrize("character", ["\U0001fae8", "\U0001fae9"], ids=["Unicode 15", "Unicode 16"])
-async def test_a_key_may_have_a_character_that_is_newer_than_the_interpreter(character: str) -> None:
+async def test_a_key_may_contain_characters_newer_than_pythons_unicode_database(character: str) -> None:
     path = "/v1/kv/" + "".join(f"%{byte:02X}" for byte in character.encode())
     assert (await MemoryAgent().fetch("PUT", path)).status == 200
 
 
-async def test_path_query_block_method_and_network_are_checked_in_this_order() -> None:
+async def test_error_precedence_is_path_query_blocked_endpoint_method_source_address() -> None:
     agent = MemoryAgent(
         agent_config(http_config={"block_endpoints": ["/v1/event"], "allow_write_http_from": ["10.0.0.0/8"]})
     )
@@ -186,7 +186,7 @@ async def test_a_filter_is_given_up_when_it_takes_too_long(
     assert (b"n007" if status == 200 else b"given up after 5 records") in answer.body
 
 
-async def test_a_session_can_hold_only_so_many_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_acquire_is_refused_above_the_limit_of_keys_per_session(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.locks.SESSION_KEYS_MAX", 1)
     agent = MemoryAgent()
     await agent.fetch("PUT", "/v1/catalog/register", b'{"Node": "n", "Address": "1.1.1.1"}')
@@ -379,7 +379,7 @@ async def test_malformed_user_events_from_gossip_are_dropped() -> None:
 
 
 @pytest.mark.access_control
-def test_tokens_are_taken_from_three_places() -> None:
+def test_token_precedence_is_query_then_x_consul_token_then_bearer() -> None:
     for query, headers, token in (
         (b"token=q", {b"x-consul-token": b"h", b"authorization": b"Bearer b"}, "q"),
         (b"", {b"x-consul-token": b"h", b"authorization": b"Bearer b"}, "h"),
@@ -441,7 +441,7 @@ async def test_a_registration_shows_in_catalog_and_health() -> None:
     assert await get("/v1/health/service/web") == []
 
 
-async def test_many_members_are_listed_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_long_member_list_is_built_in_batches_that_yield_to_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     agent, built = MemoryAgent(), []
     (own,) = agent.backend.agent.members(False)
 
@@ -545,7 +545,7 @@ def test_the_cache_of_query_strings_is_bounded() -> None:
 
 
 @pytest.mark.access_control
-def test_the_newest_blocking_queries_are_kept_unless_they_have_a_token() -> None:
+def test_the_query_string_cache_keeps_the_newest_blocking_queries_but_no_tokens() -> None:
     cache = QueryCache()
     queries = [b"index=%d" % number for number in range(2 * QueryCache.ENTRIES_MAX)]
     for raw in (b"recurse", *queries, b"index=1&%74oken=secret"):

@@ -45,7 +45,7 @@ async def test_the_history_lists_the_changes_of_a_key() -> None:
     assert facts["Changes"][0]["Before"] == {"Value": None, "Size": 3, "Flags": 7}
 
 
-async def test_a_folder_shows_the_newest_change_of_each_key() -> None:
+async def test_latest_lists_only_the_newest_change_of_each_key_in_a_folder() -> None:
     agent = await edited()
     await agent.ask("DELETE", "/v1/kv/app/dsn")
     await agent.ask("PUT", "/v1/kv/app/made", 1)
@@ -56,7 +56,7 @@ async def test_a_folder_shows_the_newest_change_of_each_key() -> None:
     ]
 
 
-async def test_deleted_keys_are_found_behind_newer_changes() -> None:
+async def test_the_deleted_filter_applies_before_the_limit() -> None:
     agent = await edited()
     await agent.ask("DELETE", "/v1/kv/app/?recurse")
     await agent.ask("PUT", "/v1/kv/app/dsn", 1)
@@ -95,7 +95,7 @@ async def test_a_former_value_of_a_key_can_be_read() -> None:
     assert '"soon" is no moment' in await agent.ask("GET", "/v1/history/app/dsn?at=soon", status=400)
 
 
-async def test_a_key_that_changed_too_often_is_left_out_of_a_former_folder() -> None:
+async def test_a_point_in_time_list_omits_a_key_that_changed_too_often_and_warns() -> None:
     agent = await edited()
     for number in range(30):
         await agent.ask("PUT", "/v1/kv/app/heartbeat", number)
@@ -152,7 +152,7 @@ async def test_a_disabled_history_gives_404_and_names_its_setting() -> None:
         assert "key_history.enabled" in await agent.ask("GET", target, status=404)
 
 
-async def test_nothing_is_written_to_forget_what_is_not_kept() -> None:
+async def test_deleting_history_while_it_is_disabled_writes_no_log_entry() -> None:
     """An older version could not read that, and so could not be put back."""
     agent = MemoryAgent()
     store = agent.backend.consensus.store
@@ -163,7 +163,7 @@ async def test_nothing_is_written_to_forget_what_is_not_kept() -> None:
 
 
 @pytest.mark.parametrize("target", ["/v1/history/?recurse", "/v1/history/?recurse&latest", "/v1/undo/?recurse&to=0"])
-async def test_nobody_sees_the_past_of_what_they_may_not_read(target: str) -> None:
+async def test_history_and_undo_omit_keys_that_the_token_may_not_read(target: str) -> None:
     agent, _, _ = await guarded_agent(some='key "docker/b" { policy = "read" }')
     await agent.ask("PUT", "/v1/kv/docker/b", 1, token="managing")
     found = await agent.ask("GET", target, token="some")
@@ -181,7 +181,7 @@ async def test_listing_the_history_needs_the_list_permission() -> None:
     assert (await agent.ask("GET", "/v1/history/docker/a", token="reads"))["Changes"]
 
 
-async def test_deleting_and_forgetting_in_one_request(caplog: pytest.LogCaptureFixture) -> None:
+async def test_erase_deletes_keys_together_with_their_history(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     agent = await edited()
     assert await agent.ask("DELETE", "/v1/erase/app/dsn?cas=1") is False
@@ -197,7 +197,7 @@ async def test_deleting_and_forgetting_in_one_request(caplog: pytest.LogCaptureF
     assert caplog.messages == ["former values of keys are forgotten"] * 2
 
 
-async def test_the_log_says_who_forgot_what(caplog: pytest.LogCaptureFixture) -> None:
+async def test_deleting_history_logs_the_key_and_the_accessor_id(caplog: pytest.LogCaptureFixture) -> None:
     agent, tokens, _ = await guarded_agent()
     caplog.set_level(logging.INFO)
     await agent.ask("DELETE", "/v1/history/docker/?recurse", token="managing")
@@ -207,7 +207,7 @@ async def test_the_log_says_who_forgot_what(caplog: pytest.LogCaptureFixture) ->
     assert said["accessorID"] == tokens.resolve("managing").accessor_id
 
 
-async def test_former_values_can_need_write_permission() -> None:
+async def test_reading_history_needs_key_write_when_require_write_is_set() -> None:
     reads = 'key_prefix "" { policy = "read" }'
     agent, _, _ = await guarded_agent(reads=reads, some=reads + '\nkey "docker/b" { policy = "write" }')
     await agent.ask("PUT", "/v1/kv/docker/b", 1, token="managing")
@@ -221,7 +221,7 @@ async def test_former_values_can_need_write_permission() -> None:
     assert [each["Key"] for each in await agent.ask("GET", "/v1/history/?recurse&at=0s", token="some")] == ["docker/b"]
 
 
-async def test_responses_name_what_is_not_recorded() -> None:
+async def test_history_and_undo_responses_report_excluded_prefixes() -> None:
     agent = await edited()
     index = agent.backend.consensus.store.applied_index
     await agent.backend.consensus.write(HistoryExclude([b"app/sub/"], 0))
@@ -238,7 +238,7 @@ async def test_responses_name_what_is_not_recorded() -> None:
     assert (plan["Changes"], [each["Key"] for each in plan["Left"]]) == ([], ["app/sub/"])
 
 
-async def test_the_header_counts_the_keys_that_it_cannot_name() -> None:
+async def test_the_warnings_header_lists_19_omitted_keys_and_counts_the_rest() -> None:
     agent = MemoryAgent()
     for body in (b"x" * 70_000, b""):
         index = agent.backend.consensus.store.applied_index

@@ -43,7 +43,7 @@ def test_every_endpoint_has_an_example_on_its_page() -> None:
             assert any(each == method and target.startswith(beginning) for each, target in shown), f"{method} {path}"
 
 
-def test_the_longest_prefix_in_the_index_leads_to_the_page_of_each_endpoint() -> None:
+def test_the_index_page_links_each_endpoint_prefix_to_the_right_page() -> None:
     rows = re.findall(r"^\| (`.+`) \| .+\(http/(.+)\.md\)", (REFERENCE / "http-api.md").read_text(), re.M)
     page_of = {prefix.strip("`"): page for prefixes, page in rows for prefix in prefixes.split(", ")}
     for page, text in PAGES.items():

@@ -43,7 +43,7 @@ async def test_the_only_intention_of_a_service_can_be_replaced(agent: MemoryAgen
     assert [each["Action"] for each in await agent.ask("GET", INTENTIONS)] == ["deny"]
 
 
-async def test_sources_of_older_versions_can_be_changed(agent: MemoryAgent) -> None:
+async def test_intentions_stored_by_older_versions_can_be_updated(agent: MemoryAgent) -> None:
     sources = [{"Name": name, "Action": "allow", "Namespace": "default"} for name in ("web", "evil")]
     await agent.backend.consensus.write(ConfigEntrySet(ConfigEntry("service-intentions", "db", {"Sources": sources})))
     await agent.ask("PUT", f"{INTENTIONS}/exact?source=evil&destination=db", {"Action": "deny"})
@@ -51,7 +51,7 @@ async def test_sources_of_older_versions_can_be_changed(agent: MemoryAgent) -> N
     assert {each["SourceName"]: each["Action"] for each in found} == {"web": "allow", "evil": "deny"}
 
 
-async def test_a_source_of_a_peer_is_not_the_local_service_of_that_name(agent: MemoryAgent) -> None:
+async def test_an_intention_with_a_peer_source_does_not_apply_to_the_local_service(agent: MemoryAgent) -> None:
     """Such sources come from Consul, by a snapshot or by replication."""
     peered = {"Name": "web", "Action": "allow", "Precedence": 9, "Type": "consul", "Peer": "east"}
     others = {"Name": "*", "Action": "deny", "Precedence": 8, "Type": "consul"}
@@ -91,7 +91,7 @@ async def test_writing_back_an_intention_leaves_its_config_entry_as_it_was(agent
     assert "Meta" not in await agent.ask("GET", f"{INTENTIONS}/{made['ID']}")
 
 
-async def test_intentions_are_filtered(agent: MemoryAgent) -> None:
+async def test_the_intention_list_applies_filter_expressions(agent: MemoryAgent) -> None:
     for source, action in (("web", "allow"), ("*", "deny")):
         await agent.ask("PUT", f"{INTENTIONS}/exact?source={source}&destination=db", {"Action": action})
     for expression, found in (("Action+==+deny", ["*"]), ("Precedence+==+9", ["web"]), ("Meta.a+==+b", [])):
@@ -157,12 +157,14 @@ async def test_missing_fields_of_a_source_get_defaults(agent: MemoryAgent) -> No
         ({"Kind": "proxy-defaults", "Config": "abc"}, "'Config' expected a map"),
     ],
 )
-async def test_wrong_entries_are_refused(agent: MemoryAgent, entry: dict[str, Any], text: str) -> None:
+async def test_invalid_config_entries_are_refused_with_a_reason(
+    agent: MemoryAgent, entry: dict[str, Any], text: str
+) -> None:
     response = await agent.respond("PUT", "/v1/config", json.encode(entry))
     assert response.status in (400, 500) and text in response.body.decode()
 
 
-async def test_proxies_and_gateways_are_found_by_their_service(agent: MemoryAgent) -> None:
+async def test_connect_and_ingress_queries_return_the_proxies_and_gateways_of_a_service(agent: MemoryAgent) -> None:
     proxy = {"ID": "p", "Service": "web-proxy", "Kind": "connect-proxy", "Port": 1}
     proxy["Proxy"] = {"DestinationServiceName": "web"}
     gateway = {"ID": "g", "Service": "edge", "Kind": "ingress-gateway", "Port": 2}

@@ -70,7 +70,7 @@ def cut(whole: Reply, size: int) -> list[list[Any]]:
 
 
 @pytest.mark.parametrize("query", LISTS)
-async def test_the_pages_are_the_whole_list(agent: MemoryAgent, query: str) -> None:
+async def test_concatenated_pages_equal_the_unpaged_list(agent: MemoryAgent, query: str) -> None:
     whole = await get(agent, f"p/?{query}")
     for size in (1, 3, 9, 2**64 - 1):
         assert await pages(partial(get, agent), f"p/?{query}", size) == cut(whole, size)
@@ -119,7 +119,7 @@ def _ignoring_pages(query: kv_pages.PageQuery, call: Any) -> None:
         ("none?recurse&page-size=1", None, ""),
     ],
 )
-async def test_where_a_page_begins_and_ends(
+async def test_a_page_starts_after_the_cursor_and_sets_next_after_only_if_more_follow(
     agent: MemoryAgent, target: str, names: list[str] | None, following: str
 ) -> None:
     response = await get(agent, target)
@@ -137,7 +137,9 @@ async def test_an_invalid_size_is_refused(agent: MemoryAgent, size: str) -> None
 @pytest.mark.parametrize(
     ("target", "more"), [("p/?recurse", "limit=1"), ("p/?keys", "after=p/d"), ("p/a?raw", "page-size=x&after=z")]
 )
-async def test_other_requests_ignore_the_parameters(agent: MemoryAgent, target: str, more: str) -> None:
+async def test_single_key_reads_and_lists_without_page_size_ignore_paging_parameters(
+    agent: MemoryAgent, target: str, more: str
+) -> None:
     plain, response = await get(agent, target), await get(agent, f"{target}&{more}")
     assert (response.status, response.body, response.headers) == (200, plain.body, plain.headers)
 
@@ -173,7 +175,7 @@ async def test_a_page_blocks_until_something_changes_under_the_prefix(agent: Mem
 
 @pytest.mark.parametrize("query", LISTS[:3])
 @pytest.mark.parametrize("limit", [("SLICE_SECONDS", -1), ("UNSTREAMED_ENTRIES_MAX", 10)])
-async def test_a_large_page_is_made_in_steps_of_one_state(
+async def test_a_page_built_incrementally_is_unaffected_by_a_concurrent_delete(
     agent: MemoryAgent, query: str, limit: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)

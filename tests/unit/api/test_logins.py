@@ -70,7 +70,7 @@ async def test_login_creates_a_token_and_logout_deletes_it(issuer: Issuer) -> No
     assert await agent.ask("PUT", "/v1/agent/service/register", service, 403, token=own) == "ACL not found"
 
 
-async def test_names_are_made_of_claims_in_lower_case(issuer: Issuer) -> None:
+async def test_claims_are_lowercased_in_bind_names(issuer: Issuer) -> None:
     agent = await trusting(issuer)
     await agent.ask("PUT", "/v1/acl/role", {"Name": "Dev-red"}, token=MANAGEMENT)
     await rule(agent)
@@ -80,7 +80,7 @@ async def test_names_are_made_of_claims_in_lower_case(issuer: Issuer) -> None:
     assert [role["Name"] for role in token["Roles"]] == ["Dev-red"]
 
 
-async def test_rules_ask_whether_there_is_a_claim(issuer: Issuer) -> None:
+async def test_a_binding_rule_selector_can_test_whether_a_claim_is_present(issuer: Issuer) -> None:
     """As Nomad's setup makes them, for services and for tasks."""
     agent = await trusting(issuer)
     await agent.ask("PUT", "/v1/acl/role", {"Name": "tasks"}, token=MANAGEMENT)
@@ -91,7 +91,7 @@ async def test_rules_ask_whether_there_is_a_claim(issuer: Issuer) -> None:
     assert "ServiceIdentities" not in task and [role["Name"] for role in task["Roles"]] == ["tasks"]
 
 
-async def test_rules_select_by_claims(issuer: Issuer) -> None:
+async def test_login_applies_only_binding_rules_whose_selector_matches_the_claims(issuer: Issuer) -> None:
     agent = await trusting(issuer)
     await agent.ask("PUT", "/v1/acl/role", {"Name": "operators"}, token=MANAGEMENT)
     await rule(agent, BindType="role", BindName="operators", Selector='"ops" in list.groups')
@@ -122,7 +122,7 @@ async def test_invalid_jwts_are_refused(issuer: Issuer, claims: dict[str, Any], 
     assert refused.startswith("Permission denied: ") and error in refused
 
 
-async def test_a_token_for_an_audience_needs_a_method_that_names_audiences(issuer: Issuer) -> None:
+async def test_a_jwt_with_an_audience_is_refused_without_bound_audiences(issuer: Issuer) -> None:
     agent = await trusting(issuer, Config={"JWTValidationPubKeys": [issuer.public]})
     await rule(agent, BindName="web")
     assert "no audiences are bound" in await login(agent, issuer.token(), 403)
@@ -220,7 +220,7 @@ async def test_signing_keys_are_fetched_from_the_provider(
     await login(agent, issuer.token(iss="another"), 200 if field == "JWKSURL" else 403)
 
 
-async def test_id_tokens_of_a_provider_need_no_audience(issuer: Issuer, provider: Provider) -> None:
+async def test_oidc_discovery_login_succeeds_without_bound_audiences(issuer: Issuer, provider: Provider) -> None:
     config = {"OIDCDiscoveryURL": provider.url, "ClaimMappings": {"team": "team"}}
     agent = await trusting(issuer, Config=config)
     await rule(agent)
@@ -238,7 +238,7 @@ async def test_an_auth_method_may_mix_key_types(issuer: Issuer) -> None:
         await login(agent, issuer.token())
 
 
-async def test_a_key_may_come_as_a_certificate_with_words_above_it(issuer: Issuer) -> None:
+async def test_a_validation_key_may_be_a_pem_certificate_with_leading_text(issuer: Issuer) -> None:
     key = new_key("ec", 256)
     config = {
         "JWTValidationPubKeys": [
@@ -259,7 +259,7 @@ async def test_an_unreachable_provider_is_an_error(issuer: Issuer) -> None:
     assert "cannot ask http://127.0.0.1:1/.well-known/openid-configuration: " in await login(agent, issuer.token(), 500)
 
 
-async def test_a_damaged_authority_trusts_nobody(issuer: Issuer) -> None:
+async def test_login_fails_if_the_auth_methods_ca_certificate_is_unreadable(issuer: Issuer) -> None:
     """As an earlier version may have stored it."""
     agent = await trusting(issuer)
     config = {"OIDCDiscoveryURL": "https://127.0.0.1:1", "OIDCDiscoveryCACert": "/etc/ca.pem"}
@@ -292,7 +292,9 @@ async def fetching(issuer: Issuer, url: str) -> MemoryAgent:
     return agent
 
 
-async def test_new_keys_and_keys_without_a_name_count_at_once(issuer: Issuer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rotated_jwks_keys_and_keys_without_a_kid_are_accepted_at_once(
+    issuer: Issuer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("pyconsul.api.acl.identity_providers.JWKS_REFETCH_SECONDS", 0.0)
     provider, new = Provider(issuer), Issuer()
     agent = await fetching(issuer, f"{provider.url}/keys")
@@ -307,7 +309,9 @@ async def test_new_keys_and_keys_without_a_name_count_at_once(issuer: Issuer, mo
     provider.close()
 
 
-async def test_answers_that_hold_no_keys_name_the_address(issuer: Issuer, provider: Provider) -> None:
+async def test_an_invalid_jwks_response_fails_the_login_with_an_error_naming_the_url(
+    issuer: Issuer, provider: Provider
+) -> None:
     await login(await fetching(issuer, f"{provider.url}/moved"), issuer.token())
     for path in ("page", "none/openid"):
         refused = await login(await fetching(issuer, f"{provider.url}/{path}"), issuer.token(), 500)
@@ -343,14 +347,14 @@ def over_tls(issuer: Issuer) -> tuple[Provider, str, str]:
     return provider, provider.url.removeprefix("http://"), authority.certificate_pem.decode()
 
 
-async def test_no_keys_are_taken_from_a_server_with_an_unknown_authority(issuer: Issuer, provider: Provider) -> None:
+async def test_login_fails_if_the_jwks_server_certificate_has_an_unknown_ca(issuer: Issuer, provider: Provider) -> None:
     stranger, host, _ = over_tls(issuer)
     for url in (f"https://{host}/keys", f"HTTPS://{host}/keys", f"{provider.url}/moved?https://{host}/keys"):
         assert "certificate verify failed" in await login(await fetching(issuer, url), issuer.token(), 500)
     stranger.close()
 
 
-async def test_kubernetes_over_tls_by_host_and_port(issuer: Issuer) -> None:
+async def test_kubernetes_login_uses_tls_for_a_host_without_a_scheme(issuer: Issuer) -> None:
     provider, host, ca = over_tls(issuer)
     agent = await trusting(issuer, Type="kubernetes", Config={"Host": host, "CACert": ca, "ServiceAccountJWT": "own"})
     await rule(agent, BindName="${serviceaccount.name}")
@@ -365,7 +369,7 @@ async def test_white_space_in_a_bearer_token_is_ignored(issuer: Issuer, form: st
     await login(agent, f"{token[:76]}\n{token[76:]}" if form == "wrapped" else form.format(token))
 
 
-async def test_tokens_of_kubernetes_may_come_from_files(issuer: Issuer, provider: Provider) -> None:
+async def test_trailing_newlines_in_kubernetes_tokens_are_ignored(issuer: Issuer, provider: Provider) -> None:
     config = {"Host": provider.url, "CACert": issuer.certificate, "ServiceAccountJWT": "own\n"}
     agent = await trusting(issuer, Type="kubernetes", Config=config)
     await rule(agent, BindName="web")
@@ -382,7 +386,7 @@ async def test_a_login_ignores_the_case_of_the_methods_name(issuer: Issuer) -> N
 
 
 @pytest.mark.parametrize(("given", "claims", "status"), LOGINS)
-async def test_a_configuration_is_decoded_as_in_consul(
+async def test_a_jwt_auth_method_config_is_decoded_as_in_consul(
     issuer: Issuer, given: dict[str, Any], claims: dict[str, Any], status: int
 ) -> None:
     agent = await trusting(issuer, Config={"JWTValidationPubKeys": issuer.public, **USUAL, **given})
@@ -391,13 +395,15 @@ async def test_a_configuration_is_decoded_as_in_consul(
 
 
 @pytest.mark.parametrize("given", NOT_DECODED)
-async def test_what_consul_cannot_decode_is_refused(issuer: Issuer, given: dict[str, Any]) -> None:
+async def test_an_auth_method_config_that_consul_cannot_decode_is_refused(
+    issuer: Issuer, given: dict[str, Any]
+) -> None:
     method = {"Name": "n", "Type": "jwt", "Config": {"JWTValidationPubKeys": issuer.public, **given}}
     await (await trusting(issuer)).ask("PUT", "/v1/acl/auth-method", method, 500, token=MANAGEMENT)
 
 
 @pytest.mark.parametrize(("algorithms", "status"), [(None, 200), ("ES256", 200), ("RS256", 403)])
-async def test_every_algorithm_of_a_key_counts_unless_some_are_named(
+async def test_a_keys_algorithm_is_accepted_unless_jwt_supported_algs_excludes_it(
     issuer: Issuer, algorithms: str | None, status: int
 ) -> None:
     key = new_key("ec", 256)

@@ -297,11 +297,11 @@ SCENARIOS = [
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-async def test_a_lagging_follower_decides_by_the_newest_state(cluster, scenario):
+async def test_writes_through_a_lagging_follower_are_authorized_against_the_latest_state(cluster, scenario):
     await scenario(cluster)
 
 
-async def test_a_write_does_not_wait_for_a_follower_that_lacks_only_the_writes_of_others(cluster):
+async def test_a_write_does_not_wait_for_a_follower_that_lags_only_on_unrelated_entries(cluster):
     await asyncio.sleep(LAG_SECONDS)
     with cluster.lagging():
         await cluster.root("PUT", "/v1/acl/token", {"SecretID": OTHER, "Policies": [{"Name": "writer"}]})
@@ -411,7 +411,7 @@ async def test_a_follower_does_not_repeat_a_client_agents_own_write_whose_reply_
 
 
 @pytest.mark.parametrize("default_policy", ["", "allow"], ids=["no ACLs", "allow"])
-async def test_a_leader_with_other_acl_settings_is_asked_once_in_its_term(cluster, default_policy):
+async def test_a_follower_stops_optimistic_writes_if_the_leaders_acl_settings_differ(cluster, default_policy):
     cluster.leader.consensus.optimistic_calls.default_policy = default_policy
     the_followers_view_of_the_token_is_enough(cluster)  # such a leader might allow anything
     await deleted_token(cluster)
@@ -419,7 +419,9 @@ async def test_a_leader_with_other_acl_settings_is_asked_once_in_its_term(cluste
 
 
 @pytest.mark.parametrize(("outage_seconds", "status"), [(5, 200), (9, 500)])
-async def test_a_write_outlasts_an_outage_of_the_link_for_the_hold_timeout(cluster, outage_seconds, status):
+async def test_a_write_survives_a_partition_from_the_leader_only_within_the_hold_timeout(
+    cluster, outage_seconds, status
+):
     await asyncio.sleep(LAG_SECONDS)
     consensus, connection = cluster.follower.consensus, await cluster.deployment.connect(cluster.host)
     with pytest.MonkeyPatch.context() as patch:
@@ -442,7 +444,7 @@ async def test_a_write_waits_instead_of_going_to_a_silent_leader(cluster):
     assert consensus.precondition(TOKEN) is None
 
 
-async def test_the_leader_applies_no_command_optimistically_that_has_no_rule(cluster):
+async def test_the_leader_refuses_an_optimistic_write_of_an_unsupported_command_type(cluster):
     await asyncio.sleep(LAG_SECONDS)
     consensus = cluster.follower.consensus
     with pytest.raises(NotAppliedError):
@@ -480,7 +482,7 @@ def a_new_leader_knows_the_state(cluster):
         (a_new_leader_knows_the_state, new_leader_that_has_not_applied_the_revocation),
     ],
 )
-async def test_a_planted_bug_lets_a_forbidden_write_through(cluster, plant, scenario):
+async def test_the_lagging_follower_scenarios_detect_injected_authorization_bugs(cluster, plant, scenario):
     plant(cluster)
     with pytest.raises(AssertionError, match=r"\{200\} == \{403\}"):
         await scenario(cluster)

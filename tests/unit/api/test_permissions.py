@@ -25,7 +25,7 @@ ENDPOINTS = {
 }
 
 
-def test_every_endpoint_is_in_the_table() -> None:
+def test_every_endpoint_has_a_permission_test_case() -> None:
     assert set(TABLE) == set(ENDPOINTS)
 
 
@@ -84,7 +84,7 @@ async def test_a_waiting_read_ends_when_its_token_is_gone() -> None:
     assert (answer.status, answer.body) == (403, b"ACL not found")
 
 
-async def test_a_waiting_read_of_a_service_that_has_become_another_is_refused() -> None:
+async def test_a_blocking_query_gets_403_when_its_service_is_renamed_to_a_forbidden_name() -> None:
     agent, _, _ = await guarded_agent(some='service "web" { policy = "read" }')
     await agent.ask("PUT", "/v1/agent/service/register", {"ID": "x", "Name": "web"}, token="managing")
     path = "/v1/agent/service/x"
@@ -108,7 +108,7 @@ async def test_a_waiting_read_shows_what_its_token_may_see_now(before: str, afte
     assert (b"8080" in (await waiting).body) == (after == "read")
 
 
-async def test_a_waiting_read_is_refused_when_its_right_is_gone() -> None:
+async def test_a_blocking_query_gets_403_after_its_permission_is_revoked() -> None:
     agent, tokens, _ = await guarded_agent(some='acl = "read"')
     waiting = await waiting_for_more(agent, "/v1/acl/tokens", "some")
     tokens.give("some", 'acl = "deny"')
@@ -123,7 +123,7 @@ async def test_reading_the_ca_configuration_needs_operator_write() -> None:
     assert "Config" in await agent.ask("GET", "/v1/connect/ca/configuration", token="writing")
 
 
-async def test_a_missing_thing_and_a_hidden_one_look_the_same() -> None:
+async def test_acl_hidden_and_nonexistent_resources_give_identical_responses() -> None:
     agent, _, _ = await guarded_agent()
     for path in ("catalog/node", "catalog/node-services", "health/node", "catalog/service", "coordinate/node", "kv"):
         hidden, missing = [await agent.respond("GET", f"/v1/{path}/{name}") for name in ("n1", "n2")]
@@ -135,7 +135,7 @@ async def test_a_missing_thing_and_a_hidden_one_look_the_same() -> None:
     ("path", "selector"),
     [("catalog/nodes", "Node"), ("catalog/service/web", "Node"), ("health/service/web", "Node.Node")],
 )
-async def test_a_filter_tells_nothing_of_what_is_hidden(path: str, selector: str) -> None:
+async def test_filter_expressions_leak_nothing_about_acl_hidden_nodes(path: str, selector: str) -> None:
     agent, _, _ = await guarded_agent(some='service "web" { policy = "read" } node "other" { policy = "read" }')
     answers = {
         (answer.status, tuple(headers_of(answer).items()), answer.body)
@@ -145,7 +145,7 @@ async def test_a_filter_tells_nothing_of_what_is_hidden(path: str, selector: str
     assert len(answers) == 1 and answers.pop()[2] == b"[]"
 
 
-async def test_sources_and_destinations_of_intentions_have_rights_of_their_own() -> None:
+async def test_read_permission_on_the_source_service_makes_an_intention_visible() -> None:
     agent, _, _ = await guarded_agent(db='service "db" { policy = "read" }')
     more = {"SourceName": "other", "DestinationName": "web", "Action": "deny"}
     await agent.ask("POST", "/v1/connect/intentions", more, token="managing")
@@ -160,7 +160,7 @@ async def test_service_read_shows_wildcard_intentions() -> None:
     assert [(each["SourceName"], each["Action"]) for each in found["a"]] == [("*", "deny")]
 
 
-async def test_the_id_of_an_intention_gives_no_right_to_it() -> None:
+async def test_copying_an_intentions_legacy_id_does_not_allow_updating_or_deleting_it() -> None:
     agent, _, ids = await guarded_agent(a='service "a" { policy = "write" intentions = "write" }')
     own = {"Name": "db", "Action": "allow", "LegacyID": ids["/v1/connect/intentions"]}
     await agent.ask("PUT", "/v1/config", {"Kind": "service-intentions", "Name": "a", "Sources": [own]}, token="a")
@@ -172,7 +172,7 @@ async def test_the_id_of_an_intention_gives_no_right_to_it() -> None:
     assert (await agent.ask("GET", path, token="managing"))["DestinationName"] == "web"
 
 
-async def test_listing_keys_may_need_a_right_of_its_own() -> None:
+async def test_listing_keys_needs_list_permission_with_enable_key_list_policy() -> None:
     agent, _, _ = await guarded_agent(
         reads='key_prefix "docker/" { policy = "read" }', lists='key_prefix "docker/" { policy = "list" }'
     )
@@ -266,7 +266,7 @@ async def test_cross_site_rules_apply_if_the_anonymous_token_has_permissions() -
         assert (await response_of(agent.app.handle(request))).status == status
 
 
-async def test_a_gateway_and_an_intention_name_no_service_that_the_token_may_not_read() -> None:
+async def test_gateway_services_and_intention_config_entries_are_acl_filtered() -> None:
     agent, _, _ = await guarded_agent(some='service "gate" { policy = "read" }')
     for destination in ("hidden", "gate"):
         entry = {"Kind": "service-intentions", "Name": destination, "Sources": [{"Name": "gate", "Action": "allow"}]}

@@ -36,7 +36,7 @@ async def found(agent: MemoryAgent, target: str, token: str = "") -> list[str]:
     return [each["Node"]["Node"] for each in answer["Nodes"]]
 
 
-async def test_results_are_sorted_by_distance_from_the_client_or_the_agent() -> None:
+async def test_the_near_parameter_puts_the_named_node_first_even_without_coordinates() -> None:
     agent = MemoryAgent()
     await registered(agent)
     await created(agent, "ip", Near="_ip")
@@ -49,7 +49,7 @@ async def test_results_are_sorted_by_distance_from_the_client_or_the_agent() -> 
     assert len(await found(agent, "ip/execute?near=_agent")) == 3
 
 
-async def test_metadata_of_consul_may_be_asked_for() -> None:
+async def test_a_query_selects_by_reserved_node_metadata_negated_tags_and_peer() -> None:
     agent = MemoryAgent()
     await registered(agent)
     await created(agent, "old", NodeMeta={"consul-version": "1.1"})
@@ -69,7 +69,7 @@ async def test_names_may_have_slashes() -> None:
 
 
 @pytest.mark.access_control
-async def test_a_query_has_its_own_rights() -> None:
+async def test_prepared_query_runs_with_its_stored_token() -> None:
     """Whoever executes it sees what its token may see; the token itself is told to administrators only."""
     rules = 'service "db" { policy = "read" } node "n1" { policy = "read" }'
     agent, tokens, _ = await guarded_agent(some=rules, reading='query_prefix "" { policy = "read" }')
@@ -105,7 +105,7 @@ async def test_results_are_cached_per_set_of_permissions() -> None:
 
 
 @pytest.mark.access_control
-async def test_a_cached_result_goes_with_the_token_of_its_query() -> None:
+async def test_a_cached_result_is_refused_once_the_querys_stored_token_is_revoked() -> None:
     agent, tokens, _ = await guarded_agent(
         all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }'
     )
@@ -116,7 +116,7 @@ async def test_a_cached_result_goes_with_the_token_of_its_query() -> None:
     await agent.ask("GET", "/v1/query/q/execute?cached", status=403)
 
 
-async def test_what_another_datacenter_has_found_is_checked_again_and_outlasts_its_outage() -> None:
+async def test_with_acls_a_cached_failover_result_is_refetched_but_kept_during_an_outage() -> None:
     class Far:
         result = LookupResult(
             [Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), [])], "dc2", tried=1
@@ -151,13 +151,13 @@ async def test_renaming_a_query_needs_write_permission_on_its_old_name() -> None
     await agent.ask("POST", "/v1/query", body, token="mine")
 
 
-async def test_templates_that_would_grow_are_refused() -> None:
+async def test_a_template_with_more_than_256_interpolations_is_refused() -> None:
     agent = MemoryAgent()
     body = {"Name": "x", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.full}" * 257}}
     assert "more than 256" in await agent.ask("POST", "/v1/query", body, status=500)
 
 
-async def test_a_rolled_back_end_of_a_session_keeps_its_queries() -> None:
+async def test_a_rolled_back_session_invalidation_keeps_the_sessions_queries() -> None:
     agent = MemoryAgent()
     session = (await agent.ask("PUT", "/v1/session/create", {"Node": "local", "Checks": []}))["ID"]
     query = {"Session": session, "Service": {"Service": "db"}}
@@ -171,7 +171,7 @@ async def test_a_rolled_back_end_of_a_session_keeps_its_queries() -> None:
 
 
 @pytest.mark.access_control
-async def test_other_datacenters_get_the_effective_token() -> None:
+async def test_failover_sends_the_request_token_or_else_the_agents_default_token() -> None:
     secrets = []
 
     class Others:

@@ -35,7 +35,7 @@ async def test_a_profile_shows_running_code_or_live_objects(path: str, found: by
 
 
 @pytest.mark.parametrize("seconds", ["x", "0", "601"])
-async def test_a_wrong_time_is_refused(seconds: str) -> None:
+async def test_an_invalid_seconds_parameter_is_refused(seconds: str) -> None:
     agent = MemoryAgent(agent_config(enable_debug=True))
     answer = await agent.respond("GET", f"/debug/pprof/profile?seconds={seconds}")
     assert answer.status == 400 and b"Invalid seconds" in answer.body

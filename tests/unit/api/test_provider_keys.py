@@ -96,7 +96,7 @@ with_discovery = pytest.mark.parametrize("endpoint", ["OIDCDiscoveryURL"], indir
 
 @with_discovery
 @pytest.mark.parametrize("document", [None, {"error": "maintenance"}])
-async def test_keys_are_replaced_from_their_last_address_while_discovery_is_down(
+async def test_keys_are_refreshed_from_the_last_known_jwks_url_while_discovery_is_down(
     endpoint: KeyEndpoint, document: dict[str, str] | None, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert await endpoint.login(OLD) == 200
@@ -130,7 +130,7 @@ async def test_a_login_fails_if_discovery_has_never_worked(endpoint: KeyEndpoint
     assert await endpoint.login(OLD) == 500
 
 
-async def test_a_response_that_is_no_key_set_withdraws_no_key(endpoint: KeyEndpoint) -> None:
+async def test_an_invalid_jwks_response_keeps_the_cached_keys(endpoint: KeyEndpoint) -> None:
     assert await endpoint.login(OLD) == 200
     endpoint.keys = None
     assert [await endpoint.login(NEW), await endpoint.login(OLD)] == [403, 200]
@@ -161,7 +161,7 @@ async def test_a_hanging_provider_does_not_delay_known_keys(
 
 @pytest.mark.parametrize("after_outage", [False, True])
 @pytest.mark.parametrize(("published", "status"), [([NEW.jwk], 403), ([], 500)])
-async def test_a_withdrawn_key_ends_within_five_minutes(
+async def test_a_withdrawn_key_is_rejected_within_five_minutes(
     endpoint: KeyEndpoint, published: list[Any], status: int, after_outage: bool
 ) -> None:
     await endpoint.login(OLD)

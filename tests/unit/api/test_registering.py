@@ -10,7 +10,7 @@ import pytest
 from tests.kit.memory import MemoryAgent
 
 
-async def test_a_field_of_a_service_is_taken_and_shown_everywhere() -> None:
+async def test_service_locality_is_returned_by_health_catalog_and_agent_endpoints() -> None:
     agent = MemoryAgent()
     place = {"Region": "r1", "Zone": "z1"}
     of_catalog = {"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "web", "Locality": place}}
@@ -26,7 +26,7 @@ async def test_a_field_of_a_service_is_taken_and_shown_everywhere() -> None:
         assert f'"{name}":{{"Region":"r1","Zone":"z1"}}'.encode() in shown, target
 
 
-async def test_a_sidecar_comes_and_goes_with_its_service() -> None:
+async def test_a_sidecar_is_registered_and_deregistered_with_its_service() -> None:
     agent = MemoryAgent()
 
     async def ids(kind: str) -> set[str]:
@@ -43,7 +43,7 @@ async def test_a_sidecar_comes_and_goes_with_its_service() -> None:
     assert (answer.status, answer.body) == (400, b'Request decode failed: json: unknown field "Nonsense"')
 
 
-async def test_a_proxy_that_was_registered_by_itself_stays() -> None:
+async def test_a_separately_registered_proxy_survives_deregistration_of_its_service() -> None:
     agent = MemoryAgent()
     proxy = {
         "Name": "web-sidecar-proxy",
@@ -57,7 +57,7 @@ async def test_a_proxy_that_was_registered_by_itself_stays() -> None:
     assert list(await agent.ask("GET", "/v1/agent/services")) == ["web-sidecar-proxy"]
 
 
-async def test_names_inside_of_a_proxy_may_have_underscores() -> None:
+async def test_sidecar_proxy_fields_are_accepted_in_snake_case() -> None:
     agent = MemoryAgent()
     sidecar = {"proxy": {"upstreams": [{"destination_name": "db", "local_bind_port": 9}]}}
     definition = {"name": "web", "port": 80, "connect": {"sidecar_service": sidecar}}
@@ -112,7 +112,7 @@ async def test_services_that_break_a_rule_of_their_kind_are_refused(wrong: dict[
         assert answer.body.decode().startswith(f"{head}1 error occurred:\n\t* {error}")
 
 
-async def test_transactions_know_the_rules_of_kinds() -> None:
+async def test_a_transaction_refuses_a_mesh_gateway_without_a_port() -> None:
     service = {"Service": "s", "Kind": "mesh-gateway"}
     operation = {"Service": {"Verb": "set", "Node": "n", "Service": service}}
     answer = await MemoryAgent().respond("PUT", "/v1/txn", json.dumps([operation]).encode())
@@ -128,7 +128,9 @@ async def test_transactions_know_the_rules_of_kinds() -> None:
         ({"Check": {"HTTP": "x"}}, "Invalid check in sidecar_service: Interval must be > 0"),
     ],
 )
-async def test_what_is_wrong_with_a_sidecar_is_told_as_such(sidecar: dict[str, Any], error: str) -> None:
+async def test_an_invalid_sidecar_gives_400_with_its_error_and_registers_nothing(
+    sidecar: dict[str, Any], error: str
+) -> None:
     agent, definition = MemoryAgent(), {"Name": "web", "Port": 80, "Connect": {"SidecarService": sidecar}}
     answer = await agent.respond("PUT", "/v1/agent/service/register", json.dumps(definition).encode())
     assert answer.status == 400 and answer.body.decode().startswith(error)
@@ -144,7 +146,7 @@ async def test_what_is_wrong_with_a_sidecar_is_told_as_such(sidecar: dict[str, A
         ({"Port": 80}, {"LocalServiceAddress": "::1"}, {"LocalServiceAddress": "::1", "LocalServicePort": 80}),
     ],
 )
-async def test_a_sidecar_knows_where_its_service_is(
+async def test_a_sidecar_defaults_to_the_local_port_or_socket_of_its_service(
     service: dict[str, Any], given: dict[str, Any], found: dict[str, Any]
 ) -> None:
     agent, definition = MemoryAgent(), {"Name": "web", "Connect": {"SidecarService": {"Proxy": given}}} | service
@@ -187,7 +189,7 @@ async def test_empty_fields_of_a_proxy_are_shown_as_consul_does() -> None:
 
 
 @pytest.mark.parametrize("field", ["Interval", "Timeout", "DeregisterCriticalServiceAfter"])
-async def test_an_empty_duration_of_a_check_is_none(field: str) -> None:
+async def test_an_empty_duration_string_in_a_check_gives_400(field: str) -> None:
     check = {"Name": "c", "TCP": "127.0.0.1:1", "Interval": "10s"} | {field: ""}
     for path, body in (
         ("agent/service/register", {"Name": "s", "Check": check}),
@@ -198,7 +200,7 @@ async def test_an_empty_duration_of_a_check_is_none(field: str) -> None:
         assert (answer.status, answer.body) == (400, b'Request decode failed: time: invalid duration ""')
 
 
-async def test_a_node_without_services_has_no_list_of_them_unless_it_is_filtered() -> None:
+async def test_node_services_of_an_empty_node_are_null_but_an_empty_list_with_a_filter() -> None:
     agent = MemoryAgent()
     await agent.respond("PUT", "/v1/catalog/register", json.dumps({"Node": "n1", "Address": "10.0.0.1"}).encode())
     for query, services in (("", None), ("?filter=Port==80", [])):

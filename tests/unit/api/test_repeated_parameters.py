@@ -17,7 +17,7 @@ async def test_a_search_with_too_many_words_is_refused() -> None:
     assert await agent.ask("GET", f"{at_limit}&has=c", status=400) == "Too many words: 33. Search for at most 32"
 
 
-async def test_a_search_ends_with_its_client_at_a_server_and_at_a_client_agent() -> None:
+async def test_an_instance_search_is_abortable_on_servers_and_client_agents() -> None:
     async with connected() as pair:
         for app in (MemoryAgent().app, pair.app):
             search = app.handle(request := Request(b"GET", INSTANCE_SEARCH.encode(), {}))
@@ -25,7 +25,7 @@ async def test_a_search_ends_with_its_client_at_a_server_and_at_a_client_agent()
             search.cancel()
 
 
-async def test_a_match_with_many_names_is_made_in_steps_with_the_same_result() -> None:
+async def test_intention_match_with_many_names_is_streamed_and_equals_single_matches() -> None:
     agent, match, names = MemoryAgent(), "/v1/connect/intentions/match?by=destination", "fedcba"
     entry = {"Kind": "service-intentions", "Name": "c", "Sources": [{"Name": "web", "Action": "deny"}]}
     await agent.ask("PUT", "/v1/config", entry)

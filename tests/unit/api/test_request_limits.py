@@ -48,7 +48,9 @@ async def served_reads(agent: MemoryAgent) -> int:
     ("rate", "burst", "after_two_seconds"),
     [(0, 0, 0), (0.5, 1, 1), (2.5, 20, 5), (-1, 40, 40), (sys.float_info.max, 40, 40)],
 )
-async def test_a_burst_is_served_and_then_the_rate(rate: float, burst: int, after_two_seconds: int) -> None:
+async def test_the_read_limit_allows_a_burst_and_refills_at_the_configured_rate(
+    rate: float, burst: int, after_two_seconds: int
+) -> None:
     agent = MemoryAgent(limited(read_rate=rate))
     assert await served_reads(agent) == burst
     await asyncio.sleep(2.1)
@@ -62,7 +64,7 @@ async def test_a_burst_is_served_and_then_the_rate(rate: float, burst: int, afte
     ("mode", "served", "is_reported"),
     [("", 40, False), ("disabled", 40, False), ("permissive", 40, True), ("enforcing", 10, True)],
 )
-async def test_the_mode_decides_what_is_refused_counted_and_logged(
+async def test_permissive_mode_reports_excess_reads_and_enforcing_mode_also_refuses_them(
     reached_limits: Any, mode: str, served: int, is_reported: bool
 ) -> None:
     agent = MemoryAgent(limited(mode, read_rate=1))
@@ -78,7 +80,7 @@ async def test_a_reload_refills_only_a_bucket_whose_rate_has_changed() -> None:
         assert await served_reads(agent) == served
 
 
-async def test_a_refused_write_is_not_applied_and_only_a_follower_suggests_another_server() -> None:
+async def test_a_rate_limited_write_gets_503_at_the_leader_and_429_at_a_follower() -> None:
     agent = MemoryAgent(limited(write_rate=0))
     assert await agent.ask("PUT", "/v1/kv/a", status=503) == LATER
     assert (await agent.forward("PUT", "/v1/kv/a")).body.decode() == f"rpc error making call: {LATER}"
@@ -123,7 +125,7 @@ async def test_token_resolution_above_the_limit_is_forwarded_to_the_primary_data
 
 
 @pytest.mark.access_control
-async def test_connect_services_on_a_server_keep_authorizing_connections() -> None:
+async def test_connect_authorize_on_a_server_is_exempt_from_rate_limits() -> None:
     agent = MemoryAgent(limited(read_rate=0, write_rate=0))
     domain = (await agent.ask("GET", "/v1/agent/connect/ca/roots"))["TrustDomain"]
     connection = {"Target": "db", "ClientCertURI": f"spiffe://{domain}/ns/default/dc/dc1/svc/web"}
@@ -132,7 +134,7 @@ async def test_connect_services_on_a_server_keep_authorizing_connections() -> No
 
 
 @pytest.mark.access_control
-async def test_agents_resolve_tokens_above_the_limit_but_their_clients_cannot_read_them() -> None:
+async def test_token_resolution_is_exempt_from_the_read_limit_but_other_token_reads_are_not() -> None:
     agent = await MemoryAgent(limited(read_rate=0)).with_acls()
     token = await agent.create_token("")
     own = {"Token": token["SecretID"], "TokenID": token["SecretID"], "TokenIDType": "secret", "ACL": token["SecretID"]}
@@ -144,7 +146,9 @@ async def test_agents_resolve_tokens_above_the_limit_but_their_clients_cannot_re
 
 
 @pytest.mark.access_control
-async def test_caches_of_intentions_have_a_reserve_for_each_token_and_change(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_intention_cache_refreshes_may_exceed_the_limit_by_a_renewable_quota_per_token(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(request_limits, "RESERVE_READS", 3)
     agent = await MemoryAgent(limited(read_rate=0)).with_acls()
     other = (await agent.create_token('service "db" { policy = "write" }'))["SecretID"]

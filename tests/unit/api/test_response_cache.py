@@ -201,7 +201,9 @@ operator = "read"
 
 @pytest.mark.parametrize("rules", ["", SOME_RIGHTS], ids=["all", "some"])
 @pytest.mark.parametrize("target", LONG)
-async def test_a_long_answer_is_made_in_steps(target: str, rules: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_response_built_in_batches_equals_the_unbatched_response(
+    target: str, rules: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Whatever the steps are, it is the same."""
     agent = MemoryAgent()
     api = agent.api
@@ -246,7 +248,7 @@ def test_the_cache_evicts_the_oldest_entries_and_skips_large_ones() -> None:
 
 
 @pytest.mark.storage
-def test_a_snapshot_with_the_same_index_is_another_state() -> None:
+def test_restoring_a_snapshot_with_the_same_index_invalidates_the_cache() -> None:
     kept, store, other = memory(), Store(), Store()
     store.kv.set(5, b"a", b"1", 0)
     other.kv.set(5, b"a", b"2", 0)
@@ -263,7 +265,7 @@ RULES = 'key_prefix "" { policy = "read" } key_prefix "k/03" { policy = "deny" }
 @pytest.mark.parametrize("rules", ["", RULES])
 @pytest.mark.parametrize("separator", [None, b"", b"/", b"0"])
 @pytest.mark.access_control
-async def test_a_long_list_is_made_step_by_step(
+async def test_a_long_key_list_is_streamed_with_bounded_work_per_chunk(
     rules: str, separator: bytes | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However many keys there are, and whatever part of them is shown."""

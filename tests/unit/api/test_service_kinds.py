@@ -68,7 +68,9 @@ TWICE_BOUND = "upstreams cannot contain duplicates by local bind address and por
         ),
     ],
 )
-def test_upstreams_are_validated(upstreams: list[dict[str, Any]], errors: list[str]) -> None:
+def test_invalid_or_duplicate_upstreams_get_consuls_error_messages(
+    upstreams: list[dict[str, Any]], errors: list[str]
+) -> None:
     assert errors_of(proxy(Upstreams=upstreams)) == errors
 
 
@@ -86,7 +88,9 @@ def test_upstreams_are_validated(upstreams: list[dict[str, Any]], errors: list[s
         ),
     ],
 )
-def test_exposed_paths_are_validated(paths: list[dict[str, Any]], errors: list[str]) -> None:
+def test_an_exposed_path_with_an_invalid_path_port_or_protocol_is_an_error(
+    paths: list[dict[str, Any]], errors: list[str]
+) -> None:
     assert errors_of(proxy(Expose={"Paths": paths})) == errors
 
 
@@ -115,7 +119,7 @@ def test_all_errors_of_a_proxy_are_told_in_order() -> None:
 
 
 @pytest.mark.parametrize("kind", GATEWAYS)
-def test_gateways_are_validated(kind: str) -> None:
+def test_a_gateway_with_a_sidecar_proxy_fields_or_a_missing_required_port_is_invalid(kind: str) -> None:
     gateway = Service("n", "g", "g", kind=kind)
     port = [] if kind in ("ingress-gateway", "api-gateway") else [f"Port must be non-zero for a {kind}"]
     assert errors_of(gateway) == port

@@ -50,7 +50,7 @@ async def test_a_saved_snapshot_restores_the_state() -> None:
     assert (entry["Key"], entry["Flags"], entry["Value"]) == ("a", 7, "ImZpcnN0Ig==")
 
 
-async def test_a_restore_warns_if_it_changes_whether_stopped_servers_keep_their_votes() -> None:
+async def test_a_restore_warns_if_it_changes_autopilots_min_quorum() -> None:
     api = MemoryAgent()
     await api.ask("PUT", "/v1/operator/autopilot/configuration", {"MinQuorum": 5, "CleanupDeadServers": True})
     archive = await saved(api)
@@ -142,7 +142,7 @@ def archive_of(kind: int, record: dict[str, Any]) -> bytes:
     return writer.begin(Meta(index=5, size=len(state))) + writer.write(state) + writer.end()
 
 
-async def test_no_record_that_cannot_be_read_again_reaches_the_log() -> None:
+async def test_a_restore_refuses_undecodable_records_and_leaves_the_store_writable() -> None:
     """All servers would fail at it, at each start."""
     api = MemoryAgent()
     answer = await api.respond("PUT", "/v1/snapshot", archive_of(kinds.SESSION, {"ID": "1", "Name": 5}))
@@ -153,7 +153,7 @@ async def test_no_record_that_cannot_be_read_again_reaches_the_log() -> None:
     await api.ask("PUT", "/v1/kv/a", 1)
 
 
-async def test_outputs_of_checks_can_have_any_bytes() -> None:
+async def test_a_restore_replaces_invalid_utf_8_in_check_output() -> None:
     api = MemoryAgent()
     check = {"Node": "n", "CheckID": "c", "Output": b"caf\xe9"}
     record = {"Node": "n", "Address": "10.0.0.1", "Check": check}
@@ -161,7 +161,7 @@ async def test_outputs_of_checks_can_have_any_bytes() -> None:
     assert [found["Output"] for found in await api.ask("GET", "/v1/health/node/n")] == ["caf\ufffd"]
 
 
-async def test_a_restore_wakes_blocking_queries() -> None:
+async def test_a_restore_replaces_the_stores_watch_registry() -> None:
     api = MemoryAgent()
     await api.ask("PUT", "/v1/kv/config/a", 1)
     waiting = api.backend.consensus.store.watches

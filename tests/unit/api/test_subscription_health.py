@@ -41,7 +41,7 @@ async def subscribed(server, count=1):
     return agents
 
 
-async def test_a_stream_ends_when_its_mode_is_refused(server):
+async def test_a_stream_ends_when_the_server_can_no_longer_serve_its_consistency_mode(server):
     fresh, stale = await following(server, "kv="), await following(server, "kv=&stale")
     server.health.refuse(*FRESH)
     assert (await fresh.got("end")).data == {"Status": 500, "Error": SICK}
@@ -54,7 +54,7 @@ async def test_a_stream_ends_when_its_mode_is_refused(server):
 
 
 @pytest.mark.parametrize("refuses", [True, False])
-async def test_a_new_stream_is_refused_as_its_client_needs_it(server, refuses):
+async def test_a_refused_stream_gives_pyconsul_clients_500_and_browsers_an_end_event(server, refuses):
     server.health.refuse(*FRESH if refuses else ())
     server.consensus.is_leader = False
 
@@ -68,7 +68,7 @@ async def test_a_new_stream_is_refused_as_its_client_needs_it(server, refuses):
     assert (await get(b"", b"Mozilla")).status == 400
 
 
-async def test_many_subscriptions_share_one_watcher_and_end_in_time_slices(server):
+async def test_subscriptions_share_one_server_health_watcher_and_are_aborted_in_batches(server):
     agents = await subscribed(server, 3 * publisher.SUBSCRIPTIONS_PER_SLICE)
     assert len(server.health.watchers) == 1
     server.health.refuse(*ReadMode)
@@ -80,7 +80,7 @@ async def test_many_subscriptions_share_one_watcher_and_end_in_time_slices(serve
     assert {agent.status for agent in agents} == {ABORTED}
 
 
-async def test_a_refused_agent_keeps_the_view_that_it_brings(server):
+async def test_an_unhealthy_server_gives_resuming_subscribers_unavailable_and_aborts_new_ones(server):
     (agent,) = await subscribed(server)
     agent.disconnect()
     server.health.refuse(*ReadMode)
@@ -91,7 +91,9 @@ async def test_a_refused_agent_keeps_the_view_that_it_brings(server):
 
 
 @pytest.mark.parametrize(("second", "status"), [(ALIVE, ABORTED), (FAILED, None)])
-async def test_stale_subscriptions_leave_only_if_the_others_can_have_a_leader(server, monkeypatch, second, status):
+async def test_a_leaderless_server_aborts_old_subscriptions_only_if_its_peers_have_a_quorum(
+    server, monkeypatch, second, status
+):
     looks = []
 
     def members(wan, role):

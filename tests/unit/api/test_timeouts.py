@@ -26,7 +26,7 @@ async def test_timeouts_share_a_timer_and_never_expire_early(monkeypatch: pytest
     assert not shared._timers
 
 
-async def test_the_last_cancelled_timeout_takes_its_timer_along() -> None:
+async def test_cancelling_the_last_timeout_cancels_the_shared_timer() -> None:
     shared = Timeouts()
     due = shared.start(600, print)
     [(timer, _)] = shared._timers.values()

@@ -43,7 +43,7 @@ def by_resource(report, measure="Requests"):
 
 
 @pytest.mark.access_control
-async def test_a_retry_loop_shows_with_its_token_route_key_and_status(agent):
+async def test_repeated_denied_requests_are_reported_with_token_route_key_and_status(agent):
     token = await agent.ask("PUT", "/v1/acl/token", {"Description": "deployer"})
     async with measured(agent) as report:
         replies = [await agent.fetch("PUT", "/v1/kv/locks/db", b"12345", token["SecretID"]) for _ in range(50)]
@@ -81,7 +81,7 @@ async def test_dns_questions_count_for_their_service_or_node():
     assert (row["Client"]["Address"], row["Errors"], row["BytesOut"]) == ("10.0.0.7", 0, sum(map(len, answers)))
 
 
-async def test_a_response_in_chunks_counts_whole(agent):
+async def test_bytes_out_includes_every_chunk_of_a_streamed_response(agent):
     for number in range(600):
         await agent.ask("PUT", f"/v1/kv/many/{number}", b"x" * 2000)
     async with measured(agent) as report:
@@ -91,7 +91,7 @@ async def test_a_response_in_chunks_counts_whole(agent):
     assert by_route(report, "BytesOut") == {"GET /v1/kv/{key}": pytest.approx(sent, abs=20)}  # the brackets of chunks
 
 
-async def test_watches_count_while_they_are_open_even_if_they_are_older_than_the_measurement(agent):
+async def test_open_blocking_queries_are_counted_even_if_started_before_the_measurement(agent):
     await agent.ask("PUT", "/v1/kv/a", b"1")
     index = index_of(await agent.fetch("GET", "/v1/kv/a"))
     cancelled, woken = (agent.begin("GET", f"/v1/kv/a?index={index}") for _ in range(2))
@@ -195,7 +195,7 @@ async def test_the_cpu_time_of_nested_work_counts_once(agent):
         ("server=nobody", 'Unknown server "nobody": give one of '),
     ],
 )
-async def test_an_invalid_parameter_is_named_with_the_remedy(agent, query, message):
+async def test_an_invalid_duration_or_server_gives_400_with_the_valid_values(agent, query, message):
     assert message in await agent.ask("GET", f"{TOP}?{query}", status=400)
 
 

@@ -11,7 +11,7 @@ from tests.kit.memory import MemoryAgent
 NODE = {"Node": {"Verb": "set", "Node": {"Node": "n", "Address": "1.2.3.4", "Partition": "", "PeerName": ""}}}
 
 
-async def test_a_service_can_be_written_as_its_agent_shows_it() -> None:
+async def test_a_service_set_operation_accepts_the_output_of_the_agent_service_endpoint() -> None:
     api = MemoryAgent()
     await api.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80})
     shown = await api.ask("GET", "/v1/agent/service/web")
@@ -22,7 +22,7 @@ async def test_a_service_can_be_written_as_its_agent_shows_it() -> None:
 
 
 @pytest.mark.parametrize("ending", ["", "Duration"])
-async def test_the_definition_of_a_check_is_kept(ending: str) -> None:
+async def test_a_check_set_operation_keeps_the_durations_of_the_check_definition(ending: str) -> None:
     definition = {f"Interval{ending}": "10s", f"Timeout{ending}": 3e9, f"DeregisterCriticalServiceAfter{ending}": "1m"}
     check: dict[str, Any] = {"Node": "n", "Name": "c", "Partition": "", "PeerName": "", "Definition": definition}
     answer = await MemoryAgent().ask("PUT", "/v1/txn", [NODE, {"Check": {"Verb": "set", "Check": check}}])
@@ -54,7 +54,7 @@ SET = '{"KV":{"Verb":"set","Key":"a","Value":"aGk=","Flags":1,"Index":2,"Session
         ('"Verb":"set",', ""),
     ],
 )
-async def test_operations_on_keys_mean_the_same_however_they_are_written(old: str, new: str) -> None:
+async def test_the_fast_and_general_kv_operation_decoders_give_the_same_result(old: str, new: str) -> None:
     """An operation in small letters is read in the general way."""
     answers = []
     for name in ("KV", "kv"):

@@ -58,7 +58,7 @@ def warnings_of(reply: Reply) -> list[str]:
 
 
 @pytest.mark.parametrize(("kind", "fields", "feature"), ENTRIES)
-async def test_a_config_entry_gets_its_warning_by_every_route(
+async def test_an_unsupported_config_entry_warns_on_direct_forwarded_and_cross_dc_writes(
     kind: str, fields: Any, feature: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     server = await server_of_dc2()
@@ -72,7 +72,7 @@ async def test_a_config_entry_gets_its_warning_by_every_route(
 
 
 @pytest.mark.parametrize(("fields", "feature"), SERVICES)
-async def test_a_service_gets_its_warning_by_every_route_and_is_logged_once(
+async def test_an_unsupported_service_warns_on_every_write_path_and_is_logged_once(
     fields: Any, feature: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     server, service = await server_of_dc2(), {"Service": "x", "Port": 1, **fields}
@@ -94,7 +94,7 @@ async def test_a_write_that_fails_has_no_warning() -> None:
     assert (reply.json(), warnings_of(reply)) == (False, [])
 
 
-async def test_a_bootstrap_entry_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_unsupported_bootstrap_config_entry_logs_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     await write_bootstrap_entries(MemoryAgent().api.consensus, [ConfigEntry("tcp-route", "x", {})], logging.getLogger())
     assert_about("config_entries.bootstrap: tcp-route 'x'", caplog.messages)
 

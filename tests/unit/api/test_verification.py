@@ -25,7 +25,9 @@ async def test_get_starts_no_verification_and_returns_the_last_one(method: str) 
     assert (await agent.fetch("GET", f"{PATH}?stale")).body == verified.body
 
 
-async def test_a_difference_has_status_200_and_names_the_tables(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_diverged_state_is_reported_with_status_200_and_the_differing_tables(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     agent = MemoryAgent()
     verdict = ServerVerdict("id", "b", DIFFERS, ["keys"], "it is out of service", False, ["/data/state-5.snap"])
     result = Verification(7, 86_400_500_000_000, [verdict])

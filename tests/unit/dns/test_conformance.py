@@ -63,7 +63,7 @@ async def test_a_udp_answer_fills_the_size_that_the_client_advertises(agent, pay
 
 
 @pytest.mark.parametrize("address", ODD_ADDRESSES, ids=lambda address: repr(address[:20]))
-async def test_an_instance_with_an_unusable_address_takes_nobodys_place(agent, address):
+async def test_an_instance_with_an_unusable_address_does_not_displace_usable_instances(agent, address):
     agent.add("odd", address)
     agent.add("named", "web.example.com")
     for _ in range(SHUFFLES):
@@ -73,13 +73,13 @@ async def test_an_instance_with_an_unusable_address_takes_nobodys_place(agent, a
         assert await agent.found() == ["web.example.com.", "web0.node.dc1.consul.", "web1.node.dc1.consul."]
 
 
-async def test_an_address_that_is_no_host_name_is_returned_if_there_is_no_other(agent):
+async def test_an_invalid_host_name_is_returned_if_the_service_has_no_other_instance(agent):
     agent.add("odd", "web:80")
     assert await agent.found() == await agent.found("A") == ["web:80."]
 
 
 @pytest.mark.parametrize("name", ODD_NODE_NAMES, ids=lambda name: name[:20])
-async def test_a_node_whose_name_is_no_host_name_is_found_by_its_address(agent, name):
+async def test_a_node_with_an_invalid_dns_name_gets_an_addr_name_as_srv_target(agent, name):
     agent.add(name, "10.0.0.7")
     assert await agent.found() == ["0a000007.addr.dc1.consul."]
     agent.add("zzz", "10.0.0.7")
@@ -87,7 +87,7 @@ async def test_a_node_whose_name_is_no_host_name_is_found_by_its_address(agent, 
 
 
 @pytest.mark.parametrize("meta", ODD_METADATA, ids=min)
-async def test_metadata_neither_costs_an_instance_nor_sends_the_client_to_tcp(agent, meta):
+async def test_unusual_node_metadata_neither_drops_an_instance_nor_sets_the_tc_flag(agent, meta):
     agent.dns.settings = DnsSettings(enable_truncate=True)
     agent.add("odd", "10.0.0.7", meta=meta)
     agent.add_many(2)
@@ -96,7 +96,7 @@ async def test_metadata_neither_costs_an_instance_nor_sends_the_client_to_tcp(ag
     assert await agent.found("A", "odd.node.consul") == ["10.0.0.7"]
 
 
-async def test_instances_that_would_fit_only_with_compressed_targets_cause_one_warning(agent, caplog):
+async def test_dropping_instances_because_srv_targets_are_uncompressed_warns_once(agent, caplog):
     agent.add("odd", "a..b")
     assert await agent.found() == []
     agent.add_many(80)
@@ -145,7 +145,7 @@ async def test_a_record_that_cannot_fit_does_not_empty_the_answer(agent):
     assert (await agent.ask(name=f"no.service.{long[:230]}")).rcode() == dns.rcode.NXDOMAIN
 
 
-async def test_an_ipv4_mapped_address_is_ipv4(agent):
+async def test_an_ipv4_mapped_address_gives_an_a_record_and_no_aaaa_record(agent):
     agent.add("dual", "::ffff:10.0.0.9")
     assert (await agent.found("A"), await agent.found("AAAA")) == (["10.0.0.9"], [])
     assert await agent.found("PTR", "9.0.0.10.in-addr.arpa") == ["dual.node.dc1.consul."]
@@ -159,7 +159,7 @@ async def test_an_answer_echoes_the_opcode_and_the_flags_rd_and_cd(agent, name):
 
 
 @pytest.mark.parametrize(("last", "code"), [(61, dns.rcode.REFUSED), (62, dns.rcode.FORMERR)])
-async def test_a_name_above_255_bytes_is_not_echoed(agent, last, code):
+async def test_a_query_name_above_255_bytes_gives_formerr(agent, last, code):
     root = wire.write_question("", wire.A)
     labels = b"".join(bytes([size]) + b"x" * size for size in (63, 63, 63, last))
     assert dns.message.from_wire(await agent.answer_to(root[:12] + labels + root[12:])).rcode() == code

@@ -143,7 +143,7 @@ async def test_a_client_that_half_closes_gets_its_answer(server, port, directory
     writer.close()
 
 
-async def test_the_rate_limit_also_holds_for_questions_that_have_waited(server, port, directory, monkeypatch):
+async def test_the_response_rate_limit_also_truncates_answers_of_slow_lookups(server, port, directory, monkeypatch):
     monkeypatch.setattr(SystemClock, "monotonic", lambda self: 1.0)
     directory.is_slow = True
     query = dns.message.make_query("local.node.consul", "TXT", use_edns=0, payload=65_535)
@@ -165,7 +165,7 @@ class SetClock(SystemClock):
 
 
 @pytest.mark.parametrize(("size", "allowed"), [(513, 1000), (4096, 1000), (4097, 500), (65_000, 63)])
-def test_large_answers_are_counted_by_address_second_and_size(size: int, allowed: int) -> None:
+def test_large_answers_are_rate_limited_per_client_address_weighted_by_size(size: int, allowed: int) -> None:
     clock = SetClock()
     large = ResponseRateLimit(clock)
     for _ in range(allowed):
@@ -178,7 +178,7 @@ def test_large_answers_are_counted_by_address_second_and_size(size: int, allowed
 
 
 @pytest.mark.parametrize("size", [5000, 65_000])
-def test_an_address_that_stays_at_the_limit_gets_many_answers_of_4096_bytes_rather_than_few_larger(size: int) -> None:
+def test_a_client_that_stays_rate_limited_gets_answers_of_4096_bytes_instead_of_512(size: int) -> None:
     large = ResponseRateLimit(clock := SetClock())
 
     def one_second(questions: int) -> list[int]:
@@ -199,7 +199,7 @@ def test_an_address_that_stays_at_the_limit_gets_many_answers_of_4096_bytes_rath
     assert one_second(modest) == modest * [size]
 
 
-async def test_many_questions_at_once_leave_time_for_others(
+async def test_a_flood_of_tcp_queries_yields_to_the_event_loop(
     server: DnsServer, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server.time_slices, "_now", itertools.count(step=SLICE_SECONDS / 20).__next__)

@@ -83,7 +83,9 @@ async def zone() -> AsyncIterator[ZoneWithRecursor]:
 
 
 @pytest.mark.parametrize("name", ["both.service.consul", "both.node.consul"])
-async def test_a_host_name_has_addresses_of_the_wanted_family(zone: ZoneWithRecursor, name: str) -> None:
+async def test_an_external_cname_target_is_resolved_for_the_queried_address_family(
+    zone: ZoneWithRecursor, name: str
+) -> None:
     assert await zone.records(name, "A") == ["CNAME both.example.com.", "A 192.0.2.1"]
     assert await zone.records(name, "AAAA") == ["CNAME both.example.com.", "AAAA 2001:db8::1"]
 
@@ -93,7 +95,7 @@ async def test_an_ipv6_only_host_has_no_a_record_behind_its_cname(zone: ZoneWith
     assert await zone.records("six.service.consul", "AAAA") == ["CNAME six.example.com.", "AAAA 2001:db8::6"]
 
 
-async def test_a_name_of_the_zone_gives_the_wanted_family_too(zone: ZoneWithRecursor) -> None:
+async def test_an_in_zone_cname_target_is_resolved_for_the_queried_address_family(zone: ZoneWithRecursor) -> None:
     assert await zone.records("alias.service.consul", "A") == ["CNAME inside.node.consul.", "A 10.0.0.1"]
     assert await zone.records("alias.service.consul", "AAAA") == ["CNAME inside.node.consul.", "AAAA 2001:db8::2"]
 

@@ -65,7 +65,7 @@ class Secondary:
         return str(found.answer[0][0]) if found.answer else dns.rcode.to_text(found.rcode())
 
 
-async def test_the_default_token_is_asked_for_again() -> None:
+async def test_revoking_the_default_tokens_rules_gives_nxdomain_after_the_token_ttl() -> None:
     server = Secondary(ttl=30)
     assert await server.answer("n.node") == "10.0.0.1"
     server.rules["default"] = []
@@ -73,7 +73,7 @@ async def test_the_default_token_is_asked_for_again() -> None:
     assert await server.answer("n.node") == "NXDOMAIN"
 
 
-async def test_the_token_of_a_prepared_query_is_asked_for_each_time_if_it_is_not_cached() -> None:
+async def test_revoking_a_prepared_query_tokens_rules_gives_nxdomain_at_once_with_zero_ttl() -> None:
     server = Secondary(ttl=0)
     assert await server.answer("q.query") == "10.0.0.1"
     server.rules["of the query"] = []

@@ -52,7 +52,7 @@ async def zone() -> WebZone:
     return WebZone()
 
 
-def test_questions_are_measured(zone: WebZone) -> None:
+def test_domain_and_ptr_queries_are_counted_in_the_metrics(zone: WebZone) -> None:
     for name in ("n1.node", "n1.node", "web.service", "nobody.node"):
         zone.ask(name)
     reverse = dns.message.make_query("1.0.0.10.in-addr.arpa", "PTR")
@@ -75,7 +75,7 @@ async def test_the_answer_about_a_node_follows_its_changes(zone: WebZone) -> Non
     assert zone.ask("n2.node").answer[0].ttl == 8
 
 
-async def test_hosts_with_both_families_are_found_by_both(zone: WebZone) -> None:
+async def test_dual_stack_nodes_and_services_have_both_a_and_aaaa_records(zone: WebZone) -> None:
     node = Node("", "dual", "10.0.0.200", "dc1", {"lan_ipv4": "10.0.0.200", "lan_ipv6": "fd00::200"})
     tagged = {"lan_ipv6": {"Address": "fd00::201", "Port": 80}}
     for service in (
@@ -96,7 +96,7 @@ async def test_hosts_with_both_families_are_found_by_both(zone: WebZone) -> None
         assert sorted(zone.addresses(name, "ANY")) == four + six, name
 
 
-async def test_instances_follow_their_checks_and_come_in_random_order(zone: WebZone) -> None:
+async def test_service_answers_are_shuffled_and_omit_critical_instances(zone: WebZone) -> None:
     query, answers = dns.message.make_query("web.service.consul", "A").to_wire(), list[bytes]()
     for _ in range(20 * INSTANCES):
         zone.responder.respond(query, False, answers.append)
@@ -113,7 +113,9 @@ async def test_instances_follow_their_checks_and_come_in_random_order(zone: WebZ
     assert zone.addresses("web.service") == ["10.0.0.1"]
 
 
-async def test_a_large_service_is_searched_in_steps(zone: WebZone, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_large_service_is_looked_up_asynchronously_and_then_cached(
+    zone: WebZone, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Changes meanwhile do no harm, and what was found is kept."""
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 10)
     zone.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("web")), True))
@@ -131,7 +133,7 @@ async def test_a_large_service_is_searched_in_steps(zone: WebZone, monkeypatch: 
     assert len(dns.message.from_wire(await answer).answer[0]) == 3
 
 
-async def test_a_domain_below_the_other_is_found(zone: WebZone) -> None:
+async def test_domain_and_alt_domain_both_resolve_when_nested(zone: WebZone) -> None:
     for settings in (DnsSettings(alt_domain="test.consul"), DnsSettings(domain="test.consul", alt_domain="consul")):
         zone.responder.settings = settings
         assert zone.addresses("n1.node.test") == zone.addresses("n1.node") == ["10.0.0.1"]

@@ -41,14 +41,14 @@ from pyconsul.model.config_fields import from_record, read, to_record
         ),
     ],
 )
-def test_values_become_what_answers_and_archives_have(
+def test_field_values_are_normalized_and_round_trip_through_snapshot_records(
     kind: str, given: dict[str, Any], shown: dict[str, Any], record: dict[str, Any]
 ) -> None:
     assert read(kind, given) == shown == read(kind, shown) == from_record(kind, {**record, "Later": 1})
     assert to_record(kind, shown) == record
 
 
-def test_what_older_versions_stored_can_be_saved_and_restored() -> None:
+def test_snapshot_conversion_tolerates_config_fields_stored_by_older_versions() -> None:
     assert to_record("service-router", {"Routes": [], "Meta": {"a": 1, "b": {}}, "Name": "web"}) == {"Name": "web"}
     assert to_record("control-plane-request-limit", {"Mode": "permissive"}) == {}
     time = "2023-08-01T12:00:00.5Z"

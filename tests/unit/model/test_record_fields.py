@@ -46,7 +46,7 @@ def test_fields_are_read_by_their_names_in_any_case() -> None:
     assert Reader([Field("Size", "size", or_null(INTEGER))])({"Size": None}) == {"size": None}
 
 
-def test_a_check_may_repeat_the_id_of_its_service() -> None:
+def test_service_id_in_an_embedded_check_is_accepted_and_ignored() -> None:
     checks = [{"TTL": 1e10, "ServiceID": "web"}, {"TTL": "10s", "service_id": "web"}]
     given = Reader(AGENT_SERVICE)({"Name": "web", "Check": checks[0], "Checks": checks})
     assert given == {"service": "web", "check": {"ttl_ns": 10 * SECOND}, "checks": [{"ttl_ns": 10 * SECOND}] * 2}
@@ -58,7 +58,7 @@ def test_a_duration_field_reads_valid_durations(given: object, read: int) -> Non
 
 
 @pytest.mark.parametrize("given", [True, 1e30, float("inf"), float("nan"), []])
-def test_a_duration_field_refuses_other_values(given: object) -> None:
+def test_a_duration_field_refuses_booleans_lists_nan_and_overflow(given: object) -> None:
     with pytest.raises(DecodeError):
         DURATION.read(given)
 
@@ -83,13 +83,13 @@ def test_a_record_is_serialized_with_the_names_of_its_table() -> None:
     assert as_dict(serialize(Thing("a", ["x"], 2))) == {"Name": "a", "AllTags": ["x"], "Size": 2, "Fixed": 7}
 
 
-def test_a_field_that_the_table_lacks_is_refused() -> None:
+def test_a_field_table_that_omits_a_struct_attribute_raises_type_error() -> None:
     with pytest.raises(TypeError, match=r"Thing\.size would be lost .*: add a Field to the table of Thing"):
         table_of(Thing, *THING[:2])
     assert table_of(Thing, *THING[:2], not_carried=["size"]).from_msgpack({"Name": "a"}, size=3) == Thing("a", None, 3)
 
 
-def test_a_field_that_the_record_lacks_is_refused() -> None:
+def test_a_field_table_that_names_an_unknown_attribute_raises_type_error() -> None:
     with pytest.raises(TypeError, match="the table of Thing names owner"):
         table_of(Thing, *THING, Field("Owner", "owner", TEXT))
 
@@ -102,12 +102,12 @@ def test_a_field_that_the_record_lacks_is_refused() -> None:
         (Field("Owner", "owner", ANY, 2), "Owner is sent in protobuf: give its Kind a to_protobuf"),
     ],
 )
-def test_a_field_without_a_form_in_protobuf_is_refused(field: Field, message: str) -> None:
+def test_a_field_without_a_unique_protobuf_number_or_an_encoder_raises_type_error(field: Field, message: str) -> None:
     with pytest.raises(TypeError, match=message):
         protobuf_message([Field("Name", "name", TEXT, 1), field])
 
 
-def test_protobuf_has_the_numbered_fields() -> None:
+def test_protobuf_encoding_includes_only_fields_with_a_field_number() -> None:
     fields = [Field("A", "a", TEXT, 3), Field("B", "b", TEXT, NOT_IN_PROTOBUF), Field("C", "c", INTEGER, (2, 1))]
     assert protobuf_message(fields)(1, {"A": "a", "B": "b", "C": 7}) == b"\x0a\x07\x12\x02\x08\x07\x1a\x01a"
 

@@ -122,7 +122,7 @@ async def datacenters() -> AsyncIterator[Datacenters]:
         local.api.consensus.close()
 
 
-def test_every_part_of_the_store_is_covered() -> None:
+def test_every_record_type_in_the_store_has_a_round_trip_case() -> None:
     no_records = {parts.INDEX_TABLE, parts.TOMBSTONES, parts.FOREIGN, parts.HISTORY, parts.TIMELINE}
     no_records |= {parts.CHECK_CHANGES, parts.SERVICE_LOSSES}
     assert RECORDS.keys() == {part for part, _, _ in VIEWS} == Store().parts.keys() - no_records
@@ -164,7 +164,7 @@ async def test_rpc_replies_have_every_field(datacenters: Datacenters, target: st
 
 
 @pytest.mark.parametrize("target", ["/v1/agent/services", f"/v1/agent/service/{SERVICE.id}"])
-async def test_an_agent_has_every_field_of_its_services(datacenters: Datacenters, target: str) -> None:
+async def test_agent_service_endpoints_return_every_service_field(datacenters: Datacenters, target: str) -> None:
     services, service = datacenters.remote.api.local.state.services, replace(SERVICE, kind="connect-proxy")
     services[service.id] = service
     whole = await datacenters.send("GET", target)
@@ -219,7 +219,9 @@ def assert_stored(store: Store, part: int, wanted: Any, generated: Collection[st
 
 
 @pytest.mark.parametrize("by_rpc", [False, True])
-async def test_a_registration_has_every_field(datacenters: Datacenters, by_rpc: bool) -> None:
+async def test_catalog_register_stores_every_node_service_and_check_field(
+    datacenters: Datacenters, by_rpc: bool
+) -> None:
     datacenters.load(RECORDS)
     [found] = await datacenters.send("GET", f"/v1/health/service/{SERVICE.service}")
     node = {"NodeMeta" if name == "Meta" else name: item for name, item in found["Node"].items() if "Index" not in name}
@@ -267,7 +269,7 @@ def valid_records() -> dict[int, Any]:
         (parts.PREPARED_QUERIES, "/v1/query/{0.id}", "POST /v1/query", ["id"]),
     ],
 )
-async def test_a_write_has_every_field(
+async def test_a_record_read_from_the_api_and_written_back_keeps_every_field(
     datacenters: Datacenters, part: int, read: str, write: str, generated: list[str], by_rpc: bool
 ) -> None:
     records = valid_records()

@@ -103,7 +103,9 @@ reads = pytest.mark.parametrize("read", [SERVICE, KEYS], ids=["service", "keys"]
 
 @routes
 @reads
-async def test_a_change_is_evaluated_once(server: MemoryAgent, route: Route, read: Read) -> None:
+async def test_identical_blocking_queries_are_evaluated_once_per_change(
+    server: MemoryAgent, route: Route, read: Read
+) -> None:
     for changes, name in enumerate("abc", 1):
         waiting = [route(server, read) for _ in range(20)]
         add(server, name)
@@ -153,7 +155,9 @@ async def test_a_deleted_token_gets_no_shared_result(with_acls: MemoryAgent, rou
 
 @pytest.mark.access_control
 @routes
-async def test_permissions_lost_while_waiting_count(with_acls: MemoryAgent, route: Route) -> None:
+async def test_permissions_revoked_during_a_blocking_query_filter_its_result(
+    with_acls: MemoryAgent, route: Route
+) -> None:
     await create_tokens(with_acls, "some", WITHOUT_B, 0)
     tokens = await create_tokens(with_acls, "all", READ_ALL, 2)
     waiting = [route(with_acls, SERVICE, token["SecretID"]) for token in tokens]
@@ -181,7 +185,7 @@ async def test_a_streamed_result_is_shared_unless_it_is_too_long(
     assert with_acls.api.evaluated.total == (5 if is_too_long else 1)
 
 
-async def test_each_client_agent_is_nearest_to_itself(server: MemoryAgent) -> None:
+async def test_near_agent_results_are_sorted_separately_for_each_client_agent(server: MemoryAgent) -> None:
     for name in "ab":
         add(server, name)
     server.apply(CoordinateBatch([(name, [at] * 8, 0.1, 0.0, 0.0) for name, at in (("a", 0.0), ("b", 1.0))]))
@@ -192,7 +196,7 @@ async def test_each_client_agent_is_nearest_to_itself(server: MemoryAgent) -> No
     assert server.api.evaluated.total == 2
 
 
-async def test_headers_belong_to_the_request(server: MemoryAgent) -> None:
+async def test_queries_sharing_a_result_keep_their_own_cache_and_consistency_headers(server: MemoryAgent) -> None:
     add(server, "a")
     expected = {
         "cached": ("X-Cache", "MISS"),

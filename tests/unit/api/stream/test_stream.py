@@ -155,7 +155,9 @@ async def test_heartbeats_let_a_quiet_stream_resume(server, follow: Follow, monk
 
 
 @pytest.mark.parametrize("limit", ["DELETED_KEYS_MAX", "EVENT_BYTES_MAX"])
-async def test_too_large_a_change_resets_only_its_readers(server, follow: Follow, limit: str, monkeypatch) -> None:
+async def test_an_oversized_change_resets_only_streams_of_the_affected_prefixes(
+    server, follow: Follow, limit: str, monkeypatch
+) -> None:
     monkeypatch.setattr(recent_changes, limit, {"DELETED_KEYS_MAX": 2, "EVENT_BYTES_MAX": 600}[limit])
     server.apply(Txn([KVOp("set", b"a/b/%d" % number) for number in range(3)]))
     above, below, beside = [await follow(server, f"kv={prefix}") for prefix in ("a/", "a/b/", "a/0")]
@@ -169,7 +171,9 @@ async def test_too_large_a_change_resets_only_its_readers(server, follow: Follow
     assert (list(above.view), below.view, "reset" in beside.names) == ([("a/0",)], {}, False)
 
 
-async def test_a_node_with_too_many_instances_resets_their_readers(server, follow: Follow, monkeypatch) -> None:
+async def test_a_check_change_on_a_node_with_too_many_instances_resets_service_streams(
+    server, follow: Follow, monkeypatch
+) -> None:
     monkeypatch.setattr(recent_changes, "INSTANCES_MAX", 2)
     for number in range(3):
         server.apply(Register(NODE, Service("", f"w{number}", "web")))
@@ -179,7 +183,9 @@ async def test_a_node_with_too_many_instances_resets_their_readers(server, follo
     assert [len(instance["Checks"]) for instance in reader.view.values()] == [1, 1, 1]
 
 
-async def test_a_slow_reader_holds_one_write_and_misses_nothing_that_is_kept(server, follow, monkeypatch) -> None:
+async def test_a_slow_reader_has_a_bounded_buffer_and_is_reset_only_once_changes_are_evicted(
+    server, follow, monkeypatch
+) -> None:
     monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 4 * feed.ITEM_BYTES)
     monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 100 * recent_changes.CHANGE_BYTES)
     reader = await follow(server)
@@ -207,7 +213,7 @@ async def test_readers_of_a_prefix_share_one_encoding(server, follow: Follow) ->
 
 
 @pytest.mark.access_control
-async def test_the_token_sees_what_it_may_read_and_its_stream_ends_with_it(follow: Follow) -> None:
+async def test_a_stream_is_acl_filtered_and_ends_when_its_token_is_deleted(follow: Follow) -> None:
     server = guarded('key_prefix "a/" { policy = "read" } key "a/secret" { policy = "deny" }')
     server.apply(KVSet(b"a/secret", b""))
     reader = await follow(server, "kv=a/&kv=b/&service=web", "t")
@@ -226,7 +232,7 @@ async def test_the_token_sees_what_it_may_read_and_its_stream_ends_with_it(follo
 
 
 @pytest.mark.access_control
-async def test_a_stream_that_ends_with_its_token_is_freed_without_the_collector(follow: Follow) -> None:
+async def test_a_stream_of_a_deleted_token_is_freed_without_the_garbage_collector(follow: Follow) -> None:
     def subscriptions() -> int:
         return sum(type(each) is subscription.LogSubscription for each in gc.get_objects())
 
@@ -253,7 +259,7 @@ async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
 
 
 @pytest.mark.access_control
-async def test_a_token_of_the_primary_datacenter_resumes_and_is_revoked(follow: Follow) -> None:
+async def test_a_stream_resumes_with_a_primary_datacenter_token_and_ends_on_its_deletion(follow: Follow) -> None:
     primary = guarded('key_prefix "" { policy = "read" }')
     server = FeedServer(lambda own, _: through_primary(own, primary.publisher.api.resolver))
     server.apply(KVSet(b"a/1", b""))
@@ -298,7 +304,9 @@ async def test_an_invalid_stream_request_is_refused(
         (HistoryKeep(False), "read", True, subscription.HISTORY_OFF),
     ],
 )
-async def test_a_resume_shows_no_former_value_that_the_history_hides(follow, command, level, require_write, reason):
+async def test_resuming_resets_instead_of_replaying_values_hidden_from_the_key_history(
+    follow, command, level, require_write, reason
+):
     server = guarded(f'key_prefix "" {{ policy = "{level}" }}')
     server.app.configure(agent_config(key_history={"require_write": require_write}))
     live, before = await follow(server, token="t"), server.consensus.store.state_index
@@ -342,7 +350,7 @@ async def test_a_resume_replays_every_value_unless_a_rule_keeps_it_out_of_the_hi
     assert not reason or (await reader.got("reset")).data == {"Reason": reason}
 
 
-async def test_a_resume_does_not_name_a_forgotten_key(server, follow: Follow) -> None:
+async def test_a_resume_does_not_reveal_a_key_erased_from_the_history(server, follow: Follow) -> None:
     server.apply(KVDelete(b"a/0"))
     server.apply(HistoryForget(b"a/0", False))
     reader = await follow(server, "kv=a/&index=10")
@@ -350,7 +358,7 @@ async def test_a_resume_does_not_name_a_forgotten_key(server, follow: Follow) ->
     assert reader.names == ["reset", "end-of-snapshot"]
 
 
-async def test_a_prefix_needs_the_permission_to_list_if_lists_do(follow: Follow) -> None:
+async def test_streaming_a_prefix_needs_list_permission_with_enable_key_list_policy(follow: Follow) -> None:
     server = guarded('key_prefix "a" { policy = "read" } key_prefix "b" { policy = "list" }')
     server.app.configure(agent_config(acl={"enable_key_list_policy": True}))
     assert [(await follow(server, query, "t")).response.status for query in ("kv=a&kv=b", "kv=b")] == [403, 200]

@@ -50,7 +50,9 @@ def cluster(timeline: str, inherits_up_to: int = 0) -> FeedServer:
         (RECOVERED, 0, RECOVERED, 15, True),
     ],
 )
-async def test_an_index_counts_only_in_its_own_timeline(current, inherits_up_to, given, index, resets) -> None:
+async def test_resuming_with_an_index_from_another_timeline_resets_the_stream(
+    current, inherits_up_to, given, index, resets
+) -> None:
     reader = await Reader(f"kv=a/&index={index}&timeline={given}").connect(cluster(current, inherits_up_to).app)
     await until(lambda: reader.last_id == 20)
     await reader.disconnect()
@@ -62,7 +64,7 @@ async def test_an_index_counts_only_in_its_own_timeline(current, inherits_up_to,
         assert reader.names[1:] == ["change"] * 5
 
 
-async def test_open_streams_learn_the_first_timeline_and_the_others_resume() -> None:
+async def test_setting_the_first_timeline_id_resets_neither_open_nor_resuming_streams() -> None:
     server = cluster(NO_TIMELINE)
     asking, released = [await Reader(query).connect(server.app) for query in ("kv=a/&timeline=", "kv=a/")]
     await until(lambda: asking.last_id == released.last_id == 20)
@@ -76,14 +78,14 @@ async def test_open_streams_learn_the_first_timeline_and_the_others_resume() -> 
     assert released.names == ["snapshot", "end-of-snapshot", "change"]
 
 
-async def test_a_recovered_cluster_inherits_no_index() -> None:
+async def test_a_new_timeline_after_recovery_inherits_no_earlier_indexes() -> None:
     server = cluster("one", 15)
     server.consensus.store.end_timeline()
     server.apply(TimelineSet("two", inherits=True))
     assert server.consensus.store.timeline.freeze() == [("two", 0)]
 
 
-async def test_a_client_agent_passes_the_timeline_on() -> None:
+async def test_a_stream_through_a_client_agent_resumes_only_with_a_matching_timeline_id() -> None:
     async with connected() as pair:
         await pair.put("/v1/kv/a/1", b"")
         first = await Reader("kv=a/").connect(pair.app)
@@ -95,7 +97,7 @@ async def test_a_client_agent_passes_the_timeline_on() -> None:
             await reader.disconnect()
 
 
-async def test_raft_snapshots_have_the_timeline_and_backups_do_not() -> None:
+async def test_the_timeline_id_is_stored_in_raft_snapshots_but_not_in_backups() -> None:
     machine, follower = cluster("the-timeline", 15).consensus.machine, StateMachine(Store())
     follower.restore(machine.snapshot())
     assert follower.store.timeline.freeze() == [("the-timeline", 15)]
@@ -103,7 +105,7 @@ async def test_raft_snapshots_have_the_timeline_and_backups_do_not() -> None:
 
 
 @pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
-async def test_each_restore_renews_the_timeline_if_the_format_has_one(number: int) -> None:
+async def test_each_restore_generates_a_new_timeline_id_if_the_data_format_supports_it(number: int) -> None:
     agent = MemoryAgent()
     consensus = agent.backend.consensus
     consensus.store.use_format(number)

@@ -103,7 +103,9 @@ async def test_equal_tags_are_sent_once() -> None:
 @pytest.mark.access_control
 @pytest.mark.parametrize("rules", ["", ALL_NODES + WEB, 'node "n1" { policy = "read" }\n' + WEB, WEB])
 @pytest.mark.parametrize("batch", [2, 256])
-async def test_a_copy_equals_the_catalog(rules: str, batch: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_applying_incremental_changes_gives_the_same_catalog_as_a_full_read(
+    rules: str, batch: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", batch)
     monkeypatch.setattr("pyconsul.api.chunked_json.BATCH_ROWS", batch)
     reader, choose = Reader(local := MemoryAgent()), random.Random(batch).choice
@@ -135,7 +137,7 @@ async def test_a_copy_equals_the_catalog(rules: str, batch: int, monkeypatch: py
     ],
     ids=["service", "node", "instance registered with another case", "deregistration"],
 )
-async def test_permissions_follow_the_case_of_a_name(
+async def test_acl_filtering_matches_the_catalog_api_when_a_name_changes_case(
     steps: list[tuple[str, str | None]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The catalog ignores case, and ACL rules do not. Each step has a node and a service; None deregisters."""
@@ -150,7 +152,7 @@ async def test_permissions_follow_the_case_of_a_name(
 
 
 @pytest.mark.access_control
-async def test_other_permissions_replace_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_change_of_catalog_permissions_gives_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
     reader = Reader(local := MemoryAgent())
     register(local, "a")
     for rules, resets, sees in (
@@ -163,7 +165,7 @@ async def test_other_permissions_replace_the_copy(monkeypatch: pytest.MonkeyPatc
         assert ((await reader.read())["Reset"], ("services", "a", "i") in reader.copy) == (resets, sees)
 
 
-async def test_a_cursor_that_cannot_be_continued_replaces_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_cursor_that_cannot_be_resumed_gives_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.changes.changed_rows.CHANGES_MAX", 5)
     reader = Reader(local := MemoryAgent())
     await reader.read()

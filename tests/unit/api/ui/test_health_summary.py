@@ -78,7 +78,7 @@ async def test_a_token_learns_nothing_of_the_nodes_and_services_that_it_may_not_
         assert any("Filtered" in name for name in reply.headers)
 
 
-async def test_a_passing_check_flaps_while_four_changes_are_recent() -> None:
+async def test_a_check_is_flapping_while_it_has_four_status_changes_within_15_minutes() -> None:
     agent = TimedAgent()
     for minute in range(2, 7):
         assert not any(each["Flapping"] for each in (await agent.ask("GET", SUMMARY))["Checks"])
@@ -93,7 +93,7 @@ async def test_a_passing_check_flaps_while_four_changes_are_recent() -> None:
 
 
 @pytest.mark.storage
-async def test_a_restored_backup_has_no_times() -> None:
+async def test_since_timestamps_are_null_after_a_snapshot_restore() -> None:
     agent = with_dead_node()
     backup = await agent.fetch("GET", "/v1/snapshot")
     assert (await agent.fetch("PUT", "/v1/snapshot", backup.body)).status == 200
@@ -101,7 +101,7 @@ async def test_a_restored_backup_has_no_times() -> None:
     assert [each["Since"] for each in summary["Services"] + summary["Checks"]] == [None] * 6
 
 
-async def test_an_older_data_format_has_all_effects_without_times() -> None:
+async def test_an_older_data_format_lists_all_failures_without_timestamps() -> None:
     agent, count = TimedAgent(), BATCH_ROWS + 1
     agent.store.use_format(FORMAT_4)
     for number in range(count):

@@ -28,7 +28,9 @@ async def test_sessions_are_listed_with_their_keys_and_remaining_ttl(agent: Memo
     assert {each["ID"] for each in plain} == set(found)
 
 
-async def test_docker_damages_are_listed_with_repairs_unless_keys_are_changing(agent: MemoryAgent) -> None:
+async def test_broken_docker_networks_are_listed_with_repairs_unless_their_keys_are_changing(
+    agent: MemoryAgent,
+) -> None:
     assert await agent.ask("GET", "/v1/internal/ui/docker-damages") == []
     for prefix in ("", "far/"):
         key = f"{prefix}docker/network/v1.0/network/1/"

@@ -55,11 +55,13 @@ async def search(agent: MemoryAgent, query: str, token: str = ROOT) -> tuple[int
         ("has=.*", []),
     ],
 )
-async def test_instances_are_found_best_first(agent: MemoryAgent, query: str, ids: list[str]) -> None:
+async def test_instance_search_returns_matches_ranked_by_relevance(
+    agent: MemoryAgent, query: str, ids: list[str]
+) -> None:
     assert await search(agent, query) == (len(ids), ids)
 
 
-async def test_all_matches_count_but_only_the_best_are_listed(
+async def test_instance_search_truncates_results_but_reports_the_full_total(
     agent: MemoryAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ui_search, "RESULTS_MAX", 1)
@@ -84,7 +86,7 @@ async def test_a_token_learns_which_keys_it_may_read(agent: MemoryAgent) -> None
 @pytest.mark.parametrize(
     "target", ["maintenance?enable=true", "service/maintenance/web?enable=true", "service/deregister/web?"]
 )
-async def test_an_agent_refuses_what_is_meant_for_another(target: str) -> None:
+async def test_an_action_gives_409_if_the_if_node_parameter_names_another_node(target: str) -> None:
     agent = MemoryAgent()
     await agent.ask("PUT", "/v1/agent/service/register", {"Name": "web"})
 

@@ -69,7 +69,7 @@ async def test_every_deep_link_serves_index_html(agent: MemoryAgent, path: str) 
     assert answer.headers["cache-control"] == "no-cache"
 
 
-async def test_the_page_knows_at_once_whether_it_may_write(dist: Path) -> None:
+async def test_index_html_embeds_whether_the_client_has_write_access(dist: Path) -> None:
     files = BuiltFiles("/ui/", "dc1", dist)
     assert b'data-access="open"' in browse(serving(files), "/ui/").body
     assert b'data-access="by-token"' in browse(serving(files, by_token=True), "/ui/").body
@@ -93,14 +93,14 @@ async def test_entry_paths_redirect_and_missing_files_give_404(agent: MemoryAgen
     assert browse(agent, "/robots.txt").body == b"User-agent: *\nDisallow: /\n"
 
 
-async def test_without_the_page_its_paths_are_404(dist: Path) -> None:
+async def test_ui_paths_give_404_when_the_ui_is_disabled(dist: Path) -> None:
     agent = serving(BuiltFiles("/ui/", "dc1", dist), ui_config={"enabled": False})
     assert browse(agent, "/").body.startswith(b"Consul Agent")
     for path in ("/ui", "/ui/", "/ui/dc1/kv", "/robots.txt", "/ui/assets/app-1.js"):
         assert browse(agent, path).status == 404, path
 
 
-async def test_files_come_as_they_were_compressed_beforehand(agent: MemoryAgent) -> None:
+async def test_precompressed_assets_are_chosen_by_accept_encoding(agent: MemoryAgent) -> None:
     path = "/ui/assets/app-1.js"
     plain, zipped, smaller = (
         browse(agent, path, accept_encoding=each) for each in ("identity", "gzip", "gzip, deflate, br")
@@ -152,7 +152,7 @@ async def test_the_web_ui_is_served_at_the_configured_content_path(dist: Path) -
     assert browse(agent, "/c/page/assets/app-1.js").status == 200
 
 
-async def test_the_page_at_the_root_leaves_the_api_alone(dist: Path) -> None:
+async def test_a_ui_at_the_root_path_does_not_shadow_the_api(dist: Path) -> None:
     agent = serving(BuiltFiles("/", "dc1", dist), "/")
     assert browse(agent, "/dc1/nodes").status == 200
     assert browse(agent, "/v1/status/leader").headers["content-type"] == "application/json"
@@ -177,7 +177,7 @@ def test_a_missing_ui_build_is_reported(tmp_path: Path) -> None:
         BuiltFiles("/ui/", "dc1", tmp_path)
 
 
-async def test_what_is_in_the_package_is_complete_and_small() -> None:
+async def test_the_packaged_ui_has_all_its_assets_and_fits_the_size_budget() -> None:
     agent = serving(BuiltFiles("/ui/", "dc1"))
     page = browse(agent, "/ui/").body.decode()
     names = [part.split('"')[0] for part in page.split('="/ui/')[1:]]

@@ -55,7 +55,7 @@ def uncovered(routes: Sequence[Route]) -> set[str]:
     return found - {"GET /v1/stream"}  # it resumes from its index: stream/test_property.py
 
 
-async def test_every_blocking_endpoint_has_a_read_and_a_new_one_is_noticed() -> None:
+async def test_the_watcher_tests_cover_every_blocking_endpoint() -> None:
     new = Route("/v1/new", GET=BlockingRead(lists.nodes, "", ""))
     assert uncovered([*ALL_ROUTES, new]) == {"GET /v1/new"}, "add the others to reads.py"
 
@@ -70,7 +70,7 @@ async def test_a_changed_result_has_a_higher_index_and_wakes_only_its_watchers(a
 
 @pytest.mark.slow
 @pytest.mark.parametrize("area", AREAS)
-async def test_long_runs_change_every_result_and_mislead_no_watcher_with_any_token(area: str) -> None:
+async def test_blocking_query_guarantees_hold_in_long_random_runs_with_and_without_acl_filters(area: str) -> None:
     checker = Checker(*AREAS[area])
     for run in range(1, 6):
         await checker.run(first_seed() + run, 150, filtered=run % 2 == 0)

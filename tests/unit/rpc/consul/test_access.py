@@ -37,7 +37,7 @@ async def ask(answers: CallHandler, method: str, secret: str = MANAGEMENT, **arg
     return error or result
 
 
-async def test_an_agent_learns_what_a_secret_may_do(endpoints: RpcEndpoints) -> None:
+async def test_an_agent_resolves_a_secret_id_to_its_token_and_policy_rules(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "a" { policy = "read" }'})
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
@@ -88,7 +88,7 @@ async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints
     assert (await waiting)["Token"]["Description"] == "two"
 
 
-async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
+async def test_cancelling_a_call_before_it_starts_leaves_no_unawaited_coroutine(
     endpoints: RpcEndpoints, recwarn: pytest.WarningsRecorder
 ) -> None:
     waiting = RpcDispatcher(endpoints).begin(RpcCall("Status.Ping", 1, {}), TimeSlices(SystemClock()), pytest.fail)
@@ -100,7 +100,9 @@ async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
     assert not recwarn.list, "of coroutines that were never awaited"
 
 
-async def test_tokens_are_cloned_and_asked_about(endpoints: RpcEndpoints) -> None:
+async def test_token_clone_makes_a_new_secret_and_authorize_decides_by_the_callers_token(
+    endpoints: RpcEndpoints,
+) -> None:
     answers = RpcDispatcher(endpoints)
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one", "NodeIdentities": []}, Create=True)
     of_one = {"AccessorID": token["AccessorID"]}
@@ -112,7 +114,7 @@ async def test_tokens_are_cloned_and_asked_about(endpoints: RpcEndpoints) -> Non
     assert await ask(answers, "ACL.Authorize", clone["SecretID"], Requests=[question]) == [{**question, "Allow": False}]
 
 
-async def test_there_are_no_legacy_intentions(endpoints: RpcEndpoints) -> None:
+async def test_the_legacy_intention_list_is_empty_and_has_the_current_index(endpoints: RpcEndpoints) -> None:
     """A new secondary datacenter of Consul uses no intentions as long as its primary has such."""
     answers = RpcDispatcher(endpoints)
     await ask(

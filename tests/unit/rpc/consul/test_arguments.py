@@ -74,7 +74,7 @@ async def test_a_write_for_a_peer_changes_no_local_data(client: ConsulClient) ->
     assert found["Node"]["Node"] == "n1" and not found["Services"]
 
 
-async def test_an_intention_of_a_peer_is_not_the_one_here(client: ConsulClient) -> None:
+async def test_a_call_with_source_peer_neither_finds_nor_deletes_the_local_intention(client: ConsulClient) -> None:
     ends = {"SourceName": "web", "DestinationName": "db"}
     await client.call("Intention.Apply", {"Op": "upsert", "Intention": {**ends, "Action": "deny"}})
     with pytest.raises(CallError, match="Intention not found"):
@@ -98,7 +98,9 @@ async def test_services_are_dumped_by_kind(client: ConsulClient) -> None:
 
 
 @pytest.mark.parametrize("near", ["_agent", "_ip"])
-async def test_a_prepared_query_is_near_to_who_asks(client: ConsulClient, near: str) -> None:
+async def test_a_prepared_query_near_agent_or_ip_returns_the_callers_node_first(
+    client: ConsulClient, near: str
+) -> None:
     for number in range(1, 9):
         await register(client, f"n{number}", f"10.0.0.{number}", Service={"Service": "cache"})
     query = {"Name": "nearest", "Service": {"Service": "cache", "Near": near}}
@@ -109,7 +111,7 @@ async def test_a_prepared_query_is_near_to_who_asks(client: ConsulClient, near: 
         assert first["Node"]["Node"] == f"n{number + (near == '_ip')}"
 
 
-async def test_config_entries_are_filtered(client: ConsulClient) -> None:
+async def test_config_entry_list_applies_its_filter_expression(client: ConsulClient) -> None:
     for name in ("web", "db"):
         await client.call(
             "ConfigEntry.Apply", pack("service-defaults") + pack({"Op": "upsert", "Entry": {"Name": name}})

@@ -100,7 +100,7 @@ async def test_auto_config_returns_settings_a_token_and_a_certificate(ask: Ask) 
     assert read(read(found[2])[3])[8].startswith(b"-----BEGIN")
 
 
-def test_settings_that_only_auto_config_passes_on_have_no_effect_without_it() -> None:
+def test_acl_policy_ttl_is_reported_as_ineffective_without_auto_config() -> None:
     assert config_of().without_effect == agent_config().without_effect == ()
     assert agent_config(acl={"policy_ttl": "5s"}).without_effect == ("acl.policy_ttl",)
 

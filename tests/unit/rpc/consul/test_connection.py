@@ -35,7 +35,7 @@ async def test_a_waiting_read_returns_with_the_change(client: ConsulClient) -> N
     assert (await waiting)["Entries"][0]["Value"] == "1"
 
 
-async def test_a_stream_is_used_for_one_call_after_the_other(client: ConsulClient) -> None:
+async def test_pipelined_calls_on_one_stream_run_in_order(client: ConsulClient) -> None:
     stream = client.begin()
     for number in range(3):
         client.send(stream, "KVS.Apply", entry("a", b"%d" % number), number)
@@ -79,14 +79,16 @@ async def test_calls_are_served_without_yamux(port: Any) -> None:
     writer.close()
 
 
-async def test_a_large_list_is_made_in_steps_and_sent_as_the_window_allows(client: ConsulClient) -> None:
+async def test_a_key_list_larger_than_the_yamux_window_arrives_complete(client: ConsulClient) -> None:
     for number in range(40):
         await client.call("KVS.Apply", entry(f"large/{number:02}", bytes(100_000)))
     found = await client.call("KVS.List", {"Key": "large/"})
     assert [len(each["Value"]) for each in found["Entries"]] == [100_000] * 40
 
 
-async def test_what_follows_a_refused_call_is_not_carried_out(client: ConsulClient, port: Any) -> None:
+async def test_a_malformed_call_resets_its_stream_and_the_next_call_is_not_executed(
+    client: ConsulClient, port: Any
+) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
     unreadable = b"\xdd\xff\xff\xff\xff"
     behind = pack({"ServiceMethod": "KVS.Apply", "Seq": 1}) + pack(entry("behind", b"1"))
@@ -119,7 +121,9 @@ async def sweep_for_long(port: Any) -> None:
         await asyncio.sleep(0)
 
 
-async def test_calls_that_wait_for_the_server_are_not_unfinished(port: Any, client: ConsulClient) -> None:
+async def test_a_call_queued_behind_a_blocking_query_is_not_timed_out_as_partial(
+    port: Any, client: ConsulClient
+) -> None:
     """The second waits behind a blocking query, and once it is answered, nothing is left."""
     index = (await client.call("KVS.Get", {"Key": "a"}))["Index"]
     stream = client.begin()
@@ -135,7 +139,7 @@ async def test_calls_that_wait_for_the_server_are_not_unfinished(port: Any, clie
     assert (port.listener.refusals.count, port.listener.partial_frames.bytes) == (0, 0)
 
 
-async def test_half_a_call_is_given_up_after_its_time(port: Any, client: ConsulClient) -> None:
+async def test_a_partially_received_call_times_out(port: Any, client: ConsulClient) -> None:
     part = pack({"ServiceMethod": "Status.Ping", "Seq": 1})
     client.writer.write(header(DATA, 0, client.begin(), len(part)) + part)
     while not port.listener.partial_frames.bytes:
@@ -157,7 +161,9 @@ async def test_the_memory_of_partial_calls_is_bounded(port: Any) -> None:
 
 
 @pytest.mark.virtual_time
-async def test_windows_that_never_open_are_bounded(port: Any, client: ConsulClient) -> None:
+async def test_a_client_that_never_reads_replies_is_dropped_within_the_buffer_budget(
+    port: Any, client: ConsulClient
+) -> None:
     """Who takes nothing of its answers gets no more of them, and is closed in the end."""
     port.listener.unread = BufferBudget("answers", port.listener.unread.drop, 3_000_000)
     for number in range(10):
@@ -215,14 +221,14 @@ async def test_the_nodes_of_a_snapshot_are_restored_by_a_few_writes(port: Any, c
 
 
 @pytest.mark.storage
-async def test_what_is_no_snapshot_is_refused(port: Any) -> None:
+async def test_an_invalid_snapshot_archive_or_operation_is_refused(port: Any) -> None:
     told, _ = await snapshot(port, 1, b"no archive")
     assert told["Error"]
     told, _ = await snapshot(port, 7)
     assert told["Error"] == "unrecognized snapshot op 7"
 
 
-async def test_a_refused_archive_can_be_sent_to_its_end(port: Any) -> None:
+async def test_a_refused_snapshot_upload_is_drained_so_the_client_can_read_the_error(port: Any) -> None:
     """Agents read the answer after that, and would miss it if the connection ended before."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
     writer.write(b"\x05" + pack({"Datacenter": "elsewhere", "Op": 1}))

@@ -56,7 +56,7 @@ async def test_a_repeated_registration_is_written_only_if_it_differs(change: dic
     assert await register(agent, **{"Service": PROXY, "Check": CHECK, **change}) == is_written
 
 
-async def test_a_server_that_has_yet_to_apply_a_deregistration_writes_the_service(
+async def test_a_lagging_server_does_not_skip_reregistering_a_deregistered_service(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     agent = MemoryAgent()

@@ -76,7 +76,7 @@ async def test_the_events_of_all_streams_go_out_in_one_write() -> None:
     assert await connection.settled() == [b"".join(frame(http2.DATA, 0, number, b"event") for number in (1, 3, 5))]
 
 
-async def test_a_flood_is_parsed_in_turns_and_not_read_meanwhile() -> None:
+async def test_a_ping_flood_is_processed_in_batches_with_reading_paused() -> None:
     connection = Connection(PING * 5000)
     assert (connection.wire.writes[0].count(PONG) <= 128, connection.wire.reading) == (True, False)
     assert connection.unfinished[0] == OUR_TURN
@@ -95,7 +95,7 @@ async def test_a_peer_that_does_not_read_gets_no_acks_and_no_replies_until_it_do
     assert (connection.wire.reading, len(connection.streams)) == (True, 1)
 
 
-async def test_only_what_the_peer_has_yet_to_send_counts_as_its_time() -> None:
+async def test_the_partial_request_timeout_runs_only_while_waiting_for_the_peer() -> None:
     connection = Connection(frame(http2.HEADERS, http2.END_HEADERS, 1, REQUEST_BLOCK))
     number, size = connection.unfinished
     connection.data_received(PING + frame(http2.DATA, 0, 1, bytes(10)))
@@ -111,7 +111,7 @@ async def test_only_what_the_peer_has_yet_to_send_counts_as_its_time() -> None:
     assert first[1] == connection.unfinished[1] == 12
 
 
-async def test_what_waits_for_a_window_is_reported() -> None:
+async def test_bytes_blocked_by_flow_control_are_reported_as_unread() -> None:
     connection, reports = Connection(request(1)), []
     connection.unread_changed = lambda number, size: reports.append((number, size))
     await connection.settled()

@@ -14,21 +14,23 @@ from pyconsul.rpc.wire.argument import Argument
 
 
 @pytest.mark.parametrize("endpoint", ["GET /v1/health/service/{service}", "PUT /v1/kv/{key}", SAVE_SNAPSHOT])
-def test_a_declared_parameter_that_no_row_carries_is_refused(endpoint: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_table_is_refused_if_an_http_parameter_has_no_rpc_mapping(
+    endpoint: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(ENDPOINTS[endpoint], "parameters", [*ENDPOINTS[endpoint].parameters, "colour"])
     with pytest.raises(ValueError, match=r"declares \?colour") as refusal:
         MethodTable([*catalog.ROWS, *kv.ROWS])
     assert endpoint in str(refusal.value)
 
 
-def test_each_row_of_an_endpoint_has_to_map_each_parameter() -> None:
+def test_each_rpc_binding_must_map_every_parameter_of_its_endpoint() -> None:
     carrying = RpcBinding("A.With", "GET /v1/coordinate/nodes", no_effect("segment"), respond=read())
     MethodTable([carrying])
     with pytest.raises(ValueError, match=r"\?segment.* its row of A\.Without"):
         MethodTable([carrying, RpcBinding("A.Without", "GET /v1/coordinate/nodes", respond=read())])
 
 
-def test_a_row_with_an_undeclared_parameter_is_refused() -> None:
+def test_an_rpc_binding_that_maps_an_undeclared_parameter_is_refused() -> None:
     with pytest.raises(ValueError, match=r"maps \?colour, which GET /v1/session/list does not declare"):
         MethodTable([RpcBinding("Session.List", "GET /v1/session/list", text("colour", "Colour"))])
 
@@ -42,13 +44,15 @@ def test_a_row_with_an_undeclared_parameter_is_refused() -> None:
         ("delete-cas", "DELETE /v1/kv/{key}", (("cas", "0"),)),
     ],
 )
-def test_a_condition_stays_one_when_its_field_is_empty(operation: str, endpoint: str, query: object) -> None:
+def test_cas_and_lock_operations_stay_conditional_without_an_index_or_session(
+    operation: str, endpoint: str, query: object
+) -> None:
     argument = Argument({"Op": operation, "DirEnt": {"Key": "a"}})
     request = METHODS.serving("KVS.Apply", argument).decode_request(argument)
     assert (request.endpoint, request.query) == (endpoint, query)
 
 
-def test_an_unknown_operation_is_named() -> None:
+def test_an_unknown_kv_operation_gives_an_error_that_names_it() -> None:
     with pytest.raises(DecodeError, match=r"Invalid KVS operation '\{x\}'"):
         METHODS.serving("KVS.Apply", Argument({"Op": "{x}"}))
 

@@ -32,7 +32,9 @@ SPARSE_SERVICE = Service("n", "s", "s", [], tagged_addresses={"lan": {"Address":
     ],
     ids=["filled", "empty"],
 )
-def test_records_are_encoded_as_their_json(node: Node, service: Service, check: Check, entry: KVEntry) -> None:
+def test_direct_msgpack_encoding_equals_conversion_from_json(
+    node: Node, service: Service, check: Check, entry: KVEntry
+) -> None:
     cases: list[tuple[Forms, Any, Any]] = [
         (NODE_FORMS, catalog.NODE, node),
         (SERVICE_FORMS, catalog.SERVICE, service),
@@ -47,6 +49,6 @@ def test_records_are_encoded_as_their_json(node: Node, service: Service, check: 
 
 
 @pytest.mark.parametrize("lengths", [(0, 1), (15, 16), (3, 70_000, 0, 2)])
-def test_lists_of_any_length_are_joined(lengths: tuple[int, ...]) -> None:
+def test_joining_msgpack_arrays_equals_encoding_the_concatenated_list(lengths: tuple[int, ...]) -> None:
     lists = [list(range(length)) for length in lengths]
     assert MSGPACK.whole(list(map(pack, lists))) == pack([item for each in lists for item in each])

@@ -43,7 +43,9 @@ def names_in(found: dict[str, Any]) -> x509.SubjectAlternativeName:
     return certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
 
 
-async def test_each_kind_of_id_needs_its_own_right(client: ConsulClient) -> None:
+async def test_service_agent_and_gateway_certificates_each_need_their_own_write_permission(
+    client: ConsulClient,
+) -> None:
     kinds = [
         (WEB, "Service", "web", 'service "web" { policy = "write" }'),
         ("ns/default/dc/dc1/svc/a%2Fb", "Service", "a/b", 'service "a/b" { policy = "write" }'),
@@ -66,7 +68,7 @@ async def test_each_certificate_has_a_higher_index(client: ConsulClient) -> None
     assert indexes == sorted(set(indexes))
 
 
-async def test_a_certificate_has_the_names_of_the_request_but_none_of_a_server(client: ConsulClient) -> None:
+async def test_a_certificate_keeps_the_csrs_sans_except_server_names(client: ConsulClient) -> None:
     hosts = [x509.DNSName(name) for name in ("localhost", "*.ingress.consul", "server.example.com")]
     hosts += [x509.IPAddress(ip_address(address)) for address in ("127.0.0.1", "::1")]
     of_servers = [x509.DNSName(name) for name in ("server.dc1.consul", "Server.DC1.consul.", "*.dc1.consul")]
@@ -84,6 +86,8 @@ async def test_a_certificate_has_the_names_of_the_request_but_none_of_a_server(c
         (WEB, [x509.RFC822Name("a@example.com")], "does not allow specifying email addresses"),
     ],
 )
-async def test_what_consul_refuses_is_refused(client: ConsulClient, path: str, more: list[Any], why: str) -> None:
+async def test_a_csr_with_a_wrong_spiffe_id_second_uri_or_email_address_is_refused(
+    client: ConsulClient, path: str, more: list[Any], why: str
+) -> None:
     with pytest.raises(CallError, match=why):
         await sign(client, path, *more)

@@ -43,7 +43,7 @@ async def register(client: ConsulClient, node: str, **more: Any) -> None:
     await client.call("Catalog.Register", {"Node": node, "Address": "10.0.0.1", "Service": service})
 
 
-async def test_all_instances_come_first_and_then_each_change(client: ConsulClient, follow: Follow) -> None:
+async def test_a_subscription_sends_a_snapshot_and_then_each_change(client: ConsulClient, follow: Follow) -> None:
     await register(client, "n1")
     events = await follow(asked("web"))
     assert changes(await events.event()) == [(0, "n1", "web1")]
@@ -61,7 +61,7 @@ async def test_all_instances_come_first_and_then_each_change(client: ConsulClien
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("change", ["policy", "no token"])
-async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(change: str) -> None:
+async def test_a_subscription_is_aborted_when_its_tokens_permissions_change(change: str) -> None:
     """It answers from what it was told, however long the service stays the same."""
     backend = LocalBackend()
     async with port_of(await MemoryAgent(backend=backend).with_acls()) as port:
@@ -85,7 +85,7 @@ async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(change: 
         await client.close()
 
 
-async def test_an_agent_begins_anew_when_an_older_state_is_restored(
+async def test_a_subscription_is_aborted_when_an_older_snapshot_is_restored(
     port: Any, client: ConsulClient, follow: Follow
 ) -> None:
     machine = port.backend.consensus.machine
@@ -115,14 +115,16 @@ async def test_snapshot_events_stay_below_the_message_limit_of_agents(client: Co
     assert b"".join(batches).count(b"x" * 4096) == 120 * 9
 
 
-async def test_a_window_grows_by_settings(client: ConsulClient, follow: Follow) -> None:
+async def test_a_settings_frame_that_enlarges_the_window_unblocks_a_large_event(
+    client: ConsulClient, follow: Follow
+) -> None:
     await large_service(client, 4)
     events = await follow(asked("web"))
     events.use_settings_for_room()
     assert len((await events.event())[4]) > 2**17
 
 
-async def test_instances_here_are_not_those_of_a_peer(client: ConsulClient, follow: Follow) -> None:
+async def test_subscribing_to_a_peers_service_returns_no_local_instances(client: ConsulClient, follow: Follow) -> None:
     await register(client, "n1")
     events = await follow(integer(1, 1) + sized(10, text(1, "web") + text(4, "other")))
     assert (await events.event()).keys() == {1, 2}, "the end of the snapshot comes first"
@@ -141,7 +143,7 @@ async def test_reads_of_peerings_block(port: Any, follow: Follow, method: str) -
 
 
 @pytest.mark.access_control
-async def test_the_token_of_a_call_is_in_its_headers() -> None:
+async def test_a_grpc_call_is_authorized_by_its_x_consul_token_header() -> None:
     backend = LocalBackend()
     async with port_of(await MemoryAgent(backend=backend).with_acls()) as port:
         for secret in ("", MANAGEMENT):
@@ -186,14 +188,14 @@ async def test_an_unsupported_request_ends_with_its_grpc_status(
 
 
 @pytest.mark.parametrize("method", ["PeeringList", "PeeringRead", "PeeringDelete"])
-async def test_there_are_no_peerings(follow: Follow, method: str) -> None:
+async def test_peering_list_read_and_delete_succeed_with_empty_replies(follow: Follow, method: str) -> None:
     answers = await follow(text(1, "east"), f"{PEERINGS}/{method}")
     assert await answers.event() == {}
     assert await answers.event() is None
     assert answers.trailers["grpc-status"] == "0"
 
 
-async def test_what_is_no_http_ends_the_connection(port: Any) -> None:
+async def test_an_invalid_http2_preface_closes_the_connection(port: Any) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
     writer.write(b"\x08GET / HTTP/1.1\r\n\r\n" + bytes(100))
     await asyncio.wait_for(reader.read(), 30)

@@ -48,7 +48,9 @@ async def following(server: FeedServer, secret: str = "t") -> Agent:
 @pytest.mark.parametrize(
     ("own_rule", "scopes"), [('node "n%d" { policy = "write" }', 1), ('service "s%d" { policy = "read" }', 30)]
 )
-async def test_subscribers_with_a_token_each_share_filtering_and_bytes(own_rule: str, scopes: int) -> None:
+async def test_subscribers_share_encoded_events_and_equivalent_tokens_share_acl_filtering(
+    own_rule: str, scopes: int
+) -> None:
     server = FeedServer()
     for number in range(30):
         register(server, number)
@@ -112,7 +114,9 @@ async def test_large_snapshots_and_events_are_encoded_in_steps(monkeypatch: pyte
     assert all([agent.view == await server.plain_read(agent) for agent in agents])
 
 
-async def test_a_lagging_subscriber_gets_one_write_and_a_stalled_one_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_lagging_subscriber_catches_up_in_one_write_and_a_stalled_one_is_aborted(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 8 * feed.ITEM_BYTES)
     server = FeedServer(None)
     quick, behind, stuck = [await following(server) for _ in range(3)]
@@ -129,7 +133,9 @@ async def test_a_lagging_subscriber_gets_one_write_and_a_stalled_one_a_reset(mon
     assert len(quick.view) == len(behind.view) == 20
 
 
-async def test_changes_during_a_pause_share_a_write(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_first_change_is_sent_at_once_and_later_changes_wait_for_the_batch_delay(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(publisher, "PAUSE_SECONDS_MAX", 1000)
     monkeypatch.setattr(publisher, "PAUSE_SECONDS_PER_SUBSCRIBER", 1000)
     server = FeedServer(None)
@@ -142,7 +148,7 @@ async def test_changes_during_a_pause_share_a_write(monkeypatch: pytest.MonkeyPa
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("since", ["changes", "another token", "its policy", "hidden instances", "a restore", "lag"])
-async def test_a_subscriber_resumes_at_another_server_only_if_that_is_exact(since: str) -> None:
+async def test_a_subscriber_resumes_at_another_server_only_if_its_view_is_provably_valid(since: str) -> None:
     servers = first, second = FeedServer(), FeedServer()
     for server in servers:
         grant(server, "t", READ_WEB + (' node "n0" { policy = "deny" }' if since == "hidden instances" else ""))
@@ -183,7 +189,7 @@ async def test_a_view_is_not_resumed_under_another_acl_configuration(lenient: st
         assert len(agent.view) == instances
 
 
-async def test_no_change_follows_a_revocation_and_the_view_is_not_kept() -> None:
+async def test_deleting_a_token_aborts_its_subscription_and_prevents_resuming() -> None:
     server = FeedServer()
     grant(server, "t")
     grant(server, "other")
@@ -204,7 +210,7 @@ async def test_no_change_follows_a_revocation_and_the_view_is_not_kept() -> None
 @pytest.mark.access_control
 @pytest.mark.parametrize("then", ["a change", "nothing"])
 @pytest.mark.parametrize("how", ["expiry", "in the primary datacenter"])
-async def test_permissions_end_without_a_log_entry(how: str, then: str) -> None:
+async def test_token_expiry_or_revocation_in_the_primary_aborts_the_subscription(how: str, then: str) -> None:
     primary = FeedServer()
     server = (
         primary if how == "expiry" else FeedServer(lambda own, _: through_primary(own, primary.publisher.api.resolver))

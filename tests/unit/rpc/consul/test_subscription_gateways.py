@@ -34,7 +34,7 @@ def server_with(*names: str) -> FeedServer:
 
 
 @pytest.mark.parametrize("listed", [["*"], NAMES], ids=["wildcard", "names"])
-async def test_a_gateway_of_many_services_reaches_their_subscribers_in_steps_and_resets_none(
+async def test_a_gateway_change_reaches_many_subscribers_in_batches_without_resets(
     listed: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 8 * feed.ITEM_BYTES)
@@ -54,7 +54,7 @@ async def test_a_gateway_of_many_services_reaches_their_subscribers_in_steps_and
         assert all((agent.status, agent.view) == (None, view) for agent in agents)
 
 
-async def test_a_view_of_a_state_that_this_server_skipped_is_replaced_at_a_larger_index() -> None:
+async def test_resubscribing_drops_a_gateway_unlinked_meanwhile_and_advances_the_index() -> None:
     servers = first, second = server_with("web"), server_with("web")
     agent, _ = (Agent("web", connect=True).subscribe(server) for server in servers)
     await second.settle()
@@ -69,7 +69,7 @@ async def test_a_view_of_a_state_that_this_server_skipped_is_replaced_at_a_large
 
 
 @pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
-async def test_a_view_that_may_come_from_a_server_without_gateways_is_not_resumed(number: int) -> None:
+async def test_a_connect_subscription_with_a_gateway_resumes_in_data_format_5_but_not_4(number: int) -> None:
     server, agent = server_with("web"), Agent("web", connect=True)
     server.consensus.store.use_format(number)
     server.apply(link("web"))

@@ -107,7 +107,9 @@ async def test_a_change_of_connect_instances_wakes_watches_and_sets_the_index(se
 
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.parametrize("kind", [World, GatewayWorld])
-async def test_a_view_equals_a_plain_read(kind: type[World], seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_subscribers_view_equals_a_direct_read_after_random_changes_and_reconnects(
+    kind: type[World], seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     if seed % 2:  # topics load in several steps, and the buffer overflows
         monkeypatch.setattr(feed, "BATCH_ITEMS", 1)
         monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 8 * feed.ITEM_BYTES)

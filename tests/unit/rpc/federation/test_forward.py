@@ -89,7 +89,9 @@ async def test_less_common_request_bodies_give_the_same_response_when_forwarded(
 
 
 @pytest.mark.storage
-async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
+async def test_a_snapshot_of_a_remote_datacenter_is_saved_and_restored(
+    servers: tuple[FederatedAgent, FederatedAgent],
+) -> None:
     _, near = servers
     await near.fetch("PUT", "/v1/kv/a", b"old")
     archive = await near.fetch("GET", "/v1/snapshot")
@@ -103,7 +105,7 @@ async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[FederatedAg
 
 
 @pytest.mark.parametrize("path", ["kv/a?", "kv/?recurse", "health/service/web?", "catalog/services?", "session/list?"])
-async def test_a_blocking_query_returns_when_an_older_state_is_restored_there(path: str) -> None:
+async def test_a_forwarded_blocking_query_returns_when_the_remote_dc_restores_older_state(path: str) -> None:
     remote = await server_of_dc2()
     async with forwarding_to(remote) as near, asyncio.timeout(30):
         older = list(remote.backend.consensus.machine.snapshot())
@@ -136,7 +138,9 @@ async def test_addresses_of_nodes_are_those_of_the_wan_if_they_are_translated(
         assert found["Node"]["Address"] == address
 
 
-async def test_long_lists_are_shown_in_steps(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
+async def test_a_long_forwarded_key_list_equals_the_direct_response(
+    servers: tuple[FederatedAgent, FederatedAgent],
+) -> None:
     itself, near = servers
     for server in servers:
         for begin in range(0, 640, 64):
@@ -149,7 +153,7 @@ async def test_long_lists_are_shown_in_steps(servers: tuple[FederatedAgent, Fede
 
 
 @pytest.mark.access_control
-async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
+async def test_long_forwarded_acl_lists_are_streamed(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     _, near = servers
     call = Call(near.app.api, near.app.caller, ENDPOINTS["GET /v1/acl/tokens"])
     for name, field in (("tokens", "Tokens"), ("policies", "Policies"), ("roles", "Roles")):
@@ -157,7 +161,7 @@ async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[Fe
         assert isinstance(binding.decode_reply(call, {field: [{"Hash": ""}] * 1000}), StreamedResponse)
 
 
-async def test_a_long_answer_is_translated_in_steps() -> None:
+async def test_wan_address_translation_of_a_long_reply_yields_to_the_event_loop() -> None:
     steps = asyncio.create_task(responses.all_over_wan({"Nodes": [{"Node": "n"}] * 1000, "Index": 5}))
     await asyncio.sleep(0)
     assert not steps.done()

@@ -199,7 +199,9 @@ async def test_a_remote_refusal_keeps_its_text(federation: Federation) -> None:
         assert words in events.trailers["grpc-message"]
 
 
-async def test_a_subscription_goes_to_the_next_server_and_ends_with_it(federation: Federation) -> None:
+async def test_a_remote_subscription_skips_a_broken_server_and_ends_when_its_server_leaves(
+    federation: Federation,
+) -> None:
     refusing = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
     broken = server_at(refusing.sockets[0].getsockname()[1], "broken")
     federation.wan_router.update([broken])
@@ -241,7 +243,7 @@ async def test_a_slow_reader_holds_up_no_other_and_takes_no_memory(federation: F
     await quick.aclose()
 
 
-async def test_streams_share_connections_which_close_after_the_last(
+async def test_remote_subscriptions_share_connections_and_free_their_topic_when_closed(
     federation: Federation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grpc_client, "STREAMS_MAX", 4)

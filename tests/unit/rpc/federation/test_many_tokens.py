@@ -26,7 +26,7 @@ def tokens(kind: type[Token] = Token) -> list[Token]:
     return [kind(f"accessor{number}", f"secret{number}") for number in range(COUNT)]
 
 
-async def test_no_step_of_either_datacenter_looks_at_all_tokens(there: PrimaryInMemory) -> None:
+async def test_token_replication_handles_a_bounded_batch_per_event_loop_iteration(there: PrimaryInMemory) -> None:
     seen: set[int] = set()
 
     class WatchedToken(Token, frozen=True):
@@ -68,14 +68,16 @@ class DistantPrimary:
             self.in_flight -= 1
 
 
-async def test_reads_overlap_and_have_time_to_cross_a_slow_link(there: PrimaryInMemory) -> None:
+async def test_token_batch_reads_run_concurrently_and_do_not_time_out_on_a_slow_link(there: PrimaryInMemory) -> None:
     here = Secondary(primary := DistantPrimary(there))
     await here.follow(TOKEN)
     assert len(here.acl.tokens) == len(there.backend.consensus.store.acl.tokens)
     assert primary.most_in_flight > 1
 
 
-async def test_a_failed_read_ends_the_round_with_its_other_reads(there: PrimaryInMemory) -> None:
+async def test_a_failed_batch_read_fails_the_replication_round_and_leaves_no_read_running(
+    there: PrimaryInMemory,
+) -> None:
     here = Secondary(primary := DistantPrimary(there, fails_at=3))
     with pytest.raises(RpcError):
         await here.follow(TOKEN)

@@ -51,7 +51,7 @@ class OldPrimary:
 
 
 @pytest.mark.access_control
-async def test_the_policy_of_a_replicated_legacy_token_lives_as_long_as_its_rules() -> None:
+async def test_a_legacy_tokens_rules_replicate_as_a_policy_that_is_deleted_with_them() -> None:
     old, consensus = OldPrimary(LEGACY), LocalConsensus(SystemClock(), "n", "", "")
     acl = consensus.store.acl
 
@@ -77,7 +77,9 @@ async def test_the_policy_of_a_replicated_legacy_token_lives_as_long_as_its_rule
         ({"Roles": [{"ID": "r"}], "ServiceIdentities": [{"ServiceName": "web"}]}, ["p", "synthetic"]),
     ],
 )
-async def test_a_token_is_looked_up_in_a_primary_that_expands_none(fields: dict[str, Any], names: list[str]) -> None:
+async def test_token_policies_are_resolved_from_a_primary_without_expanded_token_reads(
+    fields: dict[str, Any], names: list[str]
+) -> None:
     found = await look_up(Primary("dc1", OldPrimary(LEGACY | fields), str), "s", 1.0)
     assert found is not None and found[0].accessor
     assert [policy.name.partition("-")[0] for policy in found[1]] == names

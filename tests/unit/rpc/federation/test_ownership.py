@@ -92,7 +92,7 @@ async def test_local_tokens_stay_where_they_are_made(datacenters: Datacenters) -
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("datacenters", [False], indirect=True)
-async def test_without_their_replication_all_tokens_are_the_primarys(datacenters: Datacenters) -> None:
+async def test_without_token_replication_token_requests_go_to_the_primary(datacenters: Datacenters) -> None:
     ask = datacenters.ask
     assert await ask("PUT", "/v1/acl/token", {"Local": True}) == (500, "Local tokens are disabled")
     _, token = await ask("PUT", "/v1/acl/token", {"Description": "t"})
@@ -132,7 +132,9 @@ async def test_only_the_primary_is_bootstrapped(datacenters: Datacenters) -> Non
     assert "can only be used in the primary" in (await datacenters.ask("PUT", "/v1/acl/auth-method", method))[1]
 
 
-async def test_datacenters_that_take_each_other_for_the_primary_are_told(datacenters: Datacenters) -> None:
+async def test_a_forwarding_loop_fails_after_three_hops_with_a_primary_datacenter_hint(
+    datacenters: Datacenters,
+) -> None:
     for before in ("", "?hops=2"):
         status, answer = await datacenters.ask("PUT", f"/v1/acl/policy{before}", {"Name": f"p{len(before)}"})
         assert status == 200, answer

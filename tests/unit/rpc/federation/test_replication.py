@@ -99,7 +99,7 @@ async def test_tokens_are_replicated_although_their_policy_never_arrives(
     assert all(name in here.acl.tokens for name in "abc") and elapsed() < 2.1
 
 
-async def test_only_what_changed_is_read_again(there: PrimaryInMemory) -> None:
+async def test_policy_replication_writes_only_changed_policies(there: PrimaryInMemory) -> None:
     here = Secondary(there)
     made = [await there.do("ACL.PolicySet", Policy={"Name": name}) for name in "ab"]
     await here.follow(POLICY)
@@ -148,7 +148,7 @@ async def test_a_restore_in_the_primary_is_replicated(there: PrimaryInMemory) ->
     assert said(here.consensus.store.config_entries.table.values()) == said(store.config_entries.table.values())
 
 
-async def test_links_to_what_is_deleted_cause_no_writes(there: PrimaryInMemory) -> None:
+async def test_links_to_deleted_policies_cause_no_repeated_replication_writes(there: PrimaryInMemory) -> None:
     here = Secondary(there)
     for record in (Role("r", "r", policies=["gone"]), Token("t", "secret", policies=["gone"], expires_ns=4 * 10**18)):
         there.backend.consensus.apply(AclSet(record))
@@ -169,7 +169,7 @@ async def test_links_to_what_is_deleted_cause_no_writes(there: PrimaryInMemory) 
         (AclSet(Token("own", "secret")), False),
     ],
 )
-async def test_a_secondary_is_a_copy_only_without_data_of_its_own(
+async def test_is_copy_is_false_if_the_secondary_has_data_that_the_primary_lacks(
     there: PrimaryInMemory, own: Any, is_copy: bool
 ) -> None:
     here = Secondary(there)
@@ -232,7 +232,7 @@ async def test_config_entries_are_replicated(there: PrimaryInMemory) -> None:
     assert here.consensus.machine.applied_index == before + 1
 
 
-async def test_a_server_of_the_primary_that_is_behind_deletes_nothing(
+async def test_a_stale_reply_from_the_primary_deletes_nothing_in_the_secondary(
     there: PrimaryInMemory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     here, ask = Secondary(there), there.call
@@ -270,7 +270,7 @@ async def test_entries_that_the_token_may_not_see_are_not_taken_for_deleted(ther
     assert len(here.consensus.store.config_entries.table) == 1
 
 
-async def test_the_root_is_the_primarys_and_signs_through_a_certificate_of_its_own(there: PrimaryInMemory) -> None:
+async def test_a_secondary_ca_signs_with_an_intermediate_and_follows_root_rotation(there: PrimaryInMemory) -> None:
     consensus = LocalConsensus(SystemClock(), "n", "", "")
     here = SecondaryCa(consensus, SystemClock(), LOGGER, "dc2", {}, Primary("dc1", there, lambda: MANAGEMENT))
     duty = asyncio.create_task(here.lead())
@@ -310,7 +310,7 @@ def rows_to_and_back(authority: CaState) -> CaState | None:
     return ca_from_records(records)
 
 
-async def test_a_datacenter_signs_only_for_its_own_trust_domain_and_with_the_right_to(there: PrimaryInMemory) -> None:
+async def test_sign_intermediate_needs_a_matching_trust_domain_and_operator_write(there: PrimaryInMemory) -> None:
     await there.do("ConnectCA.Roots")
     key = certificates.new_key("ec", 256)
     stranger = certificates.intermediate_csr("11111111-0000-0000-0000-000000000000.consul", "dc2", key)
@@ -349,7 +349,7 @@ async def test_unreplicated_tokens_are_resolved_by_the_primary(there: PrimaryInM
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("answer", [{"Token": None}, {"Token": 5}, {}, [], {"Token": {}, "ExpandedPolicies": [7]}])
-async def test_nobody_waits_for_ever_when_the_primary_says_nothing_of_a_token(answer: Any) -> None:
+async def test_a_malformed_token_reply_from_the_primary_denies_access_without_hanging(answer: Any) -> None:
     class Odd:
         async def call(self, *arguments: Any, seconds_max: float) -> Any:
             assert seconds_max < 5, "a request waits for it"
@@ -367,7 +367,9 @@ async def test_nobody_waits_for_ever_when_the_primary_says_nothing_of_a_token(an
 
 
 @pytest.mark.access_control
-async def test_the_rights_of_the_reference_page_are_enough(there: PrimaryInMemory) -> None:
+async def test_the_documented_replication_policy_suffices_for_acls_config_entries_and_ca(
+    there: PrimaryInMemory,
+) -> None:
     page = (ROOT / "docs/reference/access-control.md").read_text(encoding="utf-8")
     (rules,) = re.findall(r"\$ cat replication.hcl\n(.*?)\$ pyconsul", page, re.DOTALL)
     await there.do("ACL.PolicySet", Policy={"Name": "replication", "Rules": rules})

@@ -48,14 +48,14 @@ def searching(answer: Answer) -> tuple[RemoteSearch, Answered]:
         (Failover(), []),
     ],
 )
-async def test_datacenters_are_asked_in_their_order_and_once(failover: Failover, asked: list[str]) -> None:
+async def test_failover_tries_nearest_then_listed_datacenters_once_each(failover: Failover, asked: list[str]) -> None:
     far, wan_router = searching(lambda datacenter, method: {"Nodes": []})
     found = await far.fail_over(PreparedQuery(service=ServiceQuery("web", failover=failover)), "")
     assert wan_router.asked == asked
     assert (found.tried if found is not None else 0) == len(asked)
 
 
-async def test_the_first_with_instances_counts_and_those_that_do_not_answer_are_passed_over() -> None:
+async def test_failover_skips_unreachable_datacenters_and_stops_at_the_first_with_instances() -> None:
     def answer(datacenter: str, method: str) -> Any:
         if datacenter == "dc3":
             raise RpcError("gone", sent=False)

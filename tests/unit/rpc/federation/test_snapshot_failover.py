@@ -23,7 +23,9 @@ pytestmark = pytest.mark.storage
     [(pack({"Error": "No cluster leader"}), True), (b"", True), (pack({"Error": "Permission denied"}), False)],
     ids=["no leader", "no reply", "denied"],
 )
-async def test_the_kind_of_a_snapshot_error_decides_on_failover(reply: bytes, moves_on: bool) -> None:
+async def test_a_failed_save_switches_servers_on_no_leader_or_no_reply_but_not_on_denial(
+    reply: bytes, moves_on: bool
+) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
         writer.write(reply)

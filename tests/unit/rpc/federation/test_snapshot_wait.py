@@ -32,20 +32,24 @@ async def remote(monkeypatch: pytest.MonkeyPatch) -> tuple[WanRouter, snapshots.
     return router, connection
 
 
-async def test_the_reply_may_take_an_hour(remote: tuple[WanRouter, snapshots._Connection]) -> None:
+async def test_a_remote_restore_succeeds_even_if_the_reply_takes_an_hour(
+    remote: tuple[WanRouter, snapshots._Connection],
+) -> None:
     router, connection = remote
     asyncio.get_running_loop().call_later(3600, connection.data_received, pack({"Error": ""}))
     assert (await snapshots.restore(router, "dc1", "", archive())).status == 200
 
 
-async def test_the_wait_ends_when_the_server_fails(remote: tuple[WanRouter, snapshots._Connection]) -> None:
+async def test_a_remote_restore_fails_when_its_server_fails_or_leaves(
+    remote: tuple[WanRouter, snapshots._Connection],
+) -> None:
     router, _ = remote
     asyncio.get_running_loop().call_later(600, router.update, [server(2)])
     with pytest.raises(RpcError, match="the server has failed or left"):
         await snapshots.restore(router, "dc1", "", archive())
 
 
-async def test_the_wait_ends_when_tcp_times_out(remote: tuple[WanRouter, snapshots._Connection]) -> None:
+async def test_a_remote_restore_fails_when_tcp_times_out(remote: tuple[WanRouter, snapshots._Connection]) -> None:
     router, connection = remote
     asyncio.get_running_loop().call_later(100, connection.connection_lost, TimeoutError("timed out"))
     with pytest.raises(RpcError, match="timed out"):

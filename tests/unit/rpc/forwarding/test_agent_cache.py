@@ -91,14 +91,16 @@ async def test_a_lost_stream_is_replaced_without_a_pause(pair: Pair, monkeypatch
     assert (await eventually(pair, HEALTH, has("n2"))).headers["Age"] == "0"
 
 
-async def test_the_stream_of_an_entry_leaves_its_server_with_the_agent(pair: Pair) -> None:
+async def test_a_cache_entry_resubscribes_when_the_agent_abandons_its_server(pair: Pair) -> None:
     await pair.ask(HEALTH)
     (address,), before = pair.rpc.addresses_in_use(), len(pair.calls)
     pair.rpc.leave(address, "it is sick")
     await until(lambda: len(pair.calls) > before, "the next subscription")
 
 
-async def test_a_result_ages_from_the_end_of_its_stream_at_a_sick_server(pair: Pair, monkeypatch, caplog) -> None:
+async def test_the_age_header_counts_from_when_an_unhealthy_server_ended_the_stream(
+    pair: Pair, monkeypatch, caplog
+) -> None:
     health = pair.backend.consensus.health = SettableHealth()
     await pair.ask(HEALTH)
     held = []
@@ -147,7 +149,7 @@ async def test_a_miss_sees_earlier_writes_while_there_is_a_leader(
     assert modes[0] is mode
 
 
-async def test_in_an_outage_a_query_has_the_result_that_another_address_got(pair: Pair) -> None:
+async def test_in_an_outage_a_prepared_query_falls_back_to_another_clients_cached_result(pair: Pair) -> None:
     await pair.ask(QUERY, x_forwarded_for="10.0.0.1")
     await pair.register("n2")
     assert len((await pair.ask(QUERY, x_forwarded_for="10.0.0.2")).json()["Nodes"]) == 2
@@ -171,7 +173,7 @@ async def test_dns_gives_up_on_a_silent_datacenter(pair: Pair, monkeypatch: pyte
 
 
 @pytest.mark.parametrize("seed", range(3))
-async def test_the_stream_gives_what_a_plain_read_gives(pair: Pair, seed: int) -> None:
+async def test_streaming_cache_results_equal_uncached_reads_after_random_changes(pair: Pair, seed: int) -> None:
     chance = random.Random(seed)
     targets = [HEALTH, f"{HEALTH}&passing", f"{HEALTH}&tag=A", f"{HEALTH}&tag=a&tag=b&passing=1"]
     for _ in range(25):
@@ -201,7 +203,7 @@ async def test_blocking_queries_wait_in_the_cache(pair: Pair, target: str) -> No
 
 
 @pytest.mark.parametrize("target", [QUERY, "/v1/catalog/datacenters?cached"])
-async def test_what_cannot_be_refreshed_follows_cache_control(pair: Pair, target: str) -> None:
+async def test_entries_without_background_refresh_obey_cache_control(pair: Pair, target: str) -> None:
     async def outcome(control: str) -> tuple[int, str | None, str | None]:
         got = await pair.ask(target, cache_control=control)
         return got.status, got.headers.get("X-Cache"), got.headers.get("Age")
@@ -264,7 +266,7 @@ async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -
 
 @pytest.mark.gate
 @pytest.mark.parametrize("target", [HEALTH, "/v1/catalog/services?cached", "/v1/health/ingress/web?cached"])
-async def test_requests_leave_no_cycles_which_would_leak_once_frozen(pair: Pair, target: str) -> None:
+async def test_cached_requests_leave_no_reference_cycles(pair: Pair, target: str) -> None:
     for _ in range(3):  # the garbage of earlier tests may need several passes, because of its finalizers
         gc.collect()
     gc.set_debug(gc.DEBUG_SAVEALL)
@@ -300,7 +302,7 @@ async def test_a_waiting_stream_holds_little_memory(size: int) -> None:
 
 
 @pytest.mark.parametrize(("limit", "value"), [("ENTRIES_MAX", 4), ("EMPTY_ENTRIES_MAX", 3)])
-async def test_names_that_do_not_exist_evict_no_others(
+async def test_lookups_of_unknown_services_do_not_evict_nonempty_entries(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
 ) -> None:
     monkeypatch.setattr(agent_cache, limit, value)
@@ -313,7 +315,7 @@ async def test_names_that_do_not_exist_evict_no_others(
 
 
 @pytest.mark.parametrize("target", REFRESHED)
-async def test_what_is_too_large_is_served_but_not_kept(
+async def test_an_oversized_result_is_served_but_not_cached(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, target: str
 ) -> None:
     monkeypatch.setattr(agent_cache, "BYTES_MAX", 100_000)
@@ -327,7 +329,7 @@ async def test_what_is_too_large_is_served_but_not_kept(
     await until(lambda: in_progress(pair.service) == 1, "only the small entry is refreshed")
 
 
-async def test_an_idle_entry_costs_the_servers_nothing_and_still_helps() -> None:
+async def test_an_idle_entry_stops_refreshing_but_is_still_served_in_an_outage() -> None:
     async with connected(server={"max_query_time": "20ms"}) as pair:
         await pair.register("n1")
 

@@ -42,7 +42,7 @@ async def start() -> Any:
         await server.listener.stop()
 
 
-async def test_a_request_arrives_as_it_is(start: Start) -> None:
+async def test_a_forwarded_request_reaches_the_server_unchanged(start: Start) -> None:
     server = await start("a")
     client = client_of(info("a", server.port))
     answer = await client.request("node1", b"PUT", b"/now?x=%20", b"body")
@@ -66,7 +66,7 @@ async def test_a_write_above_the_rate_limit_is_offered_to_all_servers_with_a_gro
 
 
 @pytest.mark.virtual_time
-async def test_a_request_times_out_unless_it_is_meant_to_wait(start: Start) -> None:
+async def test_requests_time_out_except_blocking_queries_and_snapshots(start: Start) -> None:
     slow, other = await start("slow"), await start("other")
     client = client_of(info("slow", slow.port), info("other", other.port))
     client.timeout_seconds = 0.001
@@ -101,7 +101,7 @@ async def test_a_body_in_pieces_is_fetched_as_it_is_read(start: Start) -> None:
     client.pool.close()
 
 
-async def test_a_body_that_nobody_reads_is_given_up(start: Start) -> None:
+async def test_dropping_an_unread_response_body_frees_the_request_at_the_server(start: Start) -> None:
     server = await start("a")
     client = client_of(info("a", server.port))
     body = await begun(client)
@@ -111,7 +111,7 @@ async def test_a_body_that_nobody_reads_is_given_up(start: Start) -> None:
     client.pool.close()
 
 
-async def test_answers_in_pieces_outlive_the_replacement_of_their_connection(start: Start) -> None:
+async def test_streamed_responses_survive_a_redial_of_the_connection(start: Start) -> None:
     """As when a client agent is reloaded with other settings of TLS."""
     server = await start("a")
     server.pieces = [b"1", b"2", b"3"]
@@ -184,7 +184,7 @@ async def test_a_write_that_was_sent_is_not_sent_again(start: Start) -> None:
     client.pool.close()
 
 
-async def test_a_read_is_asked_again_elsewhere(start: Start) -> None:
+async def test_a_read_is_retried_on_another_server_when_its_server_stops(start: Start) -> None:
     first, second = await start("first"), await start("second")
     client = client_of(info("first", first.port), info("second", second.port))
     asked = asyncio.ensure_future(client.request("n", b"GET", b"/later?index=1"))
@@ -220,7 +220,7 @@ async def test_cancellation_and_shutdown_reach_the_request_at_the_server(start: 
     client.pool.close()
 
 
-async def test_reads_that_nobody_waits_for_any_more_leave_nothing_behind(start: Start) -> None:
+async def test_cancelled_reads_leave_no_pending_state_on_client_or_server(start: Start) -> None:
     server = await start("a")
     client = client_of(info("a", server.port))
     answers: list[HttpAnswer | PyconsulError] = []
@@ -305,13 +305,13 @@ async def test_a_route_that_the_server_lacks_is_asked_of_newer_ones(mixed: Any, 
     assert client.servers.current.name == "old" and not client.addresses_in_use()
 
 
-async def test_a_newer_server_that_was_left_as_sick_is_asked_last(mixed: Any) -> None:
+async def test_fallback_to_newer_servers_prefers_a_healthy_server(mixed: Any) -> None:
     client, servers = mixed
     client.leave(f"127.0.0.1:{servers[3].port}", "it is behind")
     assert (await client.request("n", b"GET", b"/now")).body == b"also new"
 
 
-async def test_unreachable_newer_servers_are_an_outage_until_gossip_drops_them(mixed: Any) -> None:
+async def test_a_new_route_errors_while_newer_servers_are_down_and_gives_404_once_they_leave(mixed: Any) -> None:
     client, servers = mixed
     client.hold_seconds = 0.0
     for server in servers[3:]:
@@ -322,7 +322,7 @@ async def test_unreachable_newer_servers_are_an_outage_until_gossip_drops_them(m
     assert (await client.request("n", b"GET", b"/now")).status == 404
 
 
-async def test_a_request_of_the_cache_and_one_for_a_missing_record_stay_at_an_older_server(mixed: Any) -> None:
+async def test_a_404_for_a_cache_fill_or_missing_record_is_not_retried_on_newer_servers(mixed: Any) -> None:
     client, servers = mixed
     answered = asyncio.get_running_loop().create_future()
     client.http("n", b"GET", b"/now", {FILLS_CACHE: b""}, b"", 0, lambda answer, _: answered.set_result(answer))

@@ -91,7 +91,7 @@ def lose_quorum(pair: Pair, monkeypatch: pytest.MonkeyPatch, leader: str = "") -
     monkeypatch.setattr(consensus, "leader_address", lambda: leader)
 
 
-async def test_decisions_and_roots_outlast_the_servers(pair: Pair) -> None:
+async def test_cached_authorize_decisions_and_ca_roots_are_served_during_a_server_outage(pair: Pair) -> None:
     roots = (await pair.ask(AGENT_ROOTS)).json()
     assert (await authorize(pair)).headers["X-Cache"] == "MISS"
     pair.disconnect()
@@ -104,7 +104,7 @@ async def test_decisions_and_roots_outlast_the_servers(pair: Pair) -> None:
         assert (await authorize(pair, **unknown)).status == 500
 
 
-async def test_changes_arrive_without_a_read_also_after_hours(pair: Pair) -> None:
+async def test_cached_intentions_are_refreshed_in_the_background_even_after_hours_idle(pair: Pair) -> None:
     assert await is_allowed(pair)
     for action in ("deny", "allow", "deny"):
         pair.clock.now += 10 * agent_cache.IDLE_SECONDS
@@ -121,7 +121,7 @@ def refuse_all_reads(pair: Pair) -> None:
 
 
 @pytest.mark.access_control
-async def test_no_rate_limit_delays_an_intention_although_clients_cannot_read_decisions(pair: Pair) -> None:
+async def test_intention_cache_refreshes_bypass_rate_limits_but_client_reads_do_not(pair: Pair) -> None:
     refuse_all_reads(pair)
     pair.app.configure(agent_config(cache={"entry_fetch_rate": 0.001, "entry_fetch_max_burst": 1}))
     assert await is_allowed(pair)
@@ -135,7 +135,7 @@ async def test_no_rate_limit_delays_an_intention_although_clients_cannot_read_de
 
 
 @pytest.mark.access_control
-async def test_a_deleted_token_loses_its_cached_results_although_reads_are_refused(pair: Pair) -> None:
+async def test_a_deleted_token_loses_its_cached_results_even_while_reads_are_rate_limited(pair: Pair) -> None:
     token = await pair.server.create_token(WRITES_DB)
 
     async def status() -> int:
@@ -164,7 +164,7 @@ async def test_a_new_root_ends_a_blocking_query(pair: Pair) -> None:
     assert (await pair.ask(AGENT_ROOTS)).json() == after
 
 
-async def test_the_cached_decisions_are_those_of_single_checks(pair: Pair) -> None:
+async def test_bulk_intention_decisions_equal_individual_decisions(pair: Pair) -> None:
     api = pair.server.api
     for number, (source, destination) in enumerate(itertools.product(("api", "*"), ("*", "DB"))):
         await intend(pair, source, ("allow", "deny", "deny", "allow")[number], destination)
@@ -174,7 +174,7 @@ async def test_the_cached_decisions_are_those_of_single_checks(pair: Pair) -> No
 
 
 @pytest.mark.access_control
-async def test_a_token_needs_to_write_the_target_but_not_to_read_its_intentions(pair: Pair) -> None:
+async def test_authorize_needs_service_write_on_the_target_but_not_intention_read(pair: Pair) -> None:
     reads = await new_token(pair, "reads", 'service "db" { policy = "read" }')
     blind = await new_token(pair, "blind", 'service "db" { policy = "write" intentions = "deny" }')
     assert (await authorize(pair, token=reads)).status == 403
@@ -185,7 +185,7 @@ async def test_a_token_needs_to_write_the_target_but_not_to_read_its_intentions(
 
 @pytest.mark.access_control
 @pytest.mark.parametrize(("down_policy", "status"), [("extend-cache", 200), ("async-cache", 200), ("deny", 403)])
-async def test_the_down_policy_applies(pair: Pair, down_policy: str, status: int) -> None:
+async def test_authorize_in_an_outage_follows_the_acl_down_policy(pair: Pair, down_policy: str, status: int) -> None:
     handlers = token_handlers(pair)
 
     async def ask(secret: str) -> TokenRules:
@@ -235,7 +235,7 @@ async def test_the_first_request_needs_no_quorum(
 
 
 @pytest.mark.parametrize("has_leader", [False, True])
-async def test_a_lower_index_counts_only_with_a_leader(
+async def test_cache_accepts_a_lower_index_only_with_a_leader(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, has_leader: bool
 ) -> None:
     """The blocking query moves to a server that has missed a change, or whose state was replaced."""
@@ -253,12 +253,12 @@ async def test_a_lower_index_counts_only_with_a_leader(
     assert await is_allowed(pair, "api") is not has_leader
 
 
-async def test_an_older_server_decides_each_request(pair: Pair) -> None:
+async def test_authorize_works_with_an_older_server_that_lacks_the_decisions_endpoint(pair: Pair) -> None:
     pair.server.app._router = Router(route for route in ROUTES if route.template != DECISIONS)
     assert [await is_allowed(pair, source) for source in ("web", "api")] == [True, False]
 
 
-async def test_other_reads_push_out_no_decisions_and_these_are_bounded(
+async def test_cached_decisions_have_their_own_limit_and_are_not_evicted_by_other_reads(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(agent_cache, "ENTRIES_MAX", 4)

@@ -25,7 +25,7 @@ def lost_after(*pieces):
 
 
 @pytest.mark.parametrize("pieces", [(), (b"id: 1\n\n",), (b"id: 1\n", b"\n")])
-async def test_a_server_that_is_lost_between_events_gives_end(pieces):
+async def test_losing_the_server_between_events_sends_an_end_event(pieces):
     assert [piece async for piece in lost_after(*pieces)] == [*pieces, LOST]
 
 
@@ -42,15 +42,15 @@ def test_a_temporary_failure_is_a_200_that_keeps_the_last_id():
 
 
 @pytest.mark.parametrize(("status", "agent"), [(400, b"curl"), (403, b"curl"), (404, b"curl"), (500, b"pyconsul")])
-def test_lasting_failures_and_our_own_clients_keep_the_status(status, agent):
+def test_the_http_error_status_is_kept_for_4xx_errors_and_for_pyconsul_clients(status, agent):
     assert relay({b"user-agent": agent}).relayed(text_response(status, "no")).status == status
 
 
-def test_the_server_is_asked_for_the_status():
+def test_the_relay_sends_the_pyconsul_user_agent_to_the_server():
     assert relay({b"user-agent": b"curl"}).headers == {b"user-agent": b"pyconsul"}
 
 
-def test_a_standard_client_that_resumes_outlasts_a_time_with_only_older_servers():
+def test_an_older_servers_404_becomes_a_503_end_event_for_a_resuming_sse_client():
     resumes, refusal = {b"last-event-id": b"7"}, text_response(404, "Invalid URL path")
     response = relay(resumes).relayed(refusal)
     assert response.status == 200 and response.body.startswith(b"id: 7\nevent: end") and b":503," in response.body

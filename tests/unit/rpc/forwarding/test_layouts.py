@@ -36,7 +36,7 @@ def methods() -> set[Method[Any, Any]]:
         ),
     ],
 )
-def test_the_layouts_of_released_methods_are_unchanged(part: str, found: set[Method[Any, Any]]) -> None:
+def test_the_wire_formats_of_released_rpc_methods_are_unchanged(part: str, found: set[Method[Any, Any]]) -> None:
     """What needs another argument or result is a new method."""
     kinds = {}
     for method in sorted(found, key=lambda each: each.name):

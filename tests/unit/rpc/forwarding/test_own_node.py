@@ -56,7 +56,9 @@ def served(server: RpcServer, method: Method[A, Any], argument: A, reply: Reply)
 @pytest.mark.parametrize(
     ("command", "allowed"), [(proxy(100), True), (proxy(900), False), (KVSet(b"a", b"1"), False)], ids=str
 )
-async def test_only_what_client_agents_send_is_taken(command: AnyCommand, allowed: bool) -> None:
+async def test_client_apply_accepts_registrations_but_not_kv_writes_or_excessive_nesting(
+    command: AnyCommand, allowed: bool
+) -> None:
     server, backend = RpcServer(), LocalBackend()
     AntiEntropyHandlers(server, backend.consensus, None)
     answers: list[object] = []
@@ -94,7 +96,7 @@ REGISTER = [32, NODE, None, [], False]
     ],
     ids=["e6af4c5", "cd6912d"],
 )
-async def test_agents_of_all_releases_tell_of_their_nodes(
+async def test_node_sync_calls_in_the_formats_of_earlier_releases_are_served(
     register: list[Any], read: list[Any], update: list[Any], answer: list[Any]
 ) -> None:
     server, backend, clock = RpcServer(), LocalBackend(), SystemClock()

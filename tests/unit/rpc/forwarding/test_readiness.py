@@ -10,7 +10,9 @@ from pyconsul.server.readiness import NO_LEADER
 from tests.unit.rpc.forwarding.client_and_server import connected
 
 
-async def test_an_older_server_is_asked_for_its_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_readiness_with_an_older_server_depends_on_whether_it_knows_a_leader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(readiness, "REPLY_SECONDS_MAX", 60.0)
     monkeypatch.setattr(readiness, "POLL_AFTER_SECONDS", 60.0)
     async with connected(acls=True) as pair:

@@ -96,7 +96,7 @@ async def test_an_older_client_agent_gets_the_settings_of_the_server() -> None:
 
 
 @pytest.mark.parametrize(("of_client", "applied"), [({}, True), ({"translate_wan_addrs": False}, False)])
-def test_dns_of_an_older_client_agent_is_translated_as_the_server_says(of_client: dict, applied: bool) -> None:
+def test_dns_from_an_older_client_agent_uses_the_servers_translate_wan_addrs(of_client: dict, applied: bool) -> None:
     """Its settings lack the field."""
     server, directory = Mock(), Mock()
     register_dns_handler(server, directory, lambda: True)
@@ -105,14 +105,14 @@ def test_dns_of_an_older_client_agent_is_translated_as_the_server_says(of_client
     assert directory.ask.call_args.args[0].settings.translate_wan_addrs is applied
 
 
-async def test_an_agent_of_consul_has_applied_its_own_limits() -> None:
+async def test_the_servers_kv_size_limit_does_not_apply_to_consul_rpc_calls() -> None:
     async with connected() as pair:
         request = EndpointRequest("PUT /v1/kv/{key}", b"a", body=LARGE)
         answer = pair.server.rpc_endpoints.request(TimeSlices(SystemClock()), request, b"", b"")
         assert (await response_of(answer)).body == b"true"
 
 
-def test_each_setting_that_the_api_reads_has_its_place() -> None:
+def test_each_setting_that_the_api_reads_is_classified_as_agent_side_or_server_side() -> None:
     """A new one needs a decision: if Consul applies it at the asked agent, it belongs into ``RequestSettings``."""
     folders = (Path(package.__file__).parent for package in (pyconsul.api, pyconsul.rpc.federation))
     source = "".join(file.read_text() for folder in folders for file in folder.rglob("*.py"))

@@ -35,7 +35,7 @@ class Passed:
         (b"/v1/catalog/nodes", {}, None),
     ],
 )
-async def test_results_of_queries_may_depend_on_the_client(
+async def test_x_forwarded_for_is_sent_for_prepared_queries_but_not_for_catalog_reads(
     path: bytes, given: dict[bytes, bytes], passed: bytes | None
 ) -> None:
     rpc = Passed()

@@ -62,7 +62,7 @@ async def test_blocking_queries_and_renewals_move_to_a_healthy_server_without_an
 
 
 @pytest.mark.parametrize("sickness", ["leaderless", "silent"])
-async def test_a_write_at_a_server_that_cannot_answer_ends_with_an_unknown_outcome_and_is_not_repeated(agent, sickness):
+async def test_a_write_at_a_leaderless_or_silent_server_fails_and_is_not_retried(agent, sickness):
     rpc, first, second = agent
     write = await waiting_at(rpc, first, b"PUT", b"/v1/kv/a")
     first.report = REPORTS[sickness]
@@ -82,7 +82,7 @@ async def test_a_write_at_a_server_that_is_only_behind_gets_its_response(agent):
     assert write[0].body == b"true" and second.calls == []
 
 
-async def test_nothing_moves_while_all_servers_are_sick(agent):
+async def test_the_agent_keeps_its_server_while_all_servers_are_leaderless(agent):
     rpc, first, second = agent
     first.report = second.report = REPORTS["leaderless"]
     query, write = [await waiting_at(rpc, first, method, b"/v1/kv/a") for method in (b"GET", b"PUT")]
@@ -90,7 +90,7 @@ async def test_nothing_moves_while_all_servers_are_sick(agent):
     assert query == write == second.calls == [] and rpc.servers.current.name == "first"
 
 
-async def test_a_server_that_is_no_longer_the_current_one_is_watched_while_it_has_a_stream(agent):
+async def test_a_stream_on_a_previously_used_server_ends_when_that_server_falls_behind(agent):
     rpc, first, second = agent
 
     async def no_events():
@@ -107,7 +107,7 @@ async def test_a_server_that_is_no_longer_the_current_one_is_watched_while_it_ha
     await until(lambda: in_progress(first.service) == 0, "the end at the server")
 
 
-async def test_reads_leave_a_server_that_leaves_the_cluster(agent):
+async def test_blocking_queries_fail_over_when_their_server_leaves_the_cluster(agent):
     rpc, first, second = agent
     await waiting_at(rpc, first, b"GET", b"/v1/kv/a?index=7")
     rpc.servers.update([each for each in rpc.servers if each.name == "second"])
@@ -128,7 +128,9 @@ async def test_a_request_that_a_server_refuses_for_lack_of_a_leader_goes_to_the_
 
 
 @pytest.mark.parametrize(("first_seconds", "attempts"), [(9.5, 8), (7.4, 1)])
-async def test_only_a_query_that_was_blocking_outlasts_an_outage_until_its_wait_ends(agent, first_seconds, attempts):
+async def test_a_query_is_retried_through_a_leader_outage_only_if_it_was_already_blocking(
+    agent, first_seconds, attempts
+):
     rpc, first, second = agent
     rpc.clock, rpc.hold_seconds, rpc.pause = SetClock(), 7.0, lambda: 0.0
     result, answered = await waiting_at(rpc, first, b"GET", b"/v1/kv/a?index=7&wait=55s"), 0

@@ -42,7 +42,7 @@ class Connection:
     time_slices_under = FrameConnection.time_slices_under
 
 
-async def test_an_answer_that_waits_for_its_turn_is_closed_with_its_connection() -> None:
+async def test_a_paused_streamed_response_is_closed_when_its_connection_closes() -> None:
     closed: list[bool] = []
 
     async def pieces() -> Chunks:
@@ -81,7 +81,7 @@ async def test_an_answer_that_waits_for_its_turn_is_closed_with_its_connection()
 
 
 @pytest.mark.virtual_time
-async def test_streams_that_one_change_wakes_send_nothing_while_the_agents_connection_is_behind() -> None:
+async def test_woken_streams_send_nothing_while_the_connection_has_backpressure() -> None:
     changed, sent = asyncio.Event(), []
 
     async def events() -> Chunks:

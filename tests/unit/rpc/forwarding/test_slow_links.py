@@ -78,7 +78,7 @@ async def agent(monkeypatch):
 
 @pytest.mark.parametrize("round_trip", [0, 0.3])
 @pytest.mark.parametrize("queue", ["visible", "hidden", "full"])
-async def test_a_poll_waits_behind_an_upload(agent, monkeypatch, queue, round_trip):
+async def test_a_health_poll_delayed_by_an_upload_causes_no_failover(agent, monkeypatch, queue, round_trip):
     monkeypatch.setattr(rpc_methods, "BULK_SECONDS", math.inf)  # like many smaller writes
     agent.links.rate, agent.links.shows_queue = THIN, queue != "hidden"
     agent.links.round_trips.update({agent.first.port: round_trip, agent.second.port: round_trip})
@@ -101,7 +101,7 @@ async def test_a_small_write_overtakes_a_large_one_whose_connection_is_closed_af
     assert agent.rpc.pool.connections(address) == [first]
 
 
-async def test_an_occasional_large_write_pays_for_a_second_connection_only_while_the_link_is_thin(agent):
+async def test_a_large_write_opens_a_second_connection_only_while_the_link_is_slow(agent):
     agent.links.round_trips[agent.first.port] = 0.3
 
     async def connections_after(body):
@@ -116,7 +116,7 @@ async def test_an_occasional_large_write_pays_for_a_second_connection_only_while
     assert [await connections_after(LARGE) for _ in range(2)] == [2, 1]
 
 
-async def test_a_large_write_excuses_late_polls_until_it_has_drained_and_ends_if_the_server_stays_silent(agent):
+async def test_a_large_write_to_a_silent_server_fails_shortly_after_it_is_fully_sent(agent):
     agent.links.rate, agent.first.report = THIN, None
     with pytest.raises(RpcError, match="it does not answer"):
         await agent.rpc.request("n", b"PUT", b"/held", LARGE)
@@ -129,14 +129,14 @@ async def test_large_writes_use_the_first_connection_if_servers_accept_no_furthe
     assert (await agent.rpc.request("n", b"PUT", b"/now", LARGE)).body == b"first"
 
 
-async def test_a_poll_waits_behind_a_download(agent):
+async def test_a_health_poll_delayed_by_a_download_causes_no_failover(agent):
     agent.links.rate, agent.first.pieces = THIN, [LARGE]
     assert (await agent.rpc.request("n", b"GET", b"/pieces")).body == LARGE
     assert not agent.has_left()
 
 
 @pytest.mark.parametrize("traffic", [(b"PUT", b"/held", bytes(20_000)), (b"GET", b"/now", b"")], ids=["out", "in"])
-async def test_neither_later_writes_nor_a_trickle_of_replies_keep_the_agent_at_a_silent_server(agent, traffic):
+async def test_failover_on_unanswered_health_polls_is_not_delayed_by_other_traffic(agent, traffic):
     method, target, body = traffic
     write = await waiting_at(agent.rpc, agent.first, b"PUT", b"/v1/kv/a")
     agent.first.report = None
@@ -154,7 +154,7 @@ async def test_a_broken_connection_is_given_up_although_the_server_answers_on_a_
         await asyncio.wait_for(agent.rpc.request("n", b"PUT", b"/now", bytes(20_000)), 15)
 
 
-async def test_data_that_the_server_has_read_does_not_excuse_a_broken_connection(agent):
+async def test_a_completed_upload_does_not_delay_failover_from_a_broken_connection(agent):
     await agent.rpc.request("n", b"PUT", b"/now", bytes(rpc_methods.LARGE_CALL_BYTES))
     await agent.first.polled()
     agent.rpc.pool.client(agent.rpc.servers.current.rpc_address).connection._transport.peer.pause_reading()
@@ -162,7 +162,7 @@ async def test_data_that_the_server_has_read_does_not_excuse_a_broken_connection
 
 
 @pytest.mark.parametrize("to_other", [0, 0.3])
-async def test_a_far_server_with_a_stalled_disk_completes_its_writes(agent, to_other):
+async def test_failover_from_a_distant_disk_stalled_server_lets_pending_writes_finish(agent, to_other):
     agent.links.round_trips.update({agent.first.port: 0.3, agent.second.port: to_other})
     write = await waiting_at(agent.rpc, agent.first, b"PUT", b"/v1/kv/a")
     agent.first.report = REPORTS["stalled"]
@@ -172,7 +172,7 @@ async def test_a_far_server_with_a_stalled_disk_completes_its_writes(agent, to_o
     assert agent.has_left() and isinstance(write[0], HttpAnswer)
 
 
-async def test_a_server_that_is_little_slower_than_the_best_one_is_not_silent(agent):
+async def test_a_server_slightly_slower_than_the_fastest_causes_no_failover(agent):
     await agent.rpc.pool.client(f"127.0.0.1:{agent.second.port}").invoke(SERVER_HEALTH, None)
     agent.links.round_trips.update({agent.first.port: 1.2, agent.second.port: 0.7})
     await agent.first.polled(5)
@@ -186,7 +186,7 @@ async def test_a_server_that_loses_its_leader_completes_its_downloads(agent):
     assert (await download).body == b"".join(agent.first.pieces) and agent.has_left()
 
 
-async def test_a_server_with_a_stalled_disk_is_better_than_a_silent_one_but_not_than_its_like(agent):
+async def test_failover_to_a_disk_stalled_server_happens_only_from_an_unresponsive_server(agent):
     agent.first.report = agent.second.report = REPORTS["stalled"]
     await agent.second.polled()
     assert not agent.has_left()
@@ -194,7 +194,7 @@ async def test_a_server_with_a_stalled_disk_is_better_than_a_silent_one_but_not_
     await until(agent.has_left, "the move", seconds=2)
 
 
-async def test_the_time_in_which_the_agent_did_not_run_is_not_the_servers_silence(agent):
+async def test_a_stall_of_the_agents_own_event_loop_does_not_make_the_server_suspect(agent):
     agent.links.round_trips[agent.first.port] = 0.1
     for _ in range(50):
         await asyncio.sleep(0.01)

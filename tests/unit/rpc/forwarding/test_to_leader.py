@@ -192,13 +192,13 @@ async def test_requests_that_need_no_leader_stay_at_the_follower(pair, target):
     assert pair.forwarder.rpc.sent.total == 0
 
 
-async def test_nothing_is_forwarded_to_a_leader_that_lacks_routes(pair):
+async def test_reads_are_not_forwarded_to_a_leader_of_too_old_a_version(pair):
     pair.known = msgspec.structs.replace(pair.known, format=FORMAT_3)
     pair.fall_behind()
     assert await pair.ask("/v1/kv/a?raw") == b"follower"
 
 
-async def test_a_blocking_query_moves_to_the_leader_and_back_without_a_response(pair):
+async def test_a_blocking_query_moves_to_the_leader_on_follower_lag_and_back_on_recovery(pair):
     query = pair.begin(f"/v1/kv/a?raw&index={pair.index}&wait=1m")
     pair.fall_behind()
     await until(lambda: in_progress(pair.leader.service) == 1, "the move")
@@ -218,7 +218,7 @@ async def test_a_client_that_goes_away_cancels_its_moved_query_at_the_leader(pai
     assert not pair.forwarder.waiting
 
 
-async def test_a_read_and_a_write_that_wait_for_fresh_state_move_and_the_write_happens_once(pair):
+async def test_waiting_requests_are_forwarded_when_the_follower_lags_and_writes_apply_once(pair):
     release = pair.hold_reads()
     read, write, plain = pair.begin("/v1/kv/a?raw"), pair.begin("/v1/kv/b", "PUT"), []
     pair.begin("/v1/kv/a").then(plain.append)
@@ -231,7 +231,7 @@ async def test_a_read_and_a_write_that_wait_for_fresh_state_move_and_the_write_h
     assert [b"bGVhZGVy" in response.body for response in plain] == [True]
 
 
-async def test_a_write_that_was_submitted_does_not_move(pair):
+async def test_a_submitted_write_is_not_forwarded_when_the_follower_falls_behind(pair):
     release, submitted = pair.hold_reads(), []
     pair.follower.backend.consensus.submit = lambda command, done, *more: submitted.append(done)
     write, read = pair.begin("/v1/kv/b", "PUT"), pair.begin(f"/v1/kv/a?index={pair.index}")
@@ -259,7 +259,7 @@ async def test_a_stream_that_waits_for_a_leader_ends_when_the_server_is_cut_off(
     assert b"No cluster leader" in await body_of(stream)
 
 
-async def test_calls_of_consuls_agents_go_to_the_leader_also_those_that_already_block(pair):
+async def test_a_lagging_follower_forwards_new_and_blocked_consul_rpc_calls_to_the_leader(pair):
     assert value_of(await pair.call()) == b"follower"
     blocking = await pair.waiting_call()
     pair.fall_behind()
@@ -268,7 +268,7 @@ async def test_calls_of_consuls_agents_go_to_the_leader_also_those_that_already_
     assert value_of(await blocking) == b"new" and not pair.forwarder.waiting
 
 
-async def test_a_server_that_is_cut_off_refuses_consuls_agents_with_the_words_that_make_them_retry(pair):
+async def test_a_partitioned_server_fails_non_stale_consul_rpc_reads_with_no_cluster_leader(pair):
     blocking, stale = await pair.waiting_call(), await pair.waiting_call(AllowStale=True)
     pair.cut_off()
     for call in (blocking, pair.call()):

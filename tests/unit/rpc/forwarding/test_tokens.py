@@ -67,7 +67,7 @@ async def assert_rejected(tokens: RemoteResolver) -> None:
 @pytest.mark.parametrize("down_policy", DOWN_POLICIES)
 @pytest.mark.parametrize("rejection", [NOT_FOUND, LocalTokenError("dc1")])
 @pytest.mark.parametrize("pause_seconds", [0.9, 10, 100])
-async def test_a_rejected_token_is_accepted_within_a_second_of_the_servers(
+async def test_a_rejected_token_works_within_a_second_after_the_servers_accept_it(
     down_policy: str, rejection: TokenRules | PyconsulError, pause_seconds: float
 ) -> None:
     server = TokenSource()
@@ -118,7 +118,7 @@ async def test_a_hanging_lookup_delays_the_rejection_of_a_wrong_token_only_brief
 
 
 @pytest.mark.parametrize("down_policy", ["allow", "extend-cache", "async-cache"])
-async def test_a_refusal_takes_the_place_of_rights_and_holds_without_servers(down_policy: str) -> None:
+async def test_a_server_rejection_replaces_cached_permissions_and_persists_in_an_outage(down_policy: str) -> None:
     server = TokenSource()
     tokens = server.tokens(down_policy)
     await resolved(tokens)
@@ -212,7 +212,7 @@ async def test_only_the_first_request_with_an_unresolved_token_waits_long_during
     await tokens.stop()
 
 
-async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
+async def test_after_one_failed_refresh_a_cached_token_is_used_without_waiting() -> None:
     server = TokenSource()
     tokens = server.tokens()
     await resolved(tokens)
@@ -247,7 +247,7 @@ async def test_unknown_secrets_do_not_evict_cached_tokens(monkeypatch: pytest.Mo
     ]
 
 
-async def test_old_rights_do_not_hold_for_requests_that_come_much_later() -> None:
+async def test_an_expired_cache_entry_is_revalidated_before_use_after_the_grace_period() -> None:
     server = TokenSource()
     tokens = server.tokens()
     await resolved(tokens)
@@ -275,7 +275,7 @@ async def test_a_token_expires_although_no_server_answers(policy: str) -> None:
     await tokens.stop()
 
 
-async def test_a_secret_that_nobody_can_have_is_not_remembered() -> None:
+async def test_an_oversized_secret_is_rejected_without_a_server_lookup() -> None:
     server = TokenSource()
     with pytest.raises(UnknownTokenError):
         await resolved(server.tokens(), "x" * 1_000_000)
@@ -288,7 +288,7 @@ async def test_a_management_token_keeps_all_permissions_at_a_client_agent() -> N
     assert (await resolved(server.tokens())).allows("acl:write")
 
 
-async def test_a_refusal_is_passed_on() -> None:
+async def test_a_servers_token_resolution_error_is_raised_to_the_caller() -> None:
     server = TokenSource()
     server.says = CallerError("Cannot resolve root ACL", 500)
     with pytest.raises(CallerError, match="root"):

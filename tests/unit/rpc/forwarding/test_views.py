@@ -76,7 +76,7 @@ async def test_equal_queries_share_one_subscription_and_none_is_forwarded(pair, 
     assert (len(pair.server.publisher), pair.calls) == (1, [])
 
 
-async def test_a_stale_query_that_is_up_to_date_sends_nothing(pair):
+async def test_repeated_stale_blocking_queries_send_no_rpc_after_subscribing(pair):
     for node in ("n2", "n3", "n4"):
         query = await blocked(pair)
         register(pair, node)
@@ -108,7 +108,7 @@ async def test_after_random_changes_a_query_has_the_body_and_headers_of_the_serv
     assert backends.count("streaming") > 30 < backends.count("blocking-query")
 
 
-async def test_a_view_follows_node_metadata_and_the_index_of_unselected_instances(pair):
+async def test_a_node_meta_query_returns_the_current_index_even_when_no_instance_matches(pair):
     for rack, expected in (("b", []), ("a", ["n1"]), ("b", [])):
         query = await blocked(pair, "stale&node-meta=rack:a")
         node = {"Node": "n1", "Address": "10.0.0.1", "NodeMeta": {"rack": rack}}
@@ -131,7 +131,7 @@ async def test_a_view_follows_node_metadata_and_the_index_of_unselected_instance
         "stale&consistent",
     ],
 )
-async def test_other_parameters_and_invalid_ones_get_the_response_of_the_server(pair, options):
+async def test_queries_with_unsupported_or_invalid_parameters_are_forwarded_to_the_server(pair, options):
     target = f"{WEB}?index=1&{options}"
     assert await pair.ask(target) == await pair.server.forward("GET", target)
     assert not len(pair.server.publisher)
@@ -196,7 +196,7 @@ async def test_a_view_older_than_max_stale_is_not_used(pair, monkeypatch):
     assert (beyond[BACKEND], beyond["X-Consul-Effective-Consistency"]) == ("blocking-query", "leader")
 
 
-async def test_a_replaced_state_ends_the_wait(pair):
+async def test_a_snapshot_restore_ends_a_blocking_query(pair):
     machine = pair.backend.consensus.machine
     query = await blocked(pair)
     machine.restore(machine.snapshot())
@@ -248,7 +248,7 @@ async def test_a_query_of_a_stopping_agent_returns_at_once(pair):
 
 
 @pytest.mark.parametrize("fault", ["connection lost", "server left", "server sick"])
-async def test_the_query_of_an_ended_view_goes_on_with_the_rest_of_its_wait(pair, fault):
+async def test_a_query_keeps_blocking_for_its_remaining_wait_when_its_subscription_ends(pair, fault):
     query, address = await blocked(pair, "wait=8s"), f"127.0.0.1:{pair.port}"
     await asyncio.sleep(4)
     assert pair.rpc.addresses_in_use() == {address}
@@ -297,14 +297,14 @@ async def test_an_old_view_is_replaced_and_an_unused_one_is_freed_at_both_ends(p
 
 
 @pytest.mark.parametrize("limit", ["VIEWS_MAX", "VIEW_BYTES_MAX", "BYTES_MAX", "KEY_BYTES_MAX"])
-async def test_beyond_a_limit_queries_are_forwarded(pair, monkeypatch, limit):
+async def test_queries_are_forwarded_when_a_view_count_or_size_limit_is_exceeded(pair, monkeypatch, limit):
     monkeypatch.setattr(views, limit, 0)
     reply = await pair.ask(f"{WEB}?index=1")
     assert (nodes(reply), reply.headers[BACKEND]) == (["n1"], "blocking-query")
     assert not len(pair.server.publisher)
 
 
-async def test_a_large_response_is_built_in_steps_and_keeps_the_state_of_its_index(pair):
+async def test_a_large_response_is_streamed_and_unaffected_by_later_changes(pair):
     for number in range(9):
         register(pair, f"m{number}", output="x" * 100_000)
     expected = await pair.server.fetch("GET", WEB)

@@ -74,7 +74,7 @@ def test_a_malformed_call_is_refused(data: bytes) -> None:
         reader.next()
 
 
-def test_an_answer_names_its_call_and_has_a_result() -> None:
+def test_a_reply_has_a_header_with_method_seq_and_error_and_then_the_result() -> None:
     unpacker = msgpack.Unpacker()
     unpacker.feed(encode_reply(RpcCall("KVS.Get", 5, None), pack({"Index": 1}), "why not"))
     assert list(unpacker) == [{"ServiceMethod": "KVS.Get", "Seq": 5, "Error": "why not"}, {"Index": 1}]

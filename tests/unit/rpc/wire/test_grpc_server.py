@@ -175,7 +175,7 @@ def test_a_stream_without_a_window_holds_up_no_other_and_drains_later() -> None:
     assert calls == [0]
 
 
-def test_a_window_that_settings_made_negative_is_paid_back_first() -> None:
+def test_a_window_made_negative_by_settings_blocks_data_until_it_is_positive() -> None:
     session = opened(request(1))
     started = session.start(REPLY)
     assert started is not None
@@ -223,7 +223,7 @@ def test_the_receive_window_never_runs_out() -> None:
     assert pair.client.outbound_flow_control_window > 32_000
 
 
-def test_the_last_stream_id_is_served() -> None:
+def test_a_request_with_the_maximum_stream_id_is_accepted() -> None:
     assert opened(request(http2.UINT31_MAX)).has_request
 
 
@@ -233,7 +233,7 @@ def test_a_long_status_fits_into_a_frame() -> None:
     assert dict(pair.seen(events.TrailersReceived)[0].headers)["grpc-message"] == "%C3%B6" * 2048
 
 
-def test_a_probe_of_the_bandwidth_is_answered_after_half_a_window_or_before_a_keepalive() -> None:
+def test_a_bdp_ping_is_acked_only_after_half_a_window_of_data_or_the_next_ping() -> None:
     pair = Pair()
     stream = pair.open()
     pair.client.ping(BDP_PING)
@@ -340,7 +340,7 @@ def test_a_refused_request_leaves_the_connection_open(
     assert session.has_request
 
 
-def test_a_full_connection_sends_the_client_to_another_and_serves_its_streams(monkeypatch, reached_limits) -> None:
+def test_at_the_stream_limit_goaway_is_sent_and_open_streams_are_still_served(monkeypatch, reached_limits) -> None:
     monkeypatch.setattr(grpc_server, "STREAMS_MAX", 2)
     session = opened(request(1) + request(3) + request(5))
     last_stream = (3).to_bytes(4, "big")
@@ -357,7 +357,7 @@ def test_a_full_connection_sends_the_client_to_another_and_serves_its_streams(mo
     assert session.go_away(1).endswith(last_stream + (1).to_bytes(4, "big"))
 
 
-def test_only_resets_without_served_requests_add_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_consecutive_resets_of_unserved_streams_trigger_the_reset_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_server, "RESETS_MAX", 3)
     session = opened()
     for number in range(1, 100, 4):

@@ -54,7 +54,7 @@ async def test_many_calls_share_a_connection(wan_router: WanRouter) -> None:
     assert [each["Entries"][0]["Value"] for each in found] == keys
 
 
-async def test_a_connection_without_stream_ids_is_replaced(
+async def test_a_connection_that_runs_out_of_stream_ids_is_replaced(
     wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Twice, with a restart of the server in between, and with a blocking query on the old connection."""
@@ -100,7 +100,7 @@ async def test_a_reply_larger_than_the_window_arrives_whole(wan_router: WanRoute
     assert [len(each["Value"]) for each in found["Entries"]] == [400_000] * 4
 
 
-async def test_a_waiting_read_returns_with_the_change_or_ends_there_with_its_caller(
+async def test_cancelling_a_blocking_query_frees_its_remote_watch_and_spares_other_queries(
     wan_router: WanRouter, port: Port
 ) -> None:
     watches = port.backend.consensus.store.watches
@@ -124,7 +124,7 @@ async def test_a_timeout_names_the_method_and_the_datacenter(wan_router: WanRout
         await wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}, 0.01)
 
 
-async def test_refusals_are_told_in_the_words_of_the_server(wan_router: WanRouter) -> None:
+async def test_an_unknown_method_or_datacenter_raises_an_error_that_says_so(wan_router: WanRouter) -> None:
     with pytest.raises(CallerError, match=r"can't find method No\.Such"):
         await wan_router.call("dc1", "No.Such", {})
     with pytest.raises(CallerError, match="No path to datacenter"):
@@ -164,7 +164,7 @@ async def test_a_server_that_failed_is_not_asked(wan_router: WanRouter, port: Po
         await wan_router.call("dc1", "Status.Leader", {})
 
 
-async def test_calls_that_wait_at_a_server_that_goes_are_asked_elsewhere(wan_router: WanRouter, port: Port) -> None:
+async def test_a_blocking_query_fails_over_when_its_server_is_removed(wan_router: WanRouter, port: Port) -> None:
     async with served_port() as other:
         wan_router.update([server(other.number)])
         index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
@@ -203,7 +203,9 @@ async def test_calls_of_consuls_agents_are_passed_on_as_they_are(wan_router: Wan
         await client.close()
 
 
-async def test_a_restarted_server_gets_calls_again(wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_periodic_rebalancing_changes_the_current_server(
+    wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(module, "REBALANCE_SECONDS", (0.0, 0.0))
     wan_router.update([server(1), server(2)])
     before = wan_router.servers("dc1").current
@@ -302,7 +304,9 @@ async def test_a_refused_blocking_query_waits_only_for_the_rest_of_its_time(wan_
 
 
 @pytest.mark.virtual_time
-async def test_reads_leave_a_silent_server_and_writes_stay(wan_router: WanRouter, port: Port, monkeypatch) -> None:
+async def test_reads_fail_over_from_a_silent_server_but_writes_do_not(
+    wan_router: WanRouter, port: Port, monkeypatch
+) -> None:
     monkeypatch.setattr(caller, "KEEPALIVE_SECONDS", 0.001)
     monkeypatch.setattr(caller, "SILENT_INTERVALS_MAX", math.inf)
     async with first_server(wan_router, port, None):
@@ -346,7 +350,7 @@ async def test_an_unsent_write_avoids_a_leaving_server(wan_router: WanRouter, po
 
 
 @pytest.mark.virtual_time
-async def test_a_server_that_hangs_after_its_leave_loses_reads_at_once_and_writes_when_it_is_silent(
+async def test_when_a_hung_server_leaves_reads_fail_over_at_once_and_writes_fail_later(
     wan_router: WanRouter, port: Port
 ) -> None:
     async with first_server(wan_router, port, None):
@@ -385,7 +389,9 @@ async def test_writes_at_a_dead_server_fail_as_soon_as_gossip_reports_it(
 
 
 @pytest.mark.parametrize("began", [False, True])
-async def test_a_stream_leaves_a_server_that_sends_it_away(wan_router, monkeypatch, began: bool) -> None:
+async def test_a_stream_aborted_with_no_cluster_leader_switches_the_current_server(
+    wan_router, monkeypatch, began: bool
+) -> None:
     wan_router.update([server(1), server(2)])
     sick = wan_router.servers("dc1").current
 
@@ -446,7 +452,7 @@ async def test_the_configured_timeout_is_for_calls_that_do_not_block(wan_router:
         calls[0].cancel()
 
 
-async def test_a_silent_server_is_left_although_its_callers_give_up_first(
+async def test_keepalives_trigger_failover_from_a_silent_server_even_if_calls_are_cancelled(
     wan_router: WanRouter, port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(caller, "KEEPALIVE_SECONDS", 0.001)
@@ -471,7 +477,7 @@ async def test_a_server_that_answers_pings_keeps_its_connection(wan_router: WanR
 
 
 @pytest.mark.parametrize(("limited", "limit"), [(caller, "REPLY_BYTES_MAX"), (caller._SizeScanner, "VALUES_MAX")])
-async def test_too_large_an_answer_is_an_error_with_its_remedy(
+async def test_an_oversized_reply_gives_an_error_that_advises_asking_for_less(
     wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch, limited: object, limit: str
 ) -> None:
     await asyncio.gather(*(wan_router.call("dc1", "KVS.Apply", entry(f"a{n}", "x" * 200)) for n in range(400)))

@@ -111,7 +111,7 @@ def test_data_beyond_the_window_is_refused() -> None:
         session.feed(header(DATA, 0, 1, WINDOW_BYTES + 1))
 
 
-def test_streams_begin_and_end_on_both_sides() -> None:
+def test_syn_is_acked_and_fin_closes_the_stream_in_both_directions() -> None:
     session, frames = YamuxSession(), Frames()
     session.feed(header(WINDOW, SYN, 1, 0))
     assert session.feed(header(DATA, FIN, 1, 2) + b"ab") == [(1, b"ab"), (1, None)]
@@ -147,7 +147,7 @@ def test_the_number_of_streams_is_limited() -> None:
 @pytest.mark.parametrize(
     "frame", [header(WINDOW, SYN, 2, 0), header(WINDOW, SYN, 1, 0) * 2, header(4, 0, 1, 0), b"\x01" + bytes(11)]
 )
-def test_what_breaks_the_protocol_is_refused(frame: bytes) -> None:
+def test_a_frame_with_an_invalid_stream_id_type_or_version_is_refused(frame: bytes) -> None:
     with pytest.raises(DecodeError):
         YamuxSession().feed(frame)
 
