@@ -74,7 +74,7 @@ def readers_in(source: str) -> Iterator[str]:
 
 @pytest.mark.gate
 @pytest.mark.virtual_time
-async def test_every_reader_is_in_a_conversation_or_exempt(files: Files) -> None:
+async def test_every_byte_stream_reader_is_covered_by_the_chunking_tests_or_exempt(files: Files) -> None:
     called: set[CodeType] = set()
     before = sys.getprofile()
     sys.setprofile(lambda frame, event, argument: event == "call" and called.add(frame.f_code))
@@ -108,5 +108,5 @@ async def test_every_reader_is_in_a_conversation_or_exempt(files: Files) -> None
         ("def whole(file): return file.read()", []),
     ],
 )
-def test_readers_are_told_apart_from_other_functions(source: str, readers: list[str]) -> None:
+def test_source_scan_finds_only_functions_that_read_a_byte_stream(source: str, readers: list[str]) -> None:
     assert list(readers_in(source)) == readers

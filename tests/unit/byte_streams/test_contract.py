@@ -69,7 +69,9 @@ async def test_large_messages_may_arrive_byte_by_byte(name: str, files: Files) -
     await converse(name, SIZES[0], every(1), files)
 
 
-async def test_chunks_may_pile_up_at_a_busy_agent(name: str, files: Files, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_messages_are_read_correctly_when_chunks_queue_up_at_a_busy_agent(
+    name: str, files: Files, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(time_slices, "SLICE_SECONDS", 0)
     await converse(name, SMALL, every(7), files, rate=math.inf)
     await converse(name, SIZES[2], every(PACKET_BYTES), files, rate=math.inf)

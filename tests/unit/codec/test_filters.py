@@ -55,7 +55,7 @@ def test_matching_expressions_select_the_record(expression: str) -> None:
         ("Meta.gone not matches zzz", True),
     ],
 )
-def test_filters_handle_a_missing_map_key(expression: str, expected: bool) -> None:
+def test_missing_map_key_fails_equal_and_in_but_passes_negations_and_matches(expression: str, expected: bool) -> None:
     assert OF_NODES.compile(expression)(DB1) is expected
 
 
@@ -85,7 +85,7 @@ def test_filters_select_by_the_fields_of_a_proxy() -> None:
 
 
 @pytest.mark.parametrize("expression", ["Checks.Status == warning", "Checks.Status != warning", "Service.Port == 80"])
-def test_one_item_of_a_list_is_enough(expression: str) -> None:
+def test_filter_on_a_list_matches_if_any_item_matches(expression: str) -> None:
     fits = OF_HEALTH.compile(expression)
     assert fits(Health(DB1, WEB, CHECKS))
     assert not fits(Health(DB1, PROXY, []))
@@ -110,7 +110,7 @@ def test_one_item_of_a_list_is_enough(expression: str) -> None:
         ('Node matches "("', 'Failed to compile regular expression "(": missing closing ): `(`'),
     ],
 )
-def test_errors_name_the_place(expression: str, error: str) -> None:
+def test_filter_errors_name_the_position_or_the_invalid_part(expression: str, error: str) -> None:
     with pytest.raises(DecodeError) as raised:
         OF_NODES.compile(expression)
     assert str(raised.value) == error
@@ -128,7 +128,7 @@ def test_an_invalid_expression_is_refused(expression: str) -> None:
         OF_NODES.compile(expression)
 
 
-def test_what_is_known_of_a_definition_is_not_enough_to_select_it() -> None:
+def test_check_definition_is_not_a_valid_selector() -> None:
     with pytest.raises(DecodeError, match=r'^Selector "Definition" is not valid$'):
         Filters(CHECK).compile("Definition.HTTP == x")
 
@@ -140,12 +140,12 @@ def test_what_is_known_of_a_definition_is_not_enough_to_select_it() -> None:
         "(" * (DEPTH_MAX + 1) + "Node == x" + ")" * (DEPTH_MAX + 1),
     ],
 )
-def test_size_and_depth_are_bounded(expression: str) -> None:
+def test_too_long_or_too_deeply_nested_expression_is_refused(expression: str) -> None:
     with pytest.raises(OverBudgetError):
         OF_NODES.compile(expression)
 
 
-def test_regular_expressions_share_a_budget() -> None:
+def test_regexes_in_one_filter_are_refused_if_too_large_in_total() -> None:
     with pytest.raises(DecodeError, match="expression too large"):
         OF_NODES.compile(" or ".join(['Node matches "(a{10}b{10}){30}"'] * 100))
 
@@ -158,7 +158,7 @@ def test_any_text_is_a_filter_or_an_error(text: str) -> None:
         assert str(error)  # the only error there may be
 
 
-def test_a_large_expression_searches_no_long_text() -> None:
+def test_large_regex_on_a_long_text_raises_over_budget() -> None:
     fits = OF_NODES.compile('Address matches "(a?b?){300}c"')
     assert not fits(Node("", "n", "ab" * 500, "dc1"))
     with pytest.raises(OverBudgetError, match="text of 4000 characters"):

@@ -37,14 +37,14 @@ FLAGS = FlagSet(
 
 
 @pytest.mark.parametrize("words", [["-name", "x"], ["--name", "x"], ["-name=x"], ["--name=x"]])
-def test_one_dash_or_two_value_after_equals_or_blank(words: list[str]) -> None:
+def test_flag_takes_one_or_two_dashes_and_its_value_after_equals_or_a_space(words: list[str]) -> None:
     parsed = FLAGS.parse([*words, "rest"])
     assert parsed.string("name") == "x"
     assert parsed.args == ["rest"]
     assert parsed.given == {"name"}
 
 
-def test_defaults_when_nothing_is_given() -> None:
+def test_omitted_flags_have_their_default_values() -> None:
     parsed = FLAGS.parse([])
     assert parsed.string("name") == ""
     assert parsed.boolean("cas") is False
@@ -84,7 +84,7 @@ def test_a_value_may_begin_with_a_dash_or_hold_equals() -> None:
     assert FLAGS.parse(["-name="]).string("name") == ""
 
 
-def test_a_repeated_flag_counts_last_lists_and_maps_collect() -> None:
+def test_repeated_scalar_flag_keeps_the_last_value_while_lists_and_maps_accumulate() -> None:
     parsed = FLAGS.parse(
         ["-name=a", "-name=b", "-join", "x", "-join=y", "-meta", "k=1", "-meta=l=2=3", "-meta=k=4", "-node-meta=a:b:c"]
     )
@@ -97,7 +97,7 @@ def test_a_repeated_flag_counts_last_lists_and_maps_collect() -> None:
 @pytest.mark.parametrize(
     ("text", "value"), [("0x10", 16), ("0o17", 15), ("0b11", 3), ("1_000", 1000), ("017", 15), ("0x_ff", 255), ("0", 0)]
 )
-def test_numbers_as_go_writes_them(text: str, value: int) -> None:
+def test_integer_flags_accept_go_literals_in_hex_octal_and_binary(text: str, value: int) -> None:
     assert FLAGS.parse([f"-flags={text}"]).integer("flags") == value
     assert FLAGS.parse([f"-port=-{text}"]).integer("port") == -value
 
@@ -149,7 +149,7 @@ def test_a_request_for_help_is_distinguished_from_an_error(word: str) -> None:
         FLAGS.parse([word])
 
 
-def test_the_wrong_accessor_is_refused() -> None:
+def test_reading_a_flag_as_the_wrong_type_raises_type_error() -> None:
     parsed = FLAGS.parse(["-cas"])
     with pytest.raises(TypeError, match="-cas"):
         parsed.integer("cas")
@@ -164,12 +164,12 @@ def test_a_default_list_is_not_shared() -> None:
     assert flags.parse(["-x=c"]).strings("x") == ["c"], "a default gives way to what is given"
 
 
-def test_two_names_may_share_one_list() -> None:
+def test_two_flags_can_append_to_the_same_list() -> None:
     flags = FlagSet(Flag("file", STRINGS, "files"), Flag("dir", STRINGS, "folders", into="file"))
     assert flags.parse(["-dir=a", "-file=b", "-dir=c"]).strings("file") == ["a", "b", "c"]
 
 
-def test_declarations_tell_what_help_needs() -> None:
+def test_flag_set_exposes_names_defaults_and_help_texts() -> None:
     assert [flag.name for flag in FLAGS][:2] == ["name", "cas"]
     wait = FLAGS.get("wait")
     assert wait is not None and wait.default_text() == "2s"

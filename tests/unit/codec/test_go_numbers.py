@@ -58,7 +58,7 @@ def test_an_invalid_duration_gets_the_error_text_of_go(text: str, error: str) ->
 
 
 @given(st.text(alphabet="0123456789.-+hmsuµn_x ", max_size=40))
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_arbitrary_text_parses_to_an_int64_or_raises_value_error(text: str) -> None:
     for read in (parse_duration, parse_int, lambda given: parse_int_literal(given, signed=True)):
         try:
             value = read(text)
@@ -77,7 +77,7 @@ def test_quote_escapes_a_string_as_go_does() -> None:
     assert quote('a"b\\c\n\x01é') == '"a\\"b\\\\c\\n\\x01é"'
 
 
-def test_quoting_takes_no_step_of_python_for_each_character():
+def test_quoting_a_long_string_runs_no_python_loop_per_character():
     assert quote("\\x07\a'\"\x85\udc85é") == r""""\\x07\a'\"\u0085\x85é" """.strip()
     text = "".join(map(chr, range(20_000)))
     with Steps() as steps, pytest.raises(ValueError, match="invalid duration"):

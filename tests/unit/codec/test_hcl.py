@@ -39,7 +39,7 @@ def test_hcl_values_are_parsed(text: str, value: dict[str, object]) -> None:
 
 
 @pytest.mark.parametrize("text", ["p { http = 1 }", "p = { http = 1 }", "p {\n  http = 1\n}\n", '"p" { "http" = 1 }'])
-def test_blocks_with_and_without_equals(text: str) -> None:
+def test_block_parses_the_same_with_or_without_an_equals_sign(text: str) -> None:
     parsed = parse_hcl(text)
     assert parsed == {"p": [{"http": 1}]}
     assert isinstance(parsed["p"], HclBlocks)
@@ -55,7 +55,7 @@ def test_repeated_objects_are_blocks_in_json_too() -> None:
     assert parse_hcl(text) == {"a": [{"b": 1.0}, {"c": 2.0}, {"d": 3.0}], "e": 2.0, "f": ["x", "y"]}
 
 
-def test_objects_in_a_list_are_no_blocks_and_need_no_commas() -> None:
+def test_objects_in_a_list_parse_as_plain_objects_without_commas_between_fields() -> None:
     parsed = parse_hcl('watches = [{ type = "key" key = "a" args = ["/bin/true"] }, {type="x"}]')
     assert parsed == {"watches": [{"type": "key", "key": "a", "args": ["/bin/true"]}, {"type": "x"}]}
     assert not isinstance(parsed["watches"], HclBlocks)
@@ -83,7 +83,7 @@ def test_hcl_string_literals_are_parsed(text: str, value: str) -> None:
     assert parse_hcl(text) == {"a": value}
 
 
-def test_lines_are_counted_through_everything() -> None:
+def test_error_line_number_counts_lines_in_heredocs_comments_and_interpolations() -> None:
     text = 'a = <<EOF\nx\nEOF\n/* \n */ b = "${\n}"\n?'
     with pytest.raises(ConfigError, match=r"^At 7:1: illegal char$"):
         parse_hcl(text)
@@ -119,7 +119,7 @@ def test_lines_are_counted_through_everything() -> None:
         ("a = <x", "At 1:5: heredoc expected second '<' and an anchor"),
     ],
 )
-def test_errors_name_the_place(text: str, error: str) -> None:
+def test_syntax_errors_give_line_and_column(text: str, error: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_hcl(text)
     assert str(caught.value).split("\n")[0] == error
@@ -135,7 +135,7 @@ def test_errors_name_the_place(text: str, error: str) -> None:
         ('# mine\n{"a": 1}', "JSON has no comments: the text must begin with '{'"),
     ],
 )
-def test_frequent_mistakes_come_with_their_remedy(text: str, remedy: str) -> None:
+def test_common_syntax_errors_include_a_hint_for_the_fix(text: str, remedy: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_hcl(text)
     assert str(caught.value).split("\n\t")[1] == remedy
@@ -149,7 +149,7 @@ def test_depth_is_bounded() -> None:
 
 
 @given(st.text(alphabet='ab1.-_ \n\t"\\{}[]=,<EOF#/*$x', max_size=60))
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_arbitrary_text_parses_or_raises_config_error(text: str) -> None:
     try:
         assert isinstance(parse_hcl(text), dict)
     except ConfigError as error:

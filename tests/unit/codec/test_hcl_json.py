@@ -40,7 +40,7 @@ def test_json_values_are_parsed_as_hcl_reads_them(text: str, value: dict[str, ob
     assert parse_hcl_json(text) == value
 
 
-def test_objects_are_blocks() -> None:
+def test_repeated_or_listed_json_objects_parse_as_hcl_blocks() -> None:
     for text in ('{"a": {"b": 1}, "a": {"b": 2}}', '{"a": [{"b": 1}, {"b": 2}]}'):
         parsed = parse_hcl_json(text)
         assert parsed == {"a": [{"b": 1}, {"b": 2}]}
@@ -75,7 +75,9 @@ NO_COMMA = "invalid character '\"' after object key:value pair\n\tat "
         ),
     ],
 )
-def test_what_consul_drops_is_an_error_unless_that_is_wanted(text: str, error: str, kept: dict[str, object]) -> None:
+def test_malformed_json_that_consul_silently_drops_is_an_error_unless_drops_are_enabled(
+    text: str, error: str, kept: dict[str, object]
+) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_hcl_json(text)
     assert str(caught.value) == error
@@ -125,13 +127,15 @@ _json = st.recursive(
 
 
 @given(st.dictionaries(st.text(), _json, max_size=4), st.sampled_from((None, 2)), st.booleans())
-def test_all_json_is_read_and_means_the_same(value: dict[str, Any], indent: int | None, ascii_only: bool) -> None:
+def test_any_valid_json_object_parses_to_the_equivalent_hcl_value(
+    value: dict[str, Any], indent: int | None, ascii_only: bool
+) -> None:
     text = json.dumps(value, indent=indent, ensure_ascii=ascii_only)
     assert [parse_hcl_json(text)] == as_hcl(value)
 
 
 @given(st.text(alphabet='{}[],:"\\ux1.-+0tnalsr \n', max_size=40), st.booleans())
-def test_any_text_is_read_or_refused(text: str, drops: bool) -> None:
+def test_arbitrary_text_parses_or_raises_config_error(text: str, drops: bool) -> None:
     try:
         assert isinstance(parse_hcl_json("{" + text, drops=drops), dict)
     except ConfigError as error:

@@ -34,6 +34,6 @@ def test_variables_are_interpolated(text: str, expected: str) -> None:
         ("${}", "Bad evaluation"),
     ],
 )
-def test_mistakes_are_named(text: str, why: str) -> None:
+def test_malformed_or_unknown_interpolation_is_refused_with_a_reason(text: str, why: str) -> None:
     with pytest.raises(DecodeError, match=why):
         interpolate(text, VARIABLES, [], "here")

@@ -44,7 +44,7 @@ def test_an_invalid_join_entry_is_refused_with_a_reason(entry, error):
     assert str(caught.value) == error
 
 
-def test_any_text_can_be_quoted():
+def test_quoted_keys_and_values_with_any_character_parse_back_unchanged():
     text = "".join(map(chr, range(0x300))) + "\U000e0001"
     assert parse_pairs(f"{quote(text)}={quote(text)}") == {text: text}
 

@@ -28,7 +28,9 @@ def test_pretty_json_is_indented_by_four_spaces() -> None:
 
 
 @given(st.binary(), st.binary(), st.integers(0, 2**64 - 1), st.text(max_size=5))
-def test_entries_are_json_without_markup(key: bytes, value: bytes, flags: int, session: str) -> None:
+def test_kv_entry_encodes_to_valid_json_with_html_characters_escaped(
+    key: bytes, value: bytes, flags: int, session: str
+) -> None:
     data = json.encode(serialize_entry(KVEntry(key, value, flags, 1, 2, 3, session)))
     assert not any(letter in data for letter in b"<>&")
     fields = standard.loads(data)
@@ -43,7 +45,7 @@ def test_entries_are_json_without_markup(key: bytes, value: bytes, flags: int, s
     }
 
 
-def test_every_wrong_byte_is_one_replacement() -> None:
+def test_each_invalid_utf8_byte_becomes_one_replacement_character() -> None:
     assert to_text(b"a\xff\xfe\xe2\x82b") == "a\ufffd\ufffd\ufffd\ufffdb"
 
 
@@ -59,7 +61,7 @@ def test_every_wrong_byte_is_one_replacement() -> None:
         (b'["' + b'[,\\"' * 50_000 + b'"]', ['[,"' * 50_000]),
     ],
 )
-def test_the_first_value_counts(data: bytes, value: object) -> None:
+def test_decode_returns_the_first_json_value_and_ignores_trailing_data(data: bytes, value: object) -> None:
     assert json.decode(data) == value
 
 
@@ -126,7 +128,7 @@ def test_a_base64_error_names_the_offset(text: str, at: int) -> None:
 
 
 @given(st.text(alphabet="AQ=!\n", max_size=9))
-def test_base64_is_read_or_refused(text: str) -> None:
+def test_arbitrary_text_decodes_as_base64_or_raises_decode_error(text: str) -> None:
     with contextlib.suppress(DecodeError):
         decode_base64(text)
 

@@ -68,7 +68,7 @@ def test_an_invalid_json_file_is_refused_with_a_reason(text: str, error: str) ->
         ('{\n "a": \u201cx\u201d}', "line 2, column 7: '\u201c' U+201C, left double quotation mark"),
     ],
 )
-def test_errors_name_the_place(text: str, place: str) -> None:
+def test_syntax_errors_give_line_and_column(text: str, place: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_json_object(text)
     assert str(caught.value).split("\n\tat ")[1] == place

@@ -129,7 +129,7 @@ def test_a_search_is_refused_if_the_text_is_too_long_for_the_expression(method: 
         search(longest + "z")
 
 
-def test_the_size_tells_what_a_search_may_cost() -> None:
+def test_pattern_size_is_small_for_a_simple_regex_and_large_for_a_costly_regex() -> None:
     assert Pattern("^web-[0-9]+$").size < 10
     assert Pattern("(a?b?){200}").size > 800
 

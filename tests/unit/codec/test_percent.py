@@ -14,7 +14,7 @@ PARTS = st.sampled_from(
 
 
 @given(st.lists(PARTS).map(b"".join))
-def test_only_escapes_change(data: bytes) -> None:
+def test_unescape_agrees_with_the_standard_library(data: bytes) -> None:
     assert unescape(data) == unquote_to_bytes(data)
 
 
@@ -24,7 +24,7 @@ def test_percent_encoding_round_trips(data: bytes) -> None:
 
 
 @given(st.binary() | st.lists(PARTS | st.just(b"\\x41")).map(b"".join))
-def test_what_is_not_ascii_is_escaped(data: bytes) -> None:
+def test_non_ascii_bytes_are_percent_escaped(data: bytes) -> None:
     escaped = escape_beyond_ascii(data)
     assert escaped.isascii() and unquote_to_bytes(escaped) == unquote_to_bytes(data)
 

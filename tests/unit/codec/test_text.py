@@ -18,7 +18,7 @@ def test_a_text_is_read_alike_in_all_supported_encodings(encoding: str, line_end
     assert decode_text(TEXT.replace("\n", line_end).encode(encoding)) == TEXT
 
 
-def test_marks_of_other_byte_order() -> None:
+def test_big_endian_text_with_a_byte_order_mark_is_decoded() -> None:
     for encoding in ("utf-16-be", "utf-32-be"):
         assert decode_text(f"\ufeff{TEXT}".encode(encoding)) == TEXT
 
@@ -35,7 +35,7 @@ def test_marks_of_other_byte_order() -> None:
         (b"a = 1\r\n\x1a", "a = 1\n"),
     ],
 )
-def test_what_is_left_of_other_systems(data: bytes, text: str) -> None:
+def test_decoding_strips_boms_and_ctrl_z_and_normalizes_line_endings(data: bytes, text: str) -> None:
     assert decode_text(data) == text
 
 
@@ -51,14 +51,14 @@ def test_what_is_left_of_other_systems(data: bytes, text: str) -> None:
         ),
     ],
 )
-def test_what_is_no_text_is_refused_with_its_place(data: bytes, error: str) -> None:
+def test_invalid_encoding_is_refused_with_line_and_column(data: bytes, error: str) -> None:
     with pytest.raises(ConfigError) as caught:
         decode_text(data)
     assert str(caught.value) == error
 
 
 @given(st.binary(max_size=40))
-def test_any_bytes_are_read_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_decode_to_text_or_raise_config_error(data: bytes) -> None:
     try:
         text = decode_text(data)
     except ConfigError as error:
@@ -77,5 +77,5 @@ def test_any_bytes_are_read_or_refused(data: bytes) -> None:
         ("\x07", "U+0007"),
     ],
 )
-def test_characters_are_named(char: str, shown: str) -> None:
+def test_unusual_characters_are_described_by_code_point_and_unicode_name(char: str, shown: str) -> None:
     assert describe(char) == shown

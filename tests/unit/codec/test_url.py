@@ -58,7 +58,7 @@ def test_a_relative_reference_is_resolved_against_its_base(location: str, target
         ("http://web/\r\n", "control character"),
     ],
 )
-def test_mistakes_are_named(given: str, cause: str) -> None:
+def test_invalid_url_is_refused_with_a_reason(given: str, cause: str) -> None:
     with pytest.raises(DecodeError, match=cause):
         parse_url(given)
 

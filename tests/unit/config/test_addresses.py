@@ -26,7 +26,7 @@ ETH2 = address("eth2", "8.8.8.7", 30)
 DOWN = address("eth3", "172.16.0.7", 24, up=False)
 
 
-def test_candidates_for_any_address() -> None:
+def test_advertise_candidates_are_private_ipv4_or_public_ipv6_of_interfaces_that_are_up() -> None:
     assert private_ipv4([LO, ETH0, ETH2, DOWN]) == [ETH0]
     assert private_ipv4([LO, ETH0, ETH1]) == [ETH0, ETH1]
     assert private_ipv4([LO, ETH2]) == []
@@ -51,7 +51,7 @@ def test_ip_literals_and_wildcard_addresses_are_recognized() -> None:
     assert not is_any("") and not is_any("127.0.0.1")
 
 
-def test_listeners_as_text() -> None:
+def test_listen_address_formats_as_host_and_port_or_socket_path() -> None:
     assert str(ListenAddress("::1", 8500)) == "[::1]:8500"
     assert str(ListenAddress("127.0.0.1", 8500)) == "127.0.0.1:8500"
     unix = ListenAddress("/run/x", -1, unix=True)

@@ -88,7 +88,7 @@ def refusal(config: RuntimeConfig, role: str) -> ssl.SSLError | None:
         ([], [ANY], "anyExtendedKeyUsage", BOTH, BOTH),
     ],
 )
-def test_a_warning_names_what_handshakes_refuse(
+def test_config_warns_of_exactly_the_tls_roles_in_which_openssl_refuses_the_certificate(
     tmp_path: Path,
     rsa_key: Any,
     of_leaf: list[Any],
@@ -112,6 +112,6 @@ def test_a_wrong_extended_key_usage_is_refused_and_the_log_says_why(tmp_path: Pa
     assert error is not None and "needs clientAuth" in _reason(error)
 
 
-def test_an_extension_that_cannot_be_parsed_stops_nothing(tmp_path: Path) -> None:
+def test_unparsable_certificate_extension_causes_no_error_or_warning(tmp_path: Path) -> None:
     damaged = x509.UnrecognizedExtension(x509.OID_CERTIFICATE_POLICIES, b"\x05\x00")
     assert not [each for each in configured(tmp_path, EC_KEY, [damaged], []).warnings if "OpenSSL" in each]

@@ -52,7 +52,7 @@ def refused(*argv: str, host: HostNetwork = HOST) -> str:
     return str(caught.value)
 
 
-def test_a_host_with_several_addresses_is_told_which() -> None:
+def test_error_for_multiple_private_addresses_lists_them_and_suggests_bind() -> None:
     docker = InterfaceAddress("docker0", ipaddress.ip_address("172.17.0.1"), 16)
     host = HostNetwork(lambda: [docker, *HOST.interfaces()], HOST.default_routes, HOST.has_ipv6)
     assert refused(host=host).splitlines() == [
@@ -69,7 +69,7 @@ def test_a_host_with_several_addresses_is_told_which() -> None:
         ('{{ GetInterfaceIP "eth9" }}', '{{ GetInterfaceIP "eth9" }} finds no address on this host'),
     ],
 )
-def test_what_cannot_be_bound_is_named(given: str, why: str) -> None:
+def test_invalid_bind_address_is_refused_with_the_reason(given: str, why: str) -> None:
     assert refused(f"-bind={given}") == f"bind_addr cannot be empty\n\t{why}"
 
 
@@ -81,7 +81,7 @@ def test_what_cannot_be_bound_is_named(given: str, why: str) -> None:
         ("{{ GetPrivateIp }}", 'function "GetPrivateIp" not defined'),
     ],
 )
-def test_an_invalid_template_is_not_blamed_on_the_host(given: str, why: str) -> None:
+def test_invalid_bind_template_is_reported_as_a_template_error_not_a_missing_address(given: str, why: str) -> None:
     told = refused(f"-bind={given}")
     assert told.startswith("bind_addr cannot be empty\n") and why in told and "finds no address" not in told
 
@@ -107,7 +107,7 @@ def test_the_example_with_all_keys_builds_the_expected_configuration(monkeypatch
     assert found == json.loads((DATA / "every_field.json").read_text())
 
 
-def test_the_file_sets_every_key() -> None:
+def test_example_config_file_sets_every_applicable_key() -> None:
     def paths(schema: Schema, tree: dict[str, Any], at: str) -> list[str]:
         missing = []
         for key in schema.keys:
@@ -151,13 +151,13 @@ def test_a_server_has_the_expected_defaults_and_no_warnings() -> None:
     assert config.warnings == ()
 
 
-def test_a_client_agent_has_its_own_defaults_for_leaving() -> None:
+def test_client_agent_leaves_on_terminate_and_interrupt_by_default() -> None:
     config = agent("-hcl", 'advertise_reconnect_timeout = "1h"')
     assert (config.leave_on_terminate, config.skip_leave_on_interrupt) == (True, False)
     assert config.advertise_reconnect_timeout_seconds == 3600
 
 
-def test_dev_sets_defaults_that_others_override(write: Write) -> None:
+def test_dev_mode_sets_defaults_that_files_and_flags_override(write: Write) -> None:
     config = load(["-dev"], network=HOST)
     assert config.dev and config.server and config.ui.enabled and config.enable_debug and config.disable_keyring_file
     assert config.data_dir == ""
@@ -173,7 +173,7 @@ def test_dev_sets_defaults_that_others_override(write: Write) -> None:
 # Merging --------------------------------------------------------------------------------------------------------------
 
 
-def test_files_flags_and_fragments_in_their_order(write: Write) -> None:
+def test_config_files_flags_and_hcl_fragments_merge_in_order_of_precedence(write: Write) -> None:
     write("a.hcl", 'retry_join = ["a"] ports { http = 1 dns = 1 } node_meta { x = "a" y = "a" } node_name = "a"')
     write("b.json", '{"retry_join": ["b"], "ports": {"dns": 2}, "node_meta": {"y": "b"}, "recursors": ["8.8.8.8"]}')
     config = agent(
@@ -208,7 +208,7 @@ def test_a_folder_is_read_in_name_order_and_other_files_are_skipped(write: Write
     assert config.warnings == (skipped,)
 
 
-def test_one_service_comes_after_several(write: Write) -> None:
+def test_single_service_block_is_appended_after_the_services_list(write: Write) -> None:
     write("a.hcl", 'services = [{ name = "one" }] service { name = "two" } check { name = "c" ttl = "1s" }')
     write("b.hcl", 'service { name = "three" serviceid = "x" }'.replace(' serviceid = "x"', ""))
     config = agent("-config-file=a.hcl", "-config-file=b.hcl")
@@ -216,7 +216,7 @@ def test_one_service_comes_after_several(write: Write) -> None:
     assert [dict(check) for check in config.checks] == [{"name": "c", "ttl": "1s"}]
 
 
-def test_aliases_and_case_give_normal_names() -> None:
+def test_key_aliases_and_mixed_case_are_normalized_to_canonical_names() -> None:
     config = agent(
         "-hcl", 'CHECK { Name = "c" ScriptArgs = ["a"] serviceid = "s" TLSSkipVerify = true interval = "1s" }'
     )
@@ -229,14 +229,14 @@ def test_aliases_and_case_give_normal_names() -> None:
     }
 
 
-def test_old_keys_move_to_their_new_places(write: Write) -> None:
+def test_deprecated_keys_map_to_their_replacements_unless_those_are_set(write: Write) -> None:
     config = agent("-hcl", 'acl_datacenter = "dc9" acl_token = "t" acl_ttl = "5s" acl_default_policy = "deny"')
     assert config.primary_datacenter == "dc9" and config.acl.default_policy == "deny"
     newer = agent("-hcl", 'acl_default_policy = "old" acl { default_policy = "new" }')
     assert newer.acl.default_policy == "new"
 
 
-def test_old_lists_are_added_and_old_switches_imply_what_they_did() -> None:
+def test_deprecated_join_tls_and_acl_keys_keep_their_effect() -> None:
     given = 'start_join = ["old"] retry_join = ["new"] verify_incoming = true ca_file = "x" acl_replication_token = "x"'
     config = read(["-data-dir=x", "-hcl", given], network=HOST)
     assert config.join.retry == ("new", "old")
@@ -253,7 +253,7 @@ def test_tls_defaults_are_overridden_by_the_settings_of_a_protocol() -> None:
     assert config.tls.https.tls_min_version == "TLSv1_2"
 
 
-def test_a_server_that_has_been_in_a_cluster_is_not_warned_of_how_to_begin_one(tmp_path: Path) -> None:
+def test_bootstrap_expect_warning_is_omitted_once_raft_data_exists(tmp_path: Path) -> None:
     argv = ["-server", "-bootstrap-expect=2", f"-data-dir={tmp_path}"]
     assert "no failure tolerance" in agent(*argv).warnings[0]
     (tmp_path / "raft").mkdir()
@@ -294,20 +294,20 @@ def test_disabled_and_development_settings_are_not_reported_as_unsupported() -> 
         ("ports.expose_min_port", "0", "1000"),
     ],
 )
-def test_a_value_that_asks_for_what_is_done_anyway_is_not_named(key: str, moot: str, other: str) -> None:
+def test_unsupported_key_is_not_reported_if_its_value_matches_actual_behavior(key: str, moot: str, other: str) -> None:
     group, _, name = key.rpartition(".")
     text = f"{group} {{ {name} = %s }}" if group else f"{name} = %s"
     assert agent("-hcl", text % moot).without_effect == ()
     assert agent("-hcl", text % other).without_effect == (key,)
 
 
-def test_a_dashboard_that_is_no_web_address_is_left_out() -> None:
+def test_non_http_dashboard_url_is_ignored_with_a_warning() -> None:
     config = agent("-hcl", 'ui_config { dashboard_url_templates { service = "javascript:alert(1)" } }')
     assert config.ui.dashboard_url_templates == {}
     assert config.warnings == ("ui_config.dashboard_url_templates.service is ignored: it is no http or https URL",)
 
 
-def test_what_cannot_be_in_a_certificate_is_left_out() -> None:
+def test_invalid_auto_encrypt_sans_are_dropped_with_a_warning() -> None:
     config = agent("-hcl", 'auto_encrypt { dns_san = ["a", "ä", "localhost"] ip_san = ["10.0.0.1", "b", "[::1]"] }')
     assert list(map(str, config.tls.auto_encrypt_hosts)) == ["localhost", "a", "127.0.0.1", "::1", "10.0.0.1"]
     assert config.warnings == (
@@ -316,14 +316,14 @@ def test_what_cannot_be_in_a_certificate_is_left_out() -> None:
     )
 
 
-def test_flags_that_are_not_served_say_so() -> None:
+def test_help_text_marks_exactly_the_ignored_flags_as_not_served() -> None:
     effects = {path: key.effect for path, key in leaves(CONFIG.keys)}
     for flag in AGENT_FLAGS:
         ignored = effects.get(key_of_flag(flag.name)) == IGNORED
         assert flag.help.startswith("Not served: ") == ignored, flag
 
 
-def test_an_empty_fragment_is_nothing() -> None:
+def test_blank_or_comment_only_hcl_flag_is_accepted() -> None:
     assert agent("-hcl", " \n", "-hcl", "# only words").services == ()
 
 
@@ -359,11 +359,11 @@ def test_an_empty_fragment_is_nothing() -> None:
         ("watches = 1", "'watches': source data must be an array or slice, got int"),
     ],
 )
-def test_types_are_strict(text: str, error: str) -> None:
+def test_value_of_the_wrong_type_is_refused_with_a_decoding_error(text: str, error: str) -> None:
     assert refused("-hcl", text) == f"failed to parse flags-0.hcl: 1 error(s) decoding:\n\n* {error}"
 
 
-def test_a_list_of_one_passes_for_its_element() -> None:
+def test_single_element_list_is_accepted_in_place_of_its_element() -> None:
     config = agent("-hcl", 'ports = [{ http = 5 }] server = [true] datacenter = ["x"]')
     assert (config.ports.http, config.server, config.datacenter) == (5, True, "x")
 
@@ -384,7 +384,7 @@ def test_whole_numbers_in_free_form_values_are_integers() -> None:
         )
 
 
-def test_free_form_values_lose_the_parser_s_marks() -> None:
+def test_hcl_blocks_in_free_form_proxy_config_become_plain_maps() -> None:
     config = agent("-hcl", 'service { name = "a" proxy { config { x { y = 1 } z = [{ a = 1 }] } } }')
     assert config.services[0]["proxy"] == {"config": {"x": {"y": 1}, "z": [{"a": 1}]}}
 
@@ -399,7 +399,7 @@ def test_free_form_values_lose_the_parser_s_marks() -> None:
         ({"b": [1, True], "a": {}}, "map[a:map[] b:[1 true]]"),
     ],
 )
-def test_values_as_go_prints_them(value: object, text: str) -> None:
+def test_values_are_formatted_as_go_prints_them(value: object, text: str) -> None:
     assert go_text(value) == text
 
 
@@ -459,13 +459,13 @@ def test_an_invalid_template_is_reported_even_where_addresses_may_be_empty() -> 
     assert text.startswith('1 error occurred:\n\t* client_addr: error parsing "{{ Nope }}": template: function "Nope"')
 
 
-def test_what_is_larger_than_an_entry_of_the_log_is_not_allowed() -> None:
+def test_kv_max_value_size_is_capped_at_the_raft_entry_limit_with_a_warning() -> None:
     config = agent("-hcl", "limits { kv_max_value_size = 100000000 }")
     assert config.limits.kv_max_value_size == CHANGE_BYTES_MAX < MAX_PAYLOAD_BYTES
     assert "limits.kv_max_value_size = 100000000" in config.warnings[0]
 
 
-def test_no_client_address_is_a_warning() -> None:
+def test_empty_client_addr_causes_a_warning() -> None:
     config = agent('-client={{ GetInterfaceIP "nosuch" }}')
     assert config.addresses.client == () and config.addresses.http == ()
     assert "client_addr is empty" in config.warnings[0]
@@ -505,21 +505,21 @@ def test_an_ipv6_bind_address_sets_the_tagged_addresses() -> None:
         ("0.0.0.0", ["0.0.0.0:8500"]),
     ],
 )
-def test_all_client_addresses_are_of_both_families(given: str, expected: list[str]) -> None:
+def test_ipv6_wildcard_client_address_also_listens_on_ipv4(given: str, expected: list[str]) -> None:
     found = agent(f"-client={given}", "-hcl", 'addresses { https = "unix:///a.sock ::" }', "-https-port=1").addresses
     assert [f"{each.host}:{each.port}" for each in found.http] == expected
     assert found.dns == tuple(ListenAddress(each.host, 8600) for each in found.http)
     assert [each.host for each in found.https] == ["/a.sock", "::", "0.0.0.0"]
 
 
-def test_ipv6_peers_are_admitted() -> None:
+def test_advertising_an_ipv6_address_turns_wildcard_binds_into_ipv6() -> None:
     found = agent("-advertise=fd00::1", "-hcl", 'serf_lan = "0.0.0.0"').addresses
     assert {each.host for each in (found.rpc_bind, found.serf_lan_bind, found.serf_wan_bind) if each} == {"::"}
     found = agent("-advertise=10.1.2.3", "-advertise-wan=fd00::1", "-serf-lan-bind=127.0.0.1").addresses
     assert (found.bind, found.serf_lan_bind.host) == ("::", "127.0.0.1")
 
 
-def test_hosts_without_ipv6_start_with_any_address() -> None:
+def test_wildcard_addresses_fall_back_to_ipv4_on_a_host_without_ipv6() -> None:
     network = HostNetwork(HOST.interfaces, HOST.default_routes, lambda: False)
     found = agent("-bind=::", "-client=0.0.0.0 ::", host=network).addresses
     assert (found.bind, found.advertise) == ("0.0.0.0", "10.1.2.3")
@@ -542,7 +542,7 @@ def test_an_empty_value_counts_as_unset() -> None:
 # Flags ----------------------------------------------------------------------------------------------------------------
 
 
-def test_every_flag_has_a_key_that_exists_and_words() -> None:
+def test_every_flag_has_a_help_sentence_and_maps_to_no_unknown_config_key() -> None:
     for flag in AGENT_FLAGS:
         path = key_of_flag(flag.name)
         if path:
@@ -551,7 +551,7 @@ def test_every_flag_has_a_key_that_exists_and_words() -> None:
     assert key_of_flag("non-voting-server") == "read_replica" and key_of_flag("dev") == ""
 
 
-def test_flags_are_decimal_and_checked_at_once() -> None:
+def test_hexadecimal_port_flag_is_refused_during_flag_parsing() -> None:
     with pytest.raises(FlagError, match=r'^invalid value "0x10" for flag -dns-port: strconv\.Atoi'):
         agent("-dns-port=0x10")
 

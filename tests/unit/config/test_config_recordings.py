@@ -223,7 +223,7 @@ def test_errors_after_the_banner_are_those_of_consul(case: dict[str, Any], loade
 
 
 @pytest.mark.parametrize("case", BANNERS, ids=case_id)
-def test_warnings_are_those_of_the_log(case: dict[str, Any], loaded: Loaded) -> None:
+def test_config_warnings_match_the_recorded_log_of_consul(case: dict[str, Any], loaded: Loaded) -> None:
     config = loaded(case)
     if config.log.level not in ("warn", "info", "INFO"):
         return
@@ -258,5 +258,5 @@ def test_validate_gives_the_result_that_consul_gave(case: dict[str, Any], folder
         assert "".join(f"{warning}\n" for warning in config.warnings) == expected
 
 
-def test_the_recordings_are_there() -> None:
+def test_enough_error_banner_and_validate_recordings_are_loaded() -> None:
     assert len(AGENT_ERRORS) > 60 and len(BANNERS) > 50 and len(VALIDATE) > 40

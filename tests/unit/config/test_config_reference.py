@@ -50,7 +50,7 @@ def test_keys_that_a_reload_applies_are_marked() -> None:
     assert marked.isdisjoint({"ports.http", "acl.enabled"})
 
 
-def test_every_key_is_there() -> None:
+def test_reference_lists_every_config_key() -> None:
     page = reference()
     names = [path for path, _ in leaves(CONFIG.keys) if not path.startswith("service.check.")]
     assert len(names) > 300

@@ -31,7 +31,7 @@ def test_default_limit_follows_the_open_files_and_is_shown_by_agent_self(
 
 
 @pytest.mark.parametrize("value", [-1, 0, 1, 200, 1000])
-def test_set_limit_is_taken_as_it_is_and_a_reload_adds_and_removes_it(
+def test_explicit_limit_applies_on_reload_and_removing_it_restores_the_default(
     monkeypatch: pytest.MonkeyPatch, value: int
 ) -> None:
     allow_files(monkeypatch, 1024)

@@ -56,5 +56,5 @@ def test_an_unknown_key_gets_a_hint_if_a_known_one_is_similar(tmp_path: Path, te
 
 @settings(max_examples=25, deadline=None)
 @given(st.lists(st.sampled_from(["acl", "service", "meta", "sidecar_service", "name", ".", "[0]", "]", "_"])))
-def test_any_path_gets_one_line_at_most(parts: list[str]) -> None:
+def test_hint_for_any_unknown_key_is_at_most_one_line(parts: list[str]) -> None:
     assert "\n" not in key_hints(f"failed to parse a.hcl: {error_list(['invalid config key ' + ''.join(parts)])}")

@@ -38,7 +38,9 @@ def test_a_reload_applies_the_reloadable_settings() -> None:
 
 
 @pytest.mark.parametrize(("given", "threshold", "trailing"), [(0, 16384, 10240), (-5, ALL_LOGS, ALL_LOGS), (7, 7, 7)])
-def test_numbers_of_log_entries_mean_what_they_mean_to_consul(given: int, threshold: int, trailing: int) -> None:
+def test_zero_snapshot_threshold_or_trailing_logs_means_default_and_negative_unlimited(
+    given: int, threshold: int, trailing: int
+) -> None:
     settings = f'raft_snapshot_threshold = {given} raft_trailing_logs = {given} raft_snapshot_interval = "0s"'
     raft = agent("-server", "-hcl", settings).raft
     assert (raft.snapshot_threshold, raft.trailing_logs) == (given, given)

@@ -138,7 +138,7 @@ def test_secrets_are_redacted_in_agent_self(text):
 
 
 @pytest.mark.parametrize("name", ["data", f"token={SECRET}", f"me:{SECRET}@a", f"exec=find {SECRET}"])
-def test_only_the_data_directory_is_redacted_in_the_steps_for_data_of_consul(name, monkeypatch):
+def test_error_for_a_consul_data_dir_redacts_the_path_and_keeps_the_migration_steps(name, monkeypatch):
     monkeypatch.setenv("PYCONSUL_IMAGE", "1")
     Path(name, "raft/wal").mkdir(parents=True)
     found = refusal("-server", f"-data-dir={name}")
@@ -162,12 +162,12 @@ def test_only_the_data_directory_is_redacted_in_the_steps_for_data_of_consul(nam
     ("before", "remedy"),
     [("retry_join", " expected start of object ('{') or assignment ('=')"), ("log_level =", ". Valid log levels")],
 )
-def test_the_remedy_after_a_redacted_value_is_kept(before, value, remedy):
+def test_redacting_a_value_keeps_the_rest_of_the_error_message(before, value, remedy):
     found = refusal("-hcl", f'{before} "{value.replace("SECRET", SECRET)}"')
     assert remedy in found and SECRET not in found
 
 
-def test_no_text_of_the_source_looks_like_a_secret_unless_it_is_exempt_from_redaction():
+def test_redaction_alters_no_string_literal_in_the_source_unless_exempt():
     """Errors, warnings and the log are searched for secrets as a whole, as they may quote other programs."""
     candidate = re.compile(r'"[^"\n]*(?:token|secret|passw|key|encrypt|exec)\w*=|[A-Z]=|"[^"\n]*\w@\w')
     damaged = set()

@@ -52,7 +52,7 @@ def test_files_are_read_with_other_encodings_and_line_endings(name: str, line_en
     assert read(name, text.replace("\n", line_end), encoding).tree == {"acl": {"enabled": True}, "node_name": "büro"}
 
 
-def test_a_script_from_windows_has_plain_line_ends() -> None:
+def test_crlf_in_a_heredoc_script_is_converted_to_lf() -> None:
     text = 'check {\r\n  id = "a"\r\n  args = ["sh", "-c", <<EOF\r\nif true\r\nthen exit 0\r\nfi\r\nEOF\r\n  ]\r\n}\r\n'
     checks: Any = read("a.hcl", text).tree["checks"]
     (check,) = checks
@@ -73,7 +73,7 @@ def test_a_script_from_windows_has_plain_line_ends() -> None:
         ("a.hcl", '"server\u00a0" = true', '1 error occurred:\n\t* invalid config key "server\\u00a0"\n\n'),
     ],
 )
-def test_mistakes_are_named_with_file_and_place(name: str, text: str, error: str) -> None:
+def test_parse_errors_name_the_file_and_position(name: str, text: str, error: str) -> None:
     assert refused(name, text, "latin-1" if "ü" in text else "utf-8") == f"failed to parse {name}: {error}"
 
 
@@ -91,7 +91,7 @@ def test_a_value_after_a_comment_must_be_validly_encoded(value, place):
     assert f"At {place}: illegal UTF-8" in refused("a.hcl", f"# ü\nnode_name = {value}\n", "latin-1")
 
 
-def test_json_as_hcl_may_end_with_commas() -> None:
+def test_json_in_an_hcl_file_may_have_trailing_commas() -> None:
     assert read("a.hcl", '{"acl": {"enabled": true,}, "retry_join": ["a", "b",],}').tree == {
         "acl": {"enabled": True},
         "retry_join": ["a", "b"],
@@ -129,7 +129,7 @@ def test_a_file_that_is_named_twice_counts_once_at_its_last_place(folder: Path) 
         ),
     ],
 )
-def test_what_a_json_file_has_twice_counts_as_in_two_files(text: str, tree: dict[str, Any]) -> None:
+def test_duplicate_json_keys_merge_as_if_they_were_in_two_files(text: str, tree: dict[str, Any]) -> None:
     assert read("a.json", f"{{{text}}}").tree == tree
 
 
@@ -145,7 +145,7 @@ def test_what_a_json_file_has_twice_counts_as_in_two_files(text: str, tree: dict
         ('"acl": {"tokens": {}, "tokens": {}}', "'acl.tokens' is there twice: the objects are merged"),
     ],
 )
-def test_what_a_json_file_has_twice_is_told(text, warning):
+def test_duplicate_json_key_causes_a_warning(text, warning):
     (told,) = read("a.json", f"{{{text}}}").warnings
     assert told.startswith(f"a.json: {warning}")
 
@@ -157,11 +157,11 @@ def test_what_a_json_file_has_twice_is_told(text, warning):
         ("ports { http = 1 } ports { dns = 2 } ports { }", "'ports' is there 3 times; put them together"),
     ],
 )
-def test_blocks_that_stand_twice_in_hcl(text: str, error: str) -> None:
+def test_duplicate_hcl_blocks_are_refused_with_a_hint(text: str, error: str) -> None:
     assert refused("a.hcl", text).endswith(f" expected a map, got 'slice'\n\t{error}")
 
 
-def test_one_name_in_two_spellings() -> None:
+def test_key_repeated_in_a_different_case_is_refused() -> None:
     error = refused("a.json", '{"service": {"name": "a", "Name": "b"}}')
     assert error.endswith("* 'service.Name' is there twice, also as 'name'")
 
@@ -194,19 +194,19 @@ def test_unknown_keys_are_refused_at_every_depth(text: str) -> None:
     assert "* invalid config key " in refused("a.hcl", text) and ".auth\n" in refused("a.hcl", text)
 
 
-def test_a_wrong_type_inside_of_a_proxy_names_its_place() -> None:
+def test_type_error_in_a_proxy_definition_names_the_full_key_path() -> None:
     error = refused("a.json", '{"services": [{"proxy": {"upstreams": [{"local_bind_port": "5"}]}}]}')
     assert "'services[0].proxy.upstreams[0].local_bind_port' expected type 'int', got" in error
 
 
-def test_a_number_where_a_duration_belongs() -> None:
+def test_number_given_for_a_duration_is_refused_with_a_hint_to_add_a_unit() -> None:
     error = refused("a.hcl", "dns_config { service_ttl { web = 10 } node_ttl = 5 }")
     for path, number in (("node_ttl", 5), ("service_ttl[web]", 10)):
         told = f"* 'dns_config.{path}' expected type 'string', got unconvertible type 'int', value: '{number}'"
         assert f'{told}\n\twrite "{number}s" for seconds' in error
 
 
-def test_quotes_that_are_too_many() -> None:
+def test_quoted_bool_or_number_is_refused_with_a_hint_to_drop_the_quotes() -> None:
     error = refused("a.json", '{"bootstrap": "True", "ports": {"http": "80", "dns": "x"}}')
     assert "value: 'True'\n\twrite true without quotes\n" in error
     assert error.endswith(
@@ -216,13 +216,13 @@ def test_quotes_that_are_too_many() -> None:
 
 
 @pytest.mark.parametrize(("given", "missing"), [("cert_file", "key_file"), ("key_file", "cert_file")])
-def test_the_missing_half_of_a_pair_is_named(given: str, missing: str) -> None:
+def test_cert_file_without_key_file_or_vice_versa_is_refused_naming_the_missing_key(given: str, missing: str) -> None:
     Path("a.hcl").write_text(f'data_dir = "d"\nbind_addr = "127.0.0.1"\ntls {{ defaults {{ {given} = "a.hcl" }} }}')
     with pytest.raises(ConfigError, match=f"{missing} is not set"):
         check_setup(validate_files(["a.hcl"]))
 
 
-def test_0_as_the_time_to_reconnect_is_the_default_of_a_server() -> None:
+def test_server_accepts_advertise_reconnect_timeout_only_if_zero() -> None:
     text = 'data_dir = "d"\nserver = true\nbind_addr = "127.0.0.1"\nadvertise_reconnect_timeout = "{}"'
     Path("a.hcl").write_text(text.format("0s"))
     assert validate_files(["a.hcl"]).server
@@ -231,7 +231,7 @@ def test_0_as_the_time_to_reconnect_is_the_default_of_a_server() -> None:
         validate_files(["a.hcl"])
 
 
-def test_a_duration_of_an_entry_without_a_unit_is_told() -> None:
+def test_config_entry_duration_without_a_unit_causes_a_warning() -> None:
     entry = '{ Kind = "service-resolver" Name = "a" ConnectTimeout = 15 RequestTimeout = "5s" }'
     Path("a.hcl").write_text(f'data_dir = "d"\nbind_addr = "127.0.0.1"\nconfig_entries {{ bootstrap = [{entry}] }}')
     assert validate_files(["a.hcl"]).warnings == (
@@ -264,7 +264,7 @@ def test_lock_files_of_editors_are_ignored(folder: Path) -> None:
     assert from_files(["conf"]).tree == {}
 
 
-def test_a_file_that_cannot_be_read_is_named(folder: Path) -> None:
+def test_unreadable_config_file_raises_an_error_with_its_name(folder: Path) -> None:
     (folder / "loop.hcl").mkdir()
     Path("a.hcl").symlink_to("a.hcl")
     with pytest.raises(ConfigError, match=r"open a\.hcl: too many levels of symbolic links"):
@@ -285,7 +285,7 @@ def listed(value: Any) -> Any:
 
 @pytest.mark.parametrize("name", ["a.json", "a.hcl"])
 @pytest.mark.parametrize("in_lists", [False, True])
-def test_json_means_what_hcl_means(name: str, in_lists: bool) -> None:
+def test_equivalent_json_and_hcl_decode_to_the_same_config(name: str, in_lists: bool) -> None:
     given = parse_hcl(EVERY_FIELD.read_text())
     whole = decode(CONFIG, given).tree
     text = json.dumps(listed(whole)[0] if in_lists else whole)
@@ -295,7 +295,7 @@ def test_json_means_what_hcl_means(name: str, in_lists: bool) -> None:
     assert document.tree == whole
 
 
-def test_inside_of_a_definition_an_object_passes_for_a_list_of_one() -> None:
+def test_service_definition_accepts_a_single_object_in_place_of_a_list() -> None:
     text = '{"service": {"proxy": {"upstreams": {"local_bind_port": 1}}, "checks": {"id": "a"}}}'
     assert read("a.json", text).tree == {
         "services": [{"proxy": {"upstreams": [{"local_bind_port": 1}]}, "checks": [{"id": "a"}]}]

@@ -74,7 +74,9 @@ GLOBAL = 'include "flags" "global unicast"'
         ("(GetPrivateIP)", "10.0.0.7", None),
     ],
 )
-def test_results_of_go_sockaddr_and_of_earlier_versions(pipeline: str, now: str, before: str | None) -> None:
+def test_templates_give_go_sockaddr_results_and_the_legacy_evaluator_keeps_its_own(
+    pipeline: str, now: str, before: str | None
+) -> None:
     template = f"{{{{ {pipeline} }}}}"
     assert (evaluate(template, HOST), legacy.evaluate(template, HOST)) == (now, before)
 
@@ -94,7 +96,7 @@ def test_results_of_go_sockaddr_and_of_earlier_versions(pipeline: str, now: str,
         'math "mask" "33"',
     ],
 )
-def test_what_no_version_accepts_is_an_error(stage: str) -> None:
+def test_template_invalid_for_both_current_and_legacy_evaluators_is_refused(stage: str) -> None:
     with pytest.raises(ConfigError, match=r"^template: "):
         expand("client_addr", f"{{{{ {ALL}{stage}{FIRST} }}}}", HOST)
 
@@ -123,7 +125,9 @@ def test_what_no_version_accepts_is_an_error(stage: str) -> None:
         ("bind_addr", "GetPrivateIP", "10.0.0.7", None),
     ],
 )  # fmt: skip
-def test_a_changed_result_warns_with_both(key: str, pipeline: str, used: str, unused: str | None) -> None:
+def test_template_whose_legacy_result_differs_warns_with_both_addresses(
+    key: str, pipeline: str, used: str, unused: str | None
+) -> None:
     text, warning = expand(key, f"{{{{ {pipeline} }}}}", HOST)
     assert text == used
     assert (used in warning and unused in warning and warning.startswith(key)) if unused else not warning
@@ -133,17 +137,17 @@ def configured(*arguments: str) -> RuntimeConfig:
     return read(["-data-dir=x", "-node=a", "-bind=10.0.0.7", *arguments], network=HOST)
 
 
-def test_the_agent_warns_once_for_each_key() -> None:
+def test_changed_template_result_warns_once_per_config_key() -> None:
     config = configured('-advertise={{ GetInterfaceIP "lo" }}')
     assert config.addresses.advertise == "10.255.0.3" and len(config.warnings) == 1
 
 
-def test_a_warning_has_no_secret_of_a_lookup() -> None:
+def test_template_warning_hides_secrets_in_a_retry_join_command() -> None:
     config = configured('-retry-join=exec=find SECRET {{ GetInterfaceIP "eth" }}')
     [warning] = config.warnings
     assert config.join.retry == ("exec=find SECRET 172.16.0.7",) and "SECRET" not in warning
 
 
-def test_a_command_keeps_templates_that_are_its_own() -> None:
+def test_exec_join_command_keeps_non_address_templates_unexpanded() -> None:
     entry = "exec=docker ps --format '{{range .}}{{println}}{{end}}'"
     assert configured(f"-retry-join={entry}").join.retry == (entry,)

@@ -147,7 +147,7 @@ async def test_a_request_costs_what_its_budget_says(clients, kind):
     check_budget(kind, await cost_of(getattr(clients, kind)))
 
 
-async def test_one_more_call_in_a_get_exceeds_the_budget_and_is_named(clients, monkeypatch):
+async def test_extra_function_call_in_a_get_is_reported_by_name_as_over_budget(clients, monkeypatch):
     budget, find = await cost_of(clients.get), Router.find
     assert await cost_of(clients.get) == budget
     monkeypatch.setattr(Router, "find", lambda router, path: to_text(path) and find(router, path))

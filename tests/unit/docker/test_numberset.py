@@ -24,7 +24,7 @@ def test_sets_recorded_from_docker_are_decoded_and_encoded() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", VXLAN_IDS[:-1], VXLAN_IDS[:15]])
-def test_other_bytes_are_refused(data: bytes) -> None:
+def test_empty_or_truncated_number_set_is_refused(data: bytes) -> None:
     with pytest.raises(DecodeError, match="a set of numbers cannot have"):
         NumberSet.decode(data)
 
@@ -33,7 +33,7 @@ RUNS = st.lists(st.tuples(st.sampled_from([0, 1, 0x80000001, 0xFFFFFFFF]), st.in
 
 
 @given(RUNS, st.data())
-def test_numbers_given_back_are_free_and_others_stay(runs: list[tuple[int, int]], data: st.DataObject) -> None:
+def test_releasing_numbers_frees_exactly_those_numbers(runs: list[tuple[int, int]], data: st.DataObject) -> None:
     size = 32 * sum(count for _, count in runs)
     taken = set(NumberSet(size, 0, tuple(runs)))
     before = NumberSet(size, size - len(taken), tuple(runs))

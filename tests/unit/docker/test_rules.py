@@ -38,7 +38,7 @@ def looks_of(engines: Engines, command: Steps) -> list[Scan]:
     return [*[engines.look() for _ in command], engines.look()]
 
 
-def test_nothing_is_wrong_while_networks_and_containers_come_and_go() -> None:
+def test_no_damage_is_reported_while_networks_and_containers_are_created_and_removed() -> None:
     engines = busy_engines()
     looks = [looks_of(engines, command) for command in commands(engines)]
     for earlier, later in combinations(looks, 2):
@@ -60,7 +60,9 @@ def cure_all(engines: Engines) -> int:
 
 
 @given(st.integers(0, 5), st.integers(0, 7))
-def test_a_command_that_stops_anywhere_is_cured_without_harm_to_other_networks(which: int, steps: int) -> None:
+def test_docker_command_interrupted_at_any_step_is_repaired_without_harming_other_networks(
+    which: int, steps: int
+) -> None:
     engines = busy_engines()
     healthy = engines.stored()
     for command in commands(engines)[:which]:
@@ -86,7 +88,7 @@ def damages_of(engines: Engines) -> dict[str, tuple[str, dict[str, bytes | None]
     return found
 
 
-def test_a_network_without_count_that_makes_engines_crash() -> None:
+def test_half_removed_network_without_an_endpoint_count_is_reported_for_deletion() -> None:
     engines = busy_engines()
     run(engines.create("m", B))
     removal = engines.remove("m", B)
@@ -113,7 +115,7 @@ def test_a_wrong_endpoint_count_is_found_and_repaired(stored: object, shown: str
     assert cure_all(engines) == 1
 
 
-def test_a_pool_goes_with_its_addresses_and_a_part_leaves_the_rest_of_its_pool() -> None:
+def test_repair_deletes_orphaned_pools_and_ranges_but_keeps_a_parent_pool_in_use() -> None:
     engines = busy_engines()
     part = f"GlobalDefault/{A}/10.0.0.128/25"
     space = {"AddressSpace": "GlobalDefault", "Subnet": A, "ChildSubnet": ""}
@@ -131,7 +133,7 @@ def test_a_pool_goes_with_its_addresses_and_a_part_leaves_the_rest_of_its_pool()
     assert changes == {f"ipam/default/data/GlobalDefault/{B}/": None}
 
 
-def test_nothing_is_called_unused_while_a_network_cannot_be_read() -> None:
+def test_no_pool_or_vxlan_id_is_reported_orphaned_while_a_network_is_unreadable() -> None:
     engines = busy_engines()
     next(engines.create("m", B))
     engines.vxlan_ids["m"] = 300
@@ -142,7 +144,7 @@ def test_nothing_is_called_unused_while_a_network_cannot_be_read() -> None:
     assert damages_of(engines) == {}
 
 
-def test_many_keys_are_cured_by_several_transactions() -> None:
+def test_repair_of_many_orphaned_keys_is_split_into_several_transactions() -> None:
     engines = busy_engines()
     for number in range(100):
         engines.write(f"endpoint/gone/{number}/", {})
@@ -150,7 +152,7 @@ def test_many_keys_are_cured_by_several_transactions() -> None:
     assert cure_all(engines) == 1
 
 
-def test_a_cure_does_nothing_when_one_of_its_keys_has_changed() -> None:
+def test_repair_writes_nothing_if_a_key_changed_since_the_scan() -> None:
     engines = busy_engines()
     next(engines.remove("n", A))
     before = engines.stored()

@@ -73,7 +73,7 @@ async def test_reads_and_commits_raise_a_retry_error_without_a_leader(
         await store.commit(TRANSACTION)
 
 
-async def test_a_host_is_held_by_its_session(store: AgentStore) -> None:
+async def test_host_record_is_locked_by_its_session_against_other_sessions(store: AgentStore) -> None:
     known, session = await store.read_host()
     assert known == Host("192.0.2.1")
     assert await store.renew_session(session)

@@ -33,7 +33,7 @@ def container(name, endpoint=None, error=None, restart="no", **host_config):
     }
 
 
-def test_containers_that_resolve_all_names_are_not_named():
+def test_containers_without_dns_or_network_problems_are_not_reported():
     containers = [
         container("plain", {"Aliases": ["local"]}, Dns=[], DnsOptions=["ndots:0"]),
         container(
@@ -45,7 +45,7 @@ def test_containers_that_resolve_all_names_are_not_named():
     assert diagnose(containers, VIEW, IDS) == Report()
 
 
-def test_each_limit_of_lookups_is_a_note_that_names_its_containers(tmp_path):
+def test_containers_with_settings_that_limit_dns_lookups_are_listed_in_notes(tmp_path):
     (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.11\noptions rotate ndots:2\n")
     containers = [
         container("own-dns", Dns=["192.0.2.1"]),
@@ -61,7 +61,7 @@ def test_each_limit_of_lookups_is_a_note_that_names_its_containers(tmp_path):
 @pytest.mark.parametrize(
     ("shop_api", "priority", "is_hidden"), [("remote", 0, True), ("remote", 1, False), ("wiki-api", 0, False)]
 )
-def test_a_local_container_that_hides_one_of_an_earlier_network_is_a_problem(shop_api, priority, is_hidden):
+def test_local_container_shadowing_a_remote_name_in_a_preferred_network_is_reported(shop_api, priority, is_hidden):
     def endpoints(holder):
         return Endpoints(by_address={"10.77.0.2": ContainerEndpoint("docker1", holder, ["api"])})
 
@@ -80,7 +80,7 @@ def test_a_local_container_that_hides_one_of_an_earlier_network_is_a_problem(sho
     assert diagnose([web, container("wiki-api")], view, IDS).problems == [problem] * is_hidden
 
 
-def test_a_refused_container_is_a_problem_if_it_has_a_restart_policy_and_else_a_note():
+def test_failed_container_start_is_a_problem_with_a_restart_policy_and_otherwise_a_note():
     refusal = "IpamDriver.RequestAddress: no leader"
     report = diagnose([container("db", error=refusal, restart="always"), container("once", error=refusal)], VIEW, IDS)
     assert report.problems == [f"The container db could not start ({refusal}): docker start db"]
@@ -96,7 +96,7 @@ def test_a_refused_container_is_a_problem_if_it_has_a_restart_policy_and_else_a_
         (IDS, "new", "0123456789ab", "--force-recreate"),
     ],
 )
-def test_the_remedy_for_a_removed_network_depends_on_what_has_replaced_it(ids, network_id, mode, remedy):
+def test_advice_for_a_container_on_a_removed_network_is_start_create_connect_or_recreate(ids, network_id, mode, remedy):
     stopped = container("db", {"NetworkID": network_id}, "network 0123456789ab not found", NetworkMode=mode)
     (note,) = diagnose([stopped], VIEW, ids).notes
     assert remedy in note
@@ -117,7 +117,7 @@ def test_a_container_without_a_shared_network_is_never_a_problem():
         pytest.param({}, "False", ["its network prod"], [], id="no-network-left"),
     ],
 )
-def test_a_compose_service_that_has_lost_its_name_or_network_is_named(endpoints, one_off, problems, notes):
+def test_compose_service_that_lost_its_alias_or_network_is_reported(endpoints, one_off, problems, notes):
     project = {"com.docker.compose.project": "shop"}
     networks = [
         Network(1, "", "", "docker1", name="prod", labels=project),

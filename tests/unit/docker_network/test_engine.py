@@ -19,7 +19,7 @@ from pyconsul.model.kv import KVEntry
 PROD = Network(7, "10.77.0.0/24", "10.77.0.1", "docker1", options={"encrypted": ""})
 
 
-async def test_a_container_that_is_being_connected_gets_its_names_later(tmp_path: Path) -> None:
+async def test_endpoint_has_no_dns_names_until_docker_reports_its_container(tmp_path: Path) -> None:
     """The engine shows the endpoint before it says whose it is, and names of networks only after they were made."""
     endpoint = {"EndpointID": "e1", "Name": "web", "IPv4Address": "10.77.0.2/24", "IPv6Address": "fd00:5::2/64"}
     network: dict[str, Any] = {"Id": "n1", "Name": "prod", "Internal": False, "Labels": None, "Options": None}

@@ -23,6 +23,6 @@ def test_known_networks_survive_a_restart(tmp_path: Path) -> None:
     assert (again.ids(8), again.named(8), again.named(9)) == (["bbb"], network(8), None)
 
 
-def test_a_damaged_file_is_no_harm(tmp_path: Path) -> None:
+def test_corrupt_networks_file_loads_as_empty(tmp_path: Path) -> None:
     (tmp_path / "networks.json").write_text('{"aaa": 7}')
     assert KnownNetworks(tmp_path).networks == {}

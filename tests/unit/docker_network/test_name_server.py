@@ -152,7 +152,9 @@ def addresses(answer: bytes) -> list[str]:
     return [str(ip_address(record.data)) for record in wire.read_records(answer)]
 
 
-async def test_other_names_are_those_that_the_host_knows_at_that_moment(hosts: dict[str, Host], tmp_path: Path) -> None:
+async def test_non_container_names_are_forwarded_to_the_current_resolver_of_the_host(
+    hosts: dict[str, Host], tmp_path: Path
+) -> None:
     resolv_conf = tmp_path / "resolv.conf"
     question = wire.write_question("vpn.example", wire.A)
     async with served(HostResolver(seeded_random(1), "127.0.41.1", resolv_conf)) as address:
@@ -199,7 +201,7 @@ def test_the_answer_for_a_long_name_fits_into_512_bytes():
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("waits", [3, 1000], ids=["decided-soon", "never-decided"])
-async def test_an_undecided_question_gets_the_answer_as_of_the_end_of_a_bounded_wait(waits):
+async def test_query_with_an_unsettled_answer_waits_a_bounded_time_and_gets_the_latest_address(waits):
     asked, answers = [], asyncio.Queue()
 
     def is_undecided(client, name):

@@ -11,7 +11,7 @@ from pyconsul.system.clock import SystemClock
 
 
 @given(st.integers(0, 100), st.binary(max_size=40))
-def test_all_holders_arrive_in_small_datagrams_whatever_else_does(count, garbage):
+def test_address_owner_list_arrives_complete_in_small_datagrams_despite_garbage_packets(count, garbage):
     sender, receiver, sent, received = Pinger(SystemClock()), Pinger(SystemClock()), [], []
     sender.connection_made(SimpleNamespace(sendto=lambda data, address: sent.append(data)))
     holders = [Holder(0x700000, f"fd00:1:2:3::{number}", 1 << 30, [1 << 31] * 4) for number in range(count)]

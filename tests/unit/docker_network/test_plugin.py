@@ -16,7 +16,7 @@ from pyconsul.docker_network.report import Findings, Report, ask_plugin
 from pyconsul.system.clock import SystemClock
 
 
-async def test_a_call_that_is_repeated_without_its_body_does_nothing(tmp_path: Path) -> None:
+async def test_docker_call_retried_without_its_body_gets_400_and_has_no_effect(tmp_path: Path) -> None:
     """The engine does that if the plugin ends during the call. It would get a network that nobody wanted."""
     pools = []
 
@@ -41,7 +41,7 @@ async def test_a_call_that_is_repeated_without_its_body_does_nothing(tmp_path: P
     assert pools == ["10.5.0.0/16"]
 
 
-async def test_the_last_failed_call_is_reported_and_is_a_problem_only_while_the_host_is_at_fault(tmp_path):
+async def test_last_failed_docker_call_is_reported_and_only_an_ongoing_host_fault_is_a_problem(tmp_path):
     outcomes = [Refused("10.5.0.9 is in use"), LinkError("no veth devices"), None]
 
     async def create_endpoint(body):

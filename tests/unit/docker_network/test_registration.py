@@ -52,7 +52,7 @@ async def test_a_restarted_plugin_takes_over_the_session_of_its_record(store):
 @pytest.mark.parametrize("was_own", [False, True], ids=["other machine", "this machine"])
 @pytest.mark.parametrize("answers", [False, True], ids=["silent", "answers"])
 @pytest.mark.parametrize("is_held", [False, True], ids=["released", "held"])
-async def test_a_record_with_another_address_is_taken_only_if_that_is_silent_and_no_other_plugin_holds_it(
+async def test_host_record_is_taken_over_only_if_its_address_is_silent_and_no_other_machine_locks_it(
     store, is_held, answers, was_own
 ):
     if is_held:
@@ -75,7 +75,7 @@ async def test_a_record_is_taken_over_if_another_host_has_registered_with_its_fo
 
 
 @pytest.mark.parametrize(("name", "is_rival"), [("docker1", True), ("", True), ("docker2", False)])
-async def test_a_plugin_at_the_former_address_is_no_rival_if_it_has_another_name(name, is_rival):
+async def test_plugin_at_the_former_address_is_no_conflict_if_its_host_name_differs(name, is_rival):
     """As after two hosts have swapped their addresses."""
     own, other = Pinger(SystemClock()), Pinger(SystemClock())
     own.name, other.name = "docker1", name

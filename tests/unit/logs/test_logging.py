@@ -80,7 +80,7 @@ def test_a_text_line_has_the_format_of_consul() -> None:
     )
 
 
-def test_levels_are_padded_to_seven() -> None:
+def test_level_tags_are_padded_to_seven_characters() -> None:
     shown = [text_line(record("x", level)).split(" ", 1)[1] for level in (TRACE, 10, 20, 30, 40, 50)]
     assert shown == [
         "[TRACE] agent.server: x",
@@ -149,7 +149,7 @@ def test_level_names_are_parsed_in_any_case() -> None:
     assert level_name(TRACE) == "TRACE"
 
 
-def test_lines_wait_until_opened_and_lower_levels_are_left_out(
+def test_lines_are_buffered_until_the_log_starts_and_lower_levels_are_dropped(
     logs: Callable[..., tuple[AgentLog, io.BytesIO]],
 ) -> None:
     one, output = logs()
@@ -221,7 +221,7 @@ class Stuck(io.BytesIO):
         return super().write(data)
 
 
-def test_a_stuck_output_stops_nobody_and_losses_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_blocked_output_does_not_block_logging_and_dropped_lines_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(agent_logging, "QUEUED_LINES_MAX", 3)
     output = Stuck()
     one = AgentLog(log_config(), output, root=ROOT)
@@ -240,7 +240,9 @@ def test_a_stuck_output_stops_nobody_and_losses_are_counted(monkeypatch: pytest.
     assert "Log lines dropped: count=2" in text
 
 
-def test_a_closed_output_is_no_reason_to_fail(logs: Callable[..., tuple[AgentLog, io.BytesIO]], tmp_path: Path) -> None:
+def test_log_file_is_still_written_when_stdout_is_closed(
+    logs: Callable[..., tuple[AgentLog, io.BytesIO]], tmp_path: Path
+) -> None:
     one, output = logs(file=f"{tmp_path}/x.log")
     output.close()
     logging.getLogger(ROOT).info("to the file only")
@@ -266,7 +268,9 @@ def test_the_journal_gets_a_priority_on_each_line(
     assert re.findall("(?m)^(<.>|)", path.read_text())[:-1] == prefixes
 
 
-def test_a_file_gets_the_same_lines(logs: Callable[..., tuple[AgentLog, io.BytesIO]], tmp_path: Path) -> None:
+def test_log_file_gets_the_same_lines_as_stdout(
+    logs: Callable[..., tuple[AgentLog, io.BytesIO]], tmp_path: Path
+) -> None:
     one, output = logs(file=f"{tmp_path}/")
     one.start()
     logging.getLogger(ROOT).info("hello")
@@ -277,7 +281,7 @@ def test_a_file_gets_the_same_lines(logs: Callable[..., tuple[AgentLog, io.Bytes
     assert file.read_bytes() == output.getvalue()
 
 
-def test_a_file_that_cannot_be_made_is_told(tmp_path: Path) -> None:
+def test_log_file_that_cannot_be_created_raises_a_config_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as caught:
         AgentLog(log_config(file=f"{tmp_path}/nosuch/x.log"), io.BytesIO(), root=ROOT)
     assert re.fullmatch(
@@ -285,7 +289,7 @@ def test_a_file_that_cannot_be_made_is_told(tmp_path: Path) -> None:
     )
 
 
-def test_a_file_that_fails_later_is_told_once_and_tried_again(
+def test_log_file_write_failure_is_reported_once_and_later_writes_are_still_tried(
     logs: Callable[..., tuple[AgentLog, io.BytesIO]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     failures = [True, True, False, False]  # the last batch is preceded by the count of the lost lines
@@ -361,7 +365,7 @@ def test_log_files_dated_in_the_future_are_deleted_first_after_a_grace_period(tm
     assert [path.read_bytes() for path in file.files()] == [b"1\n", b"2\n", b"3\n"]
 
 
-def test_two_files_in_one_instant_have_two_names(tmp_path: Path) -> None:
+def test_log_files_created_at_the_same_instant_get_different_names(tmp_path: Path) -> None:
     clock = SetClock(1795426244.5)
     first, second = LogFile(f"{tmp_path}/x", clock), LogFile(f"{tmp_path}/x", clock)
     assert first.path != second.path

@@ -39,7 +39,7 @@ def test_a_short_delay_or_a_wait_for_a_core_is_not_a_blocked_loop(moment: ClockS
     assert blocks.count == 0
 
 
-def test_the_longest_block_of_each_second_is_logged_after_it() -> None:
+def test_only_the_longest_loop_stall_of_each_second_is_reported() -> None:
     blocks = StallCounter(START)
     last, told = START, []
     for late, doing in ((0.1, "first"), (0.2, "b"), (0.3, "c"), (0.1, "d"), (0.0, ""), (0.5, "longest")):
@@ -53,13 +53,13 @@ def test_the_longest_block_of_each_second_is_logged_after_it() -> None:
     assert blocks.count == 5
 
 
-def test_work_before_a_suspended_tick_was_requested_is_no_block() -> None:
+def test_cpu_time_used_while_the_watchdog_was_suspended_is_not_counted_as_a_stall() -> None:
     blocks = StallCounter(START)
     blocks.tick(after(60.0, 0.2), "", late_seconds_max=0.004)
     assert blocks.count == 0 and blocks.is_idle
 
 
-def test_the_loop_is_not_idle_while_it_works_or_a_block_waits_for_its_report() -> None:
+def test_loop_is_not_idle_while_it_uses_cpu_or_a_stall_is_unreported() -> None:
     blocks, last, idle = StallCounter(START), START, []
     for late, cpu_time in ((0.0, 0.01), (60.0, 0.1), (0.1, 0.1), (0.0, 0.0), (1.0, 0.0), (0.0, 0.0)):
         blocks.tick(last := after(late, cpu_time, last), "")

@@ -11,7 +11,7 @@ def made(bytes_max: int = 100) -> tuple[BufferBudget[str], list[str]]:
     return BufferBudget("frames", lambda connection, why: dropped.append(connection), bytes_max), dropped
 
 
-def test_the_oldest_goes_when_there_are_too_many_bytes() -> None:
+def test_oldest_connection_is_dropped_when_the_byte_budget_is_exceeded() -> None:
     held, dropped = made()
     held.update("first", 0, 40, 1.0)
     held.update("second", 0, 40, 2.0)
@@ -21,7 +21,7 @@ def test_the_oldest_goes_when_there_are_too_many_bytes() -> None:
     assert (held.bytes, dropped) == (61, ["first"])
 
 
-def test_a_connection_whose_frames_become_complete_is_never_the_oldest_for_long() -> None:
+def test_stalled_connection_is_dropped_before_a_connection_that_completes_frames() -> None:
     held, dropped = made()
     for number in range(50):
         held.update("busy", number, 50, float(number))
@@ -30,7 +30,7 @@ def test_a_connection_whose_frames_become_complete_is_never_the_oldest_for_long(
     assert dropped == ["other"]
 
 
-def test_complete_frames_and_closed_connections_hold_nothing() -> None:
+def test_complete_frames_and_closed_connections_use_no_buffer_budget() -> None:
     held, dropped = made()
     held.update("done", 0, 90, 1.0)
     held.update("done", 1, 0, 2.0)
@@ -40,7 +40,7 @@ def test_complete_frames_and_closed_connections_hold_nothing() -> None:
     assert (held.bytes, len(held), dropped) == (90, 1, [])
 
 
-def test_a_frame_that_takes_too_long_is_given_up() -> None:
+def test_connection_is_dropped_when_its_partial_frame_times_out() -> None:
     held, dropped = made()
     held.update("slow", 0, 1, 0.0)
     held.update("later", 0, 1, 5.0)
@@ -51,7 +51,7 @@ def test_a_frame_that_takes_too_long_is_given_up() -> None:
     assert (dropped, held.bytes) == (["slow"], 1)
 
 
-def test_progress_restarts_the_time_of_a_frame_and_a_trickle_does_not() -> None:
+def test_steady_progress_resets_the_frame_timeout_but_a_trickle_does_not() -> None:
     held, dropped = made()
     for connection, size in ("steady", PROGRESS_BYTES // 2), ("trickling", 1):
         held.update(connection, 0, 1, 0.0)

@@ -15,7 +15,7 @@ def connected(on_close=None, **methods):
     return connection, written
 
 
-async def test_a_frame_is_written_at_once_unless_others_wait():
+async def test_send_now_writes_at_once_unless_earlier_frames_are_queued():
     connection, written = connected()
     connection.send_now(b"first")
     assert written == [frame(b"first")]
@@ -26,7 +26,7 @@ async def test_a_frame_is_written_at_once_unless_others_wait():
     assert connection.sent_bytes == len(b"".join(written))
 
 
-async def test_nothing_is_written_early_while_the_socket_is_full():
+async def test_send_now_writes_nothing_while_the_socket_is_full():
     connection, written = connected()
     connection.pause_writing()
     connection.send_now(b"waits")
@@ -39,7 +39,7 @@ async def test_nothing_is_written_to_a_closing_transport():
     assert written == []
 
 
-async def test_a_failed_early_write_is_logged_and_closes_the_connection(caplog):
+async def test_failed_send_now_is_logged_and_closes_the_connection(caplog):
     on_close = Mock()
     connection, _ = connected(on_close, write=Mock(side_effect=MemoryError))
     connection.send_now(b"frame")

@@ -17,7 +17,7 @@ def test_a_frame_over_the_limit_is_refused_by_its_header() -> None:
         FrameReader(frame_bytes_max=10).feed(frame(bytes(11)))
 
 
-def test_the_rest_of_a_frame_is_not_taken_for_a_frame() -> None:
+def test_payload_arriving_after_its_header_is_not_parsed_as_a_new_frame() -> None:
     reader, inner = FrameReader(), frame(b"inner")
     assert reader.feed(frame(inner)[:4]) == []
     assert reader.feed(inner) == [inner]

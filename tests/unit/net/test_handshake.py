@@ -110,7 +110,9 @@ async def test_a_method_is_not_sent_to_a_server_that_is_too_old_for_it(
     client.close()
 
 
-async def test_what_cannot_be_read_is_refused_and_harms_no_other_request(stopped: list[VersionedPeer]) -> None:
+async def test_request_that_a_newer_server_cannot_decode_fails_without_affecting_other_calls(
+    stopped: list[VersionedPeer],
+) -> None:
     """A newer server has dropped this layout."""
     server = VersionedPeer((FORMAT + 5, "9.1.0"))
     stopped.append(server)
@@ -175,7 +177,7 @@ async def test_a_server_that_does_not_tell_its_version_gets_no_request(
     assert asked == [GET_VERSION.name] * 2
 
 
-async def test_a_connection_may_have_to_be_replaced_at_once(stopped: list[VersionedPeer]) -> None:
+async def test_redial_request_reaches_the_client_even_during_the_handshake(stopped: list[VersionedPeer]) -> None:
     def reply(connection: FrameConnection, name: str) -> None:
         result = msgspec.msgpack.encode((FORMAT, VERSION))
         connection.send(REDIAL)

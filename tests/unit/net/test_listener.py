@@ -85,7 +85,7 @@ async def test_connections_of_one_address_are_limited_and_closed_ones_make_room(
         writer.close()
 
 
-async def test_half_frames_are_bounded_and_others_are_served(port: Port) -> None:
+async def test_buffered_partial_frames_are_bounded_and_other_peers_are_served(port: Port) -> None:
     port.listener.partial_frames = BufferBudget("half frames", port.listener.partial_frames.drop, 1_000_000)
     attackers = [await connected(port) for _ in range(PER_ADDRESS - 1)]
     for _, writer in attackers:

@@ -110,7 +110,7 @@ async def test_a_storm_of_connections_is_accepted_several_at_a_time(port: Port) 
     assert await growth(lambda: len(port.listener.accepted), 4 * ACCEPTS_PER_ITERATION) >= ACCEPTS_PER_ITERATION
 
 
-async def test_a_connection_is_not_read_while_much_of_it_waits(port: Port) -> None:
+async def test_reading_pauses_while_a_connection_has_a_large_unprocessed_backlog(port: Port) -> None:
     [agent] = await port.connect(1)
     port.listener.reads.hold()
     payload = bytes(range(256)) * 20_000
@@ -137,7 +137,7 @@ async def test_queued_bytes_are_bounded_without_closing_anybody(port: Port) -> N
     await growth(lambda: len(port.received), 10)
 
 
-async def test_half_a_frame_is_given_up_after_its_time(port: Port) -> None:
+async def test_connection_with_a_partial_frame_is_closed_after_the_timeout(port: Port) -> None:
     [agent] = await port.connect(1)
     agent.sendall(frame(b"whole")[:-1])
     await growth(lambda: len(port.listener.partial_frames), 1)

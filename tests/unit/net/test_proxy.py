@@ -51,5 +51,5 @@ def test_metadata_services_are_reached_directly(host: str) -> None:
         ),
     ],
 )
-def test_errors_can_name_the_route_without_its_password(environ: dict[str, str], route: str) -> None:
+def test_route_description_names_the_proxy_without_its_password(environ: dict[str, str], route: str) -> None:
     assert describe_route("https://a/b", environ) == route

@@ -48,7 +48,7 @@ async def test_a_closed_transport_dials_no_peer() -> None:
     assert asyncio.all_tasks() == before
 
 
-async def test_only_a_large_partial_message_is_reported_as_an_empty_batch() -> None:
+async def test_partly_received_message_signals_progress_only_once_it_is_large() -> None:
     receiver, received, _ = transport()
     connection = receiver.accept()
     connection.data_received((100_000).to_bytes(4, "big") + bytes(100))

@@ -55,13 +55,13 @@ async def give_up_on(names):
     await asyncio.wait(tasks)
 
 
-async def test_a_name_is_answered_while_hundreds_wait(system):
+async def test_lookup_succeeds_while_hundreds_of_other_lookups_hang(system):
     await give_up_on(f"slow{number}" for number in range(200))
     async with asyncio.timeout(DEADLINE_S):
         assert await look_up("localhost", 80) == LOOPBACK
 
 
-async def test_all_who_ask_for_a_name_share_its_lookup_and_its_failure(system):
+async def test_concurrent_lookups_of_a_name_share_one_query_and_its_failure(system):
     await give_up_on(["slow"] * 20)
     waiting = [asyncio.create_task(look_up("slow", port)) for port in (80, 81)]
     await asyncio.sleep(0)
@@ -76,7 +76,9 @@ async def test_no_result_is_cached(system):
     assert await look_up("web", 81) == [(socket.AF_INET, ("127.0.0.2", 81))]
 
 
-async def test_at_the_limit_only_names_whose_last_lookup_succeeded_have_addresses(system, monkeypatch, reached_limits):
+async def test_at_the_concurrent_lookup_limit_only_names_that_last_succeeded_resolve(
+    system, monkeypatch, reached_limits
+):
     monkeypatch.setattr(resolver, "LOOKUPS_MAX", 3)
     for name in ("localhost", "gone"):
         await look_up(name, 80)
@@ -105,7 +107,7 @@ async def test_the_addresses_of_a_name_are_tried_in_turn_with_their_zone(system)
     assert tried == ["fe80::1%2", "127.0.0.1"]
 
 
-def test_no_module_of_an_agent_uses_the_few_threads_of_the_event_loop_for_names():
+def test_no_module_calls_the_event_loops_getaddrinfo():
     package = ROOT / "pyconsul"
     users = [
         path.name

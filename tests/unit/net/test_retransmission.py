@@ -56,7 +56,7 @@ def test_bytes_are_in_flight_while_the_peers_host_does_not_acknowledge_them(ends
     assert in_flight(near).size == len(b"dropped")
 
 
-def test_nothing_is_in_flight_on_a_closed_socket_or_if_the_kernel_tells_too_little(ends):
+def test_in_flight_is_none_for_a_closed_socket_or_truncated_tcp_info(ends):
     near, _ = ends
     near.close()
     assert in_flight(near) is None

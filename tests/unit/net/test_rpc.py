@@ -59,7 +59,7 @@ async def test_many_requests_share_one_connection(peer: Peer) -> None:
     client.close()
 
 
-async def test_a_flood_of_requests_is_answered_in_order_and_lets_others_go_first(peer: Peer) -> None:
+async def test_flood_of_requests_is_answered_in_order_while_another_client_is_served(peer: Peer) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", peer.port)
     questions = (frame(msgspec.msgpack.encode([number, "echo", b""])) for number in range(5000))
     writer.write(bytes([RPC_PROTOCOL]) + b"".join(questions))

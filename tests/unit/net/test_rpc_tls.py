@@ -191,7 +191,9 @@ async def test_a_peer_without_a_certificate_may_only_request_one(
 
 
 @pytest.mark.parametrize("who", [PLAIN, "", "client", "server"])
-async def test_while_tls_is_switched_on_everybody_is_served(port: Port, certificates: Certificates, who: str) -> None:
+async def test_optional_tls_admits_plaintext_and_tls_peers_to_raft_and_server_methods(
+    port: Port, certificates: Certificates, who: str
+) -> None:
     asking = dialler(certificates, who)
     assert await may(port, asking, WRITE_LOG) and await may_speak_raft(port, asking)
 
@@ -209,7 +211,9 @@ async def test_a_caller_verifies_the_certificate_of_the_server(
     assert await may(port, asking, READ) is served
 
 
-async def test_a_port_that_closes_at_once_is_an_error_of_the_call_only(certificates: Certificates) -> None:
+async def test_peer_that_closes_at_once_fails_the_dial_without_an_unhandled_exception(
+    certificates: Certificates,
+) -> None:
     """As one does that has too many connections. A callback that failed would be logged as unexpected."""
     failed: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: failed.append(context))
@@ -236,7 +240,9 @@ async def test_large_frames_pass_through_tls_in_both_directions(port: Port, cert
     client.close()
 
 
-async def test_new_rules_also_hold_for_old_connections(port: Port, certificates: Certificates) -> None:
+async def test_stricter_tls_settings_replace_open_connections_without_failing_calls(
+    port: Port, certificates: Certificates
+) -> None:
     """Requests on their way are answered, and later ones come by a new connection."""
     listener = port.listener
     assert listener.tls is not None
@@ -264,9 +270,7 @@ async def test_a_raft_peer_does_not_wait_for_the_handshakes_of_others(port: Port
 
 
 @pytest.mark.virtual_time
-async def test_the_handshake_timeout_excludes_the_wait_for_the_last_step(
-    port: Port, certificates: Certificates
-) -> None:
+async def test_tls_handshake_timeout_excludes_time_queued_at_the_server(port: Port, certificates: Certificates) -> None:
     tls = port.listener.tls
     tls.later_steps.hold()
     connection = await dialler(certificates, "client").dial(port.address, RPC_PROTOCOL, Mock(), Mock())
@@ -295,7 +299,7 @@ async def test_a_closed_connection_is_freed_without_the_collector(port: Port, ce
 
 
 @pytest.mark.parametrize("who", [PLAIN, "client"])
-async def test_what_waits_below_tls_does_not_count_as_delivered(
+async def test_bytes_buffered_in_the_transport_do_not_count_as_delivered(
     port: Port, certificates: Certificates, who: str
 ) -> None:
     client, data = RpcClient(port.address, dialler(certificates, who)), bytes(4_000_000)

@@ -88,7 +88,7 @@ def warnings(caplog: pytest.LogCaptureFixture) -> list[dict[str, str]]:
 
 
 @pytest.mark.parametrize(("address", "source"), [(BOUND, BOUND), ("0.0.0.0", CHOSEN), ("::", CHOSEN)])
-async def test_a_specific_address_is_the_source(
+async def test_dial_uses_the_bind_address_as_its_source_unless_it_is_a_wildcard(
     firewall: Firewall, caplog: pytest.LogCaptureFixture, address: str, source: str
 ) -> None:
     firewall.dialer.bind(address, logging.getLogger("test"))
@@ -120,7 +120,7 @@ async def test_a_dial_falls_back_if_a_firewall_drops_the_bound_address(
     assert warnings(caplog)[0]["error"] == "i/o timeout" and firewall.waiting == 0
 
 
-async def test_a_server_that_starts_between_the_attempts_gets_the_bound_address(
+async def test_dial_uses_the_bind_address_if_the_server_starts_just_after_a_refusal(
     firewall: Firewall, caplog: pytest.LogCaptureFixture
 ) -> None:
     firewall.bound = [REFUSED, OPEN]
@@ -142,7 +142,9 @@ async def test_a_refusal_does_not_wait_for_the_timeout(
 
 
 @pytest.mark.virtual_time
-async def test_both_attempts_share_one_timeout(firewall: Firewall, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_bound_and_unbound_dial_attempts_share_one_timeout(
+    firewall: Firewall, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)
     monkeypatch.setattr(dial, "DIAL_SECONDS_MAX", 0.01)
     firewall.bound = firewall.unbound = [SILENT]

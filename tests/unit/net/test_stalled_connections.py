@@ -75,7 +75,7 @@ def link():
     assert not made.pending and len(made.dials) == dials
 
 
-def test_a_slow_dial_is_joined_by_a_bounded_number_of_others_and_the_first_connection_is_used(link):
+def test_slow_dial_starts_bounded_parallel_dials_and_the_first_to_connect_wins(link):
     link.wait(1.5 * CHECK_SECONDS)
     assert len(link.pending) == 2
     link.wait(4)

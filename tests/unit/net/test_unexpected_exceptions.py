@@ -74,7 +74,7 @@ async def test_a_bug_of_an_rpc_handler_is_an_internal_error(rpc: RpcServer, clie
 
 
 @pytest.mark.parametrize(("owner", "name"), [(Dialer, "reach"), (Listener, "_accept")])
-async def test_an_rpc_client_dials_again(
+async def test_rpc_client_redials_after_an_exception_in_dial_or_accept(
     monkeypatch: pytest.MonkeyPatch, rpc: RpcServer, owner: type, name: str
 ) -> None:
     raise_once(monkeypatch, owner, name)
@@ -88,7 +88,7 @@ async def test_an_rpc_client_dials_again(
     await listener.stop()
 
 
-async def test_a_connection_that_has_lost_bytes_is_closed() -> None:
+async def test_connection_is_closed_when_its_write_raises() -> None:
     closed = asyncio.get_running_loop().create_future()
     connection = FrameConnection(Mock(), lambda _, reason: closed.set_result(reason))
     connection.connection_made(
@@ -99,7 +99,7 @@ async def test_a_connection_that_has_lost_bytes_is_closed() -> None:
 
 
 @pytest.mark.consensus
-async def test_a_raft_peer_is_dialed_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_raft_peer_is_redialed_after_an_exception_in_the_dial(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.net.raft_transport.REDIAL", RetryPolicy(0.0))
     delivered = asyncio.Event()
     dialer = Mock(dial=AsyncMock(side_effect=[MemoryError, Mock(in_flight=None, send_now=lambda _: delivered.set())]))
@@ -111,7 +111,7 @@ async def test_a_raft_peer_is_dialed_again(monkeypatch: pytest.MonkeyPatch) -> N
     transport.close()
 
 
-async def test_all_calls_to_another_datacenter_fail_with_their_dial_even_if_a_callback_raises() -> None:
+async def test_failed_wan_dial_fails_all_pending_calls_even_if_a_callback_raises() -> None:
     client = ConsulRpcClient("peer:8300", Mock(reach=AsyncMock(side_effect=MemoryError)))
     failed = asyncio.get_running_loop().create_future()
     client.call("Status.Ping", {}, Mock(side_effect=KeyError))
@@ -120,7 +120,7 @@ async def test_all_calls_to_another_datacenter_fail_with_their_dial_even_if_a_ca
 
 
 @pytest.mark.access_control
-async def test_a_token_is_fetched_again() -> None:
+async def test_acl_token_is_fetched_again_after_an_exception_in_the_fetch() -> None:
     ask = AsyncMock(side_effect=MemoryError)
     resolver = RemoteResolver(ask, SystemClock(), 30, "deny", default=False, metrics=Metrics())
     for _ in range(2):
@@ -141,7 +141,7 @@ async def test_a_token_is_fetched_again() -> None:
         (HttpProtocol, "write_out"),
     ],
 )
-async def test_an_http_connection_is_closed_and_the_next_one_is_served(
+async def test_exception_closes_one_http_connection_and_the_next_is_served(
     monkeypatch: pytest.MonkeyPatch, owner: type, name: str
 ) -> None:
     async with http_port() as here:

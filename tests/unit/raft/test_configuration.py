@@ -54,18 +54,20 @@ from tests.unit.raft.harness import Bench, entry, log_of, members
         (DemoteVoter("x"), [("a", "a:8300", True), ("n", "n:8300", False)]),
     ],
 )
-def test_a_change_concerns_one_server(change: MembershipChange, after: list[tuple[str, str, bool]]) -> None:
+def test_membership_change_alters_only_the_named_server(
+    change: MembershipChange, after: list[tuple[str, str, bool]]
+) -> None:
     configuration = changed(members("a", nonvoters=["n"]), change)
     assert [(each.id, each.address, each.voter) for each in configuration.servers] == after
 
 
 @pytest.mark.parametrize("change", [RemoveServer("a"), DemoteVoter("a")])
-def test_the_last_voter_stays(change: MembershipChange) -> None:
+def test_removing_or_demoting_the_last_voter_is_refused(change: MembershipChange) -> None:
     with pytest.raises(CallerError, match="at least one voter"):
         changed(members("a", nonvoters=["n"]), change)
 
 
-def test_configurations_survive_the_log_and_damage_is_told() -> None:
+def test_configuration_round_trips_and_corrupt_bytes_raise_decode_error() -> None:
     configuration = members("a", "b", nonvoters=["n"])
     assert decode_configuration(encode_configuration(configuration)) == configuration
     with pytest.raises(DecodeError):
@@ -105,7 +107,7 @@ def test_4_1_a_configuration_is_in_force_when_appended() -> None:
     assert bench.raft.commit_index == 3
 
 
-def test_4_1_a_follower_follows_the_newest_configuration_and_goes_back_when_it_is_cut_off() -> None:
+def test_4_1_follower_uses_the_newest_configuration_and_reverts_if_it_is_truncated() -> None:
     bench = Bench()
     new = Entry(2, 2, CONFIG, encode_configuration(members("a", "b", "c", "d")))
     bench.append(2, (1, 1), new)
@@ -114,7 +116,7 @@ def test_4_1_a_follower_follows_the_newest_configuration_and_goes_back_when_it_i
     assert (bench.raft.configuration, bench.raft.configuration_index) == (members("a", "b", "c"), 1)
 
 
-def test_4_1_one_change_at_a_time() -> None:
+def test_4_1_membership_change_is_refused_while_another_is_uncommitted() -> None:
     bench = with_newcomers("d", "e")
     bench.raft.propose_configuration(AddVoter("d", "d:8300"))
     with pytest.raises(RetryError, match="under way"):
@@ -131,7 +133,7 @@ def test_4_1_no_change_before_an_entry_of_the_term_is_committed() -> None:
         Bench().raft.propose_configuration(AddVoter("d", "d:8300"))
 
 
-def test_4_2_1_a_server_gets_no_vote_before_it_follows_the_log() -> None:
+def test_4_2_1_server_cannot_become_a_voter_before_it_replicates_the_log() -> None:
     bench = Bench().lead()
     with pytest.raises(RetryError, match="d does not follow the log yet"):
         bench.raft.propose_configuration(AddVoter("d", "d:8300"))
@@ -146,7 +148,7 @@ def test_4_2_1_a_server_gets_no_vote_before_it_follows_the_log() -> None:
 
 
 @pytest.mark.parametrize("change", [RemoveServer("b"), DemoteVoter("b"), RemoveServer("a")])
-def test_a_vote_is_not_taken_away_while_the_rest_would_need_an_empty_server(change: MembershipChange) -> None:
+def test_removing_a_voter_is_refused_if_quorum_would_need_a_server_with_an_empty_log(change: MembershipChange) -> None:
     """A server that has never heard from a leader votes for nobody who may lack what it once acknowledged. If the
     quorum needed its vote, the next failover would elect no leader.
     """
@@ -167,7 +169,7 @@ def test_4_2_1_a_nonvoter_gets_entries_and_does_not_count() -> None:
     assert bench.raft.commit_index == 3
 
 
-def test_4_2_1_a_new_server_is_found_out_with_a_probe_and_caught_up() -> None:
+def test_4_2_1_new_server_that_rejects_the_probe_is_sent_the_whole_log() -> None:
     bench = Bench().lead()
     bench.raft.propose_configuration(AddNonVoter("n", "n:8300"))
     bench.forget()
@@ -190,7 +192,7 @@ def test_4_2_2_a_leader_that_removes_itself_leads_until_that_is_committed_withou
     assert bench.raft.role is RaftRole.FOLLOWER
 
 
-def test_4_2_2_a_server_whose_removal_is_not_committed_may_stand() -> None:
+def test_4_2_2_a_server_whose_removal_is_not_committed_may_campaign() -> None:
     """A leader that has demoted itself may be the only one with that entry. If it could not stand for election, there
     would be no leader after a restart of all servers.
     """
@@ -221,7 +223,7 @@ def test_a_removed_server_is_told_of_its_removal_and_then_forgotten() -> None:
     assert "c" not in bench.raft.progress()
 
 
-def test_a_smaller_majority_commits_what_it_has() -> None:
+def test_removing_a_voter_commits_entries_that_the_smaller_quorum_already_has() -> None:
     bench = Bench(entries=log_of(configuration=members("a", "b"))).lead()
     bench.raft.propose([b"x"])
     bench.drain()
@@ -250,7 +252,7 @@ def test_bootstrap_writes_the_same_first_entry_everywhere() -> None:
     assert bench.raft.configuration == members("a", "b", "c")
 
 
-def test_bootstrap_is_for_new_servers_and_sound_configurations() -> None:
+def test_bootstrap_is_refused_with_existing_state_or_an_invalid_configuration() -> None:
     with pytest.raises(CallerError, match="new clusters"):
         Bench().raft.bootstrap(members("a"))
     with pytest.raises(CallerError, match="new clusters"):
@@ -280,13 +282,13 @@ def test_after_bootstrap_the_voters_stand_for_election_one_after_the_other() -> 
 # ---- leadership transfer
 
 
-def test_3_10_a_target_that_has_all_is_told_to_stand_at_once() -> None:
+def test_3_10_caught_up_transfer_target_is_sent_timeout_now_at_once() -> None:
     bench = Bench().lead()
     bench.raft.transfer_leadership("c")
     assert bench.take(TimeoutNow) == [TimeoutNow("a", "c", 2)]
 
 
-def test_3_10_a_target_is_caught_up_first_while_proposals_are_refused() -> None:
+def test_3_10_lagging_transfer_target_is_caught_up_first_while_proposals_are_refused() -> None:
     bench = Bench().lead()
     bench.raft.propose([b"x"])
     bench.raft.transfer_leadership("b")
@@ -299,7 +301,7 @@ def test_3_10_a_target_is_caught_up_first_while_proposals_are_refused() -> None:
     assert bench.take(TimeoutNow) == [TimeoutNow("a", "b", 2)]
 
 
-def test_3_10_without_a_name_the_voter_that_has_most_is_chosen() -> None:
+def test_3_10_transfer_without_a_target_picks_the_most_up_to_date_voter() -> None:
     bench = Bench().lead()
     bench.raft.propose([b"x"])
     bench.ack("c")
@@ -318,7 +320,7 @@ def test_3_10_a_transfer_is_given_up_after_an_election_timeout() -> None:
     assert bench.raft.propose([b"y"]) == 4
 
 
-def test_3_10_the_target_stands_at_once_and_says_why() -> None:
+def test_3_10_timeout_now_starts_an_election_with_the_transfer_flag_set() -> None:
     bench = Bench()
     bench.append(1, (1, 1))
     bench.raft.step(TimeoutNow("b", "a", 1))
@@ -329,14 +331,14 @@ def test_3_10_the_target_stands_at_once_and_says_why() -> None:
     assert (bench.raft.role, bench.raft.term) == (RaftRole.LEADER, 2)
 
 
-def test_a_nonvoter_does_not_stand_when_told_to() -> None:
+def test_nonvoter_ignores_timeout_now() -> None:
     bench = Bench(entries=log_of(configuration=members("b", "c", nonvoters=["a"])))
     bench.raft.step(TimeoutNow("b", "a", 1))
     assert bench.raft.role is RaftRole.FOLLOWER
 
 
 @pytest.mark.parametrize("to", ["a", "n", "x"])
-def test_leadership_goes_to_another_voter(to: str) -> None:
+def test_leadership_transfer_to_self_a_nonvoter_or_an_unknown_server_is_refused(to: str) -> None:
     bench = Bench(entries=log_of(configuration=members("a", "b", nonvoters=["n"]))).lead()
     with pytest.raises(CallerError):
         bench.raft.transfer_leadership(to)
@@ -344,13 +346,13 @@ def test_leadership_goes_to_another_voter(to: str) -> None:
         Bench().raft.transfer_leadership("b")
 
 
-def test_a_lone_server_has_nobody_to_hand_over_to() -> None:
+def test_leadership_transfer_is_refused_in_a_single_server_cluster() -> None:
     bench = Bench(entries=log_of(configuration=members("a"))).lead(votes=())
     with pytest.raises(CallerError, match="cannot find"):
         bench.raft.transfer_leadership(None)
 
 
-def test_the_target_of_a_transfer_is_a_voter_and_stays_one() -> None:
+def test_transfer_target_must_be_a_voter_and_cannot_be_demoted_during_the_transfer() -> None:
     bench = Bench().lead()
     bench.raft.propose_configuration(DemoteVoter("b"))
     with pytest.raises(CallerError, match="not a voter"):

@@ -29,7 +29,7 @@ def test_3_3_a_later_term_makes_any_role_a_follower() -> None:
         assert bench.drain().states[-1] == HardState(9, "", bench.raft.commit_index)
 
 
-def test_3_3_a_term_far_away_is_reached_in_steps() -> None:
+def test_3_3_term_advances_by_a_bounded_step_per_message() -> None:
     """No forged message may bring the last term there can be, and no server be too far behind to follow."""
     bench = Bench(state=HardState(term=5)).elapse()
     far = AppendRequest("b", "a", 5 + 2 * TERM_STEP_MAX + 1, 0, 0, 0, [], 0)
@@ -188,7 +188,7 @@ def test_9_6_pre_vote_asks_without_a_new_term_and_stands_only_with_a_majority() 
     assert (bench.raft.role, bench.raft.term, bench.raft.vote) == (RaftRole.CANDIDATE, 5, "a")
 
 
-def test_9_6_a_pre_vote_binds_nobody() -> None:
+def test_9_6_granting_a_pre_vote_stores_nothing_and_allows_further_grants() -> None:
     bench = Bench().elapse()
     bench.raft.step(PreVoteRequest("b", "a", 2, 9, 1))
     bench.raft.step(PreVoteRequest("c", "a", 2, 9, 1))
@@ -196,14 +196,14 @@ def test_9_6_a_pre_vote_binds_nobody() -> None:
     assert (bench.raft.term, bench.states) == (1, [])
 
 
-def test_9_6_a_grant_for_another_term_does_not_count() -> None:
+def test_9_6_pre_vote_grant_for_another_term_is_ignored() -> None:
     bench = Bench()
     bench.raft.campaign()
     bench.raft.step(PreVoteReply("b", "a", 7, True))
     assert (bench.raft.role, bench.raft.term) == (RaftRole.PRECANDIDATE, 1)
 
 
-def test_9_6_a_refusal_from_a_later_term_brings_that_term() -> None:
+def test_9_6_precandidate_adopts_the_later_term_of_a_pre_vote_rejection() -> None:
     bench = Bench()
     bench.raft.campaign()
     bench.raft.step(PreVoteReply("b", "a", 7, False))
@@ -241,7 +241,7 @@ def test_6_4_1_a_restarted_server_votes_for_nobody_for_an_election_timeout() -> 
     assert [reply.granted for reply in bench.take(VoteReply)] == [True]
 
 
-def test_6_4_1_a_new_server_votes_at_once_because_its_promises_are_on_disk() -> None:
+def test_6_4_1_empty_server_syncs_before_answering_heartbeats_and_votes_without_delay() -> None:
     bench = Bench(entries=[])
     for prev in ((0, 0), (1, 1)):  # a heartbeat that fits, and one that is refused
         bench.raft.step(AppendRequest("b", "a", 1, *prev, 0, [], 5))
@@ -254,7 +254,7 @@ def test_6_4_1_a_new_server_votes_at_once_because_its_promises_are_on_disk() -> 
     assert [reply.granted for reply in bench.take(VoteReply)] == [True]
 
 
-def test_3_10_a_vote_asked_for_by_the_leader_itself_is_given_at_once() -> None:
+def test_3_10_leadership_transfer_vote_is_granted_despite_a_live_leader() -> None:
     bench = Bench()
     bench.append(1, (1, 1))
     bench.forget()
@@ -287,7 +287,7 @@ def test_6_2_answers_of_nonvoters_do_not_keep_a_leader() -> None:
     assert bench.raft.role is RaftRole.FOLLOWER
 
 
-def test_nonvoters_and_strangers_do_not_stand() -> None:
+def test_nonvoters_and_non_members_do_not_campaign() -> None:
     for bench in (
         Bench(entries=log_of(configuration=members("b", "c", nonvoters=["a"]))),
         Bench(entries=log_of(configuration=members("b", "c"))),
@@ -305,7 +305,7 @@ def test_4_2_2_a_server_votes_even_when_its_own_log_does_not_name_it() -> None:
     assert [reply.granted for reply in bench.take(VoteReply)] == [True]
 
 
-def test_a_lone_voters_entries_wait_for_its_vote_to_be_stored() -> None:
+def test_single_voter_sends_no_entries_until_its_own_vote_is_persisted() -> None:
     """It wins by its own vote; were it to crash before that is on disk, it could win the same term once more."""
     bench = Bench(entries=log_of(configuration=members("a", nonvoters=["n"])))
     bench.raft.campaign()
@@ -317,7 +317,7 @@ def test_a_lone_voters_entries_wait_for_its_vote_to_be_stored() -> None:
     assert bench.raft.commit_index == 2
 
 
-def test_soft_state_tells_of_role_and_leader_once() -> None:
+def test_ready_includes_soft_state_only_when_role_or_leader_changes() -> None:
     bench = Bench()
     bench.raft.step(AppendRequest("b", "a", 1, 1, 1, 0, [entry(1, 2)], 0))
     ready = bench.raft.ready()

@@ -59,7 +59,7 @@ def forged(value: Any, number: int) -> Iterator[Any]:
 
 @pytest.mark.parametrize("leads", [False, True])
 @pytest.mark.parametrize("number", NUMBERS)
-def test_no_number_in_a_message_leads_to_one_that_cannot_be_sent_or_stored(number: int, leads: bool) -> None:
+def test_extreme_numbers_in_a_message_never_yield_unencodable_messages_or_state(number: int, leads: bool) -> None:
     for template in MESSAGES:
         tag, *fields = msgspec.msgpack.decode(msgspec.msgpack.encode(template))
         for changed in forged(fields, number):

@@ -158,19 +158,19 @@ LogAgainstModel.TestCase.settings = settings(max_examples=60, stateful_step_coun
 TestLogAgainstModel = LogAgainstModel.TestCase
 
 
-def test_entries_before_the_snapshot_are_left_out_on_restart() -> None:
+def test_restart_treats_entries_covered_by_the_snapshot_as_committed_and_applied() -> None:
     entries = [entry(1, index) for index in range(1, 8)]
     log = Log(entries, meta(4, 1), 0)
     assert (log.applied, log.commit, log.last_index) == (4, 4, 7)
     assert log.offset <= 4
 
 
-def test_a_log_that_ends_before_the_snapshot_is_left_out() -> None:
+def test_log_that_ends_before_the_snapshot_is_discarded_on_restart() -> None:
     log = Log([entry(1, 1), entry(1, 2)], meta(9, 3), 2)
     assert (log.offset, log.last_index, log.last_term, log.commit) == (9, 9, 3, 9)
 
 
-def test_a_log_that_contradicts_the_snapshot_is_left_out() -> None:
+def test_log_that_contradicts_the_snapshot_is_discarded_on_restart() -> None:
     log = Log([entry(2, index) for index in range(1, 12)], meta(9, 3), 2)
     assert (log.offset, log.last_index, log.last_term) == (9, 9, 3)
 
@@ -209,7 +209,7 @@ def test_a_batch_keeps_to_the_limits_and_holds_at_least_one_entry() -> None:
     assert [each.index for each in log.batch(3, 100, 1)] == [3]
 
 
-def test_the_tail_that_stays_is_bounded_in_entries_and_bytes() -> None:
+def test_trailing_entries_kept_by_compaction_are_bounded_in_count_and_bytes() -> None:
     log = Log([Entry(1, index, 0, b"x" * 10) for index in range(1, 10)], meta(2, 1), 0)
     assert log.offset == 1
     assert [log.before_tail(8, count, 1000) for count in (0, 3, 7, 8, 100)] == [8, 5, 1, 1, 1]

@@ -107,7 +107,7 @@ def test_a_sync_makes_earlier_batches_stable_too_but_no_overwritten_entry() -> N
     assert (log.persisted(8, 2), log.stable) == (False, 7)
 
 
-def test_only_stable_entries_that_are_still_in_the_log_are_replaced_by_their_stored_form() -> None:
+def test_only_synced_entries_still_in_the_log_are_swapped_for_disk_backed_copies() -> None:
     log = Log(run(6, 2, 3), meta(5), 0)
     log.append(run(8, 3))
     log.stored([entry(term, index, b"disk") for term, index in ((2, 5), (2, 6), (2, 7), (3, 8))])
@@ -125,7 +125,7 @@ def test_an_append_that_overlaps_the_snapshot_adds_only_the_entries_after_it() -
 
 
 @pytest.mark.parametrize(("term", "commit", "match"), [(3, 5, 5), (2, 0, 5), (3, 4, 3)])
-def test_an_append_within_the_snapshot_acknowledges_all_of_it_only_if_the_leader_has_it(
+def test_append_below_the_snapshot_index_acknowledges_that_index_only_if_the_leader_has_it(
     term: int, commit: int, match: int
 ) -> None:
     bench = restored()
@@ -139,7 +139,7 @@ def test_an_append_that_repeats_entries_stores_only_the_new_ones() -> None:
     assert bench.entries == run(8, 3)
 
 
-def test_a_restart_with_the_snapshots_configuration_still_in_the_log_has_it_once() -> None:
+def test_restart_accepts_a_configuration_that_is_in_both_snapshot_and_log() -> None:
     configuration = members("a", "b")
     entries = [*run(4, 2), Entry(2, 5, CONFIG, encode_configuration(configuration))]
     raft = Bench(entries=entries, state=HardState(2), snapshot=SnapshotMeta(5, 2, configuration, 5)).raft
@@ -194,7 +194,7 @@ def test_a_server_elected_while_it_installs_a_snapshot_applies_nothing_until_tha
     assert [each.index for each in bench.drain().committed] == [8]
 
 
-def test_a_server_elected_during_a_transfer_applies_its_own_log() -> None:
+def test_server_elected_during_a_snapshot_transfer_applies_its_own_log() -> None:
     bench = restored(2)
     bench.raft.step(chunk(9, 0))
     assert [each.index for each in bench.drain().lead().committed] == [6, 7]
@@ -220,7 +220,7 @@ def test_a_heartbeat_names_the_match_index_only_if_its_term_is_still_known(match
     assert (beat.prev_index, beat.entries) == (prev_index, [])
 
 
-def test_a_transfer_ends_when_the_follower_acknowledges_the_last_compacted_entry() -> None:
+def test_snapshot_transfer_ends_when_the_follower_acknowledges_the_last_compacted_entry() -> None:
     bench = sending_snapshot().forget().ack("c", index=5)
     assert [(message.prev_index, len(message.entries)) for message in bench.take(AppendRequest)] == [(5, 1)]
 
@@ -272,5 +272,5 @@ def test_a_candidate_whose_log_a_snapshot_replaces_becomes_a_follower_without_a_
     assert (bench.raft.role, bench.raft.leader_id) == (RaftRole.FOLLOWER, "")
 
 
-def test_a_recovery_snapshot_of_a_single_entry_is_unconfirmed_in_a_later_term() -> None:
+def test_single_entry_recovery_snapshot_of_an_older_term_needs_confirmation_by_a_leader() -> None:
     assert Bench(entries=[], state=HardState(3), snapshot=meta(1)).raft.is_unconfirmed

@@ -114,7 +114,7 @@ def test_a_recovered_log_is_unconfirmed_until_the_leader_continues_it() -> None:
     assert not bench.raft.is_unconfirmed
 
 
-def test_a_snapshot_that_ends_with_a_configuration_of_the_current_term_needs_no_confirmation() -> None:
+def test_recovery_snapshot_of_the_current_term_needs_no_confirmation_by_a_leader() -> None:
     assert not Bench([], HardState(5), meta(100, 5)).raft.is_unconfirmed
 
 
@@ -149,7 +149,7 @@ def test_late_and_repeated_messages_are_answered_and_no_conflict(name: str) -> N
     assert bench.raft.log.term(100) == 5
 
 
-def test_a_candidate_whose_log_contradicts_the_recovered_one_gets_a_vote_and_stops_nobody() -> None:
+def test_recovered_server_votes_for_a_newer_conflicting_log_without_raising() -> None:
     bench = recovered().elapse()
     bench.raft.step(VoteRequest("b", "a", TERM + 1, 11, TERM))
     assert [reply.granted for reply in bench.take(VoteReply)] == [True]

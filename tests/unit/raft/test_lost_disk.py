@@ -78,7 +78,7 @@ def test_acknowledgements_from_before_a_disk_loss_do_not_count() -> None:
     assert (bench.raft.progress()["b"].match, bench.raft.commit_index) == (3, 3)
 
 
-def test_a_late_refusal_does_not_make_the_leader_go_back() -> None:
+def test_stale_append_rejection_does_not_lower_the_match_index() -> None:
     """The follower has confirmed more since, in answer to a later request."""
     bench = emptied()
     refused = bench.raft.rounds.newest - 1
@@ -128,7 +128,7 @@ def test_an_emptied_server_does_not_vote_before_it_hears_from_a_leader() -> None
     assert not ask(again, "c", 6, (4, 1000))
 
 
-def test_a_new_server_helps_to_found_a_cluster() -> None:
+def test_server_with_an_empty_log_votes_in_the_first_elections_of_a_new_cluster() -> None:
     bench = Bench(entries=[])
     assert ask(bench, "b", 2, (1, 1))
     assert ask(restarted(bench), "b", 3, (2, 2))
@@ -159,7 +159,7 @@ def test_an_emptied_server_does_not_campaign_before_it_has_the_committed_entries
     assert bench.raft.role is RaftRole.PRECANDIDATE
 
 
-def test_a_heartbeat_tells_nothing_about_an_empty_log() -> None:
+def test_emptied_server_still_withholds_its_vote_after_only_a_heartbeat() -> None:
     """The leader may not know of the loss yet, and commit more with what this server said before."""
     bench = Bench(entries=[])
     bench.append(4, (0, 0), commit=10)

@@ -105,7 +105,7 @@ def test_an_unanswered_empty_probe_holds_back_entries_until_a_later_round_is_ans
     assert [(message.to, len(message.entries)) for message in bench.take(AppendRequest)] == [("c", 1)]
 
 
-def test_a_heartbeat_beside_an_unanswered_probe_names_the_match_index() -> None:
+def test_heartbeat_during_an_unanswered_probe_uses_the_match_index_as_prev_index() -> None:
     bench = Bench().lead()
     bench.raft.unreachable("c")
     bench.raft.propose([b"x"])
@@ -127,7 +127,7 @@ def test_followers_at_the_same_index_share_one_batch_of_entries() -> None:
     assert to_b.entries is to_c.entries
 
 
-def test_a_follower_that_answers_its_first_probe_is_sent_even_the_lowest_commit_index_again() -> None:
+def test_commit_index_of_1_is_resent_after_a_follower_answers_its_first_probe() -> None:
     bench = Bench(entries=log_of(configuration=members(*"abcde")), state=HardState(1, "", 1))
     bench.lead(votes="bc", settle=False).forget().ack("b")
     assert [(message.to, message.commit) for message in bench.take(AppendRequest)] == [("b", 1)]

@@ -21,7 +21,7 @@ def test_6_4_a_read_index_is_the_commit_index_confirmed_by_a_later_round() -> No
     assert bench.reads == [ReadState(7, 2)]
 
 
-def test_6_4_many_reads_share_one_round_and_the_next_ones_gather() -> None:
+def test_6_4_pending_reads_share_one_heartbeat_round_and_later_reads_wait_for_the_next() -> None:
     bench = Bench().lead()
     for context in (1, 2, 3):
         bench.raft.read_index(context)
@@ -48,7 +48,7 @@ def test_a_read_does_not_wait_for_a_round_that_began_in_an_earlier_tick() -> Non
     assert [state.context for state in bench.reads] == [1, 2]
 
 
-def test_6_4_a_refusal_of_entries_confirms_a_round_as_well() -> None:
+def test_6_4_append_rejection_also_confirms_leadership_for_a_read() -> None:
     bench = Bench().lead()
     bench.raft.read_index(1)
     bench.drain()
@@ -75,7 +75,7 @@ def test_6_4_reads_wait_until_an_entry_of_the_term_is_committed() -> None:
     assert bench.reads == [ReadState(1, 4)]
 
 
-def test_a_single_voter_answers_at_once() -> None:
+def test_single_voter_answers_a_read_index_at_once() -> None:
     bench = Bench(entries=log_of(configuration=members("a", nonvoters=["n"])))
     bench.raft.campaign()
     bench.drain()
@@ -84,7 +84,7 @@ def test_a_single_voter_answers_at_once() -> None:
     assert bench.raft.has_lease()
 
 
-def test_nonvoters_confirm_nothing() -> None:
+def test_acknowledgements_of_nonvoters_do_not_confirm_a_read_index() -> None:
     bench = Bench(entries=log_of(configuration=members("a", "b", nonvoters=["n", "m"]))).lead()
     bench.raft.read_index(1)
     bench.ack("n").ack("m")
@@ -104,7 +104,7 @@ def test_reads_waiting_at_a_leader_that_steps_down_are_refused() -> None:
     assert bench.take(ReadIndexReply) == [ReadIndexReply("a", "b", 9, 55, 0)]
 
 
-def test_6_4_a_follower_asks_the_leader_one_question_for_many_reads() -> None:
+def test_6_4_follower_batches_reads_into_one_read_index_request() -> None:
     bench = Bench()
     bench.append(1, (1, 1))
     bench.raft.read_index(1)
@@ -121,7 +121,7 @@ def test_6_4_a_follower_asks_the_leader_one_question_for_many_reads() -> None:
     assert bench.drain().reads[-1] == ReadState(3, 9)
 
 
-def test_6_4_the_leader_answers_a_followers_question_after_a_round() -> None:
+def test_6_4_leader_answers_a_read_index_request_after_a_heartbeat_round() -> None:
     bench = Bench().lead()
     bench.raft.step(ReadIndexRequest("b", "a", 2, 55))
     assert bench.take(ReadIndexReply) == []
@@ -243,7 +243,7 @@ def test_any_answer_renews_the_lease_not_only_one_to_a_heartbeat() -> None:
         assert bench.raft.has_lease()
 
 
-def test_a_pause_ends_the_lease_and_counts_against_no_follower() -> None:
+def test_process_pause_ends_the_lease_but_the_leader_does_not_step_down() -> None:
     bench = Bench().lead()
     bench.tick().drain()
     bench.ack("b")
@@ -284,7 +284,7 @@ def test_followers_and_leaders_without_check_quorum_have_no_lease() -> None:
     assert not Bench(check_quorum=False).lead().raft.has_lease()
 
 
-def test_6_4_1_the_lease_answers_without_a_round_when_the_driver_vouches_for_it() -> None:
+def test_6_4_1_lease_reads_need_no_heartbeat_round_once_the_driver_validates_the_lease() -> None:
     bench = Bench().lead()
     bench.raft.read_index(7, lease=True)
     bench.raft.step(ReadIndexRequest("b", "a", 2, 55, True))
@@ -294,7 +294,7 @@ def test_6_4_1_the_lease_answers_without_a_round_when_the_driver_vouches_for_it(
     assert bench.take(AppendRequest) == []
 
 
-def test_6_4_1_reads_by_a_lease_that_nobody_vouches_for_wait_for_a_round() -> None:
+def test_6_4_1_lease_reads_wait_for_a_heartbeat_round_unless_the_driver_validates_the_lease() -> None:
     bench = Bench().lead()
     bench.raft.read_index(7, lease=True)
     assert bench.drain().reads == []
@@ -304,7 +304,7 @@ def test_6_4_1_reads_by_a_lease_that_nobody_vouches_for_wait_for_a_round() -> No
     assert bench.reads == [ReadState(7, 2)]
 
 
-def test_6_4_1_reads_by_a_lease_that_is_over_wait_for_a_round() -> None:
+def test_6_4_1_lease_reads_wait_for_a_heartbeat_round_after_the_lease_expires() -> None:
     bench = Bench().lead()
     bench.tick(bench.raft.config.lease_ticks)
     assert not bench.raft.has_lease()
@@ -315,7 +315,7 @@ def test_6_4_1_reads_by_a_lease_that_is_over_wait_for_a_round() -> None:
     assert bench.reads == [ReadState(7, 2)]
 
 
-def test_a_follower_asks_for_reads_by_the_lease_apart_from_others() -> None:
+def test_follower_forwards_lease_reads_and_quorum_reads_in_separate_requests() -> None:
     bench = Bench()
     bench.append(1, (1, 1))
     bench.raft.read_index(1)
@@ -327,7 +327,7 @@ def test_a_follower_asks_for_reads_by_the_lease_apart_from_others() -> None:
     assert bench.drain().reads == [ReadState(2, 8), ReadState(3, 8)]
 
 
-def test_reads_by_the_lease_end_with_the_leader_and_are_bounded() -> None:
+def test_pending_lease_reads_are_bounded_and_end_when_the_leader_changes() -> None:
     bench = Bench(max_pending_reads=2).lead()
     for context in (1, 2, 3):
         bench.raft.read_index(context, lease=True)

@@ -21,7 +21,7 @@ def followed(**settings: Any) -> Bench:
 # ---- the leader
 
 
-def test_3_5_entries_go_to_all_followers_after_those_they_have() -> None:
+def test_3_5_leader_sends_new_entries_to_all_followers() -> None:
     bench = followed()
     assert bench.raft.propose([b"x", b"y"]) == 3
     bench.drain(sync=False)
@@ -32,7 +32,7 @@ def test_3_5_entries_go_to_all_followers_after_those_they_have() -> None:
     assert [message.to for message in bench.sent] == ["b", "c"]
 
 
-def test_3_5_a_majority_of_disks_commits() -> None:
+def test_3_5_entry_commits_once_a_majority_has_stored_it() -> None:
     bench = followed()
     bench.raft.propose([b"x"])
     assert bench.drain().raft.commit_index == 2
@@ -52,7 +52,7 @@ def test_10_2_1_the_leader_sends_before_its_own_sync_and_counts_itself_after_it(
     assert bench.raft.commit_index == 3
 
 
-def test_10_2_1_the_others_commit_without_the_leaders_disk() -> None:
+def test_10_2_1_majority_of_followers_commits_an_entry_before_the_leader_syncs() -> None:
     bench = followed()
     bench.raft.propose([b"x"])
     bench.drain(sync=False)
@@ -100,7 +100,7 @@ def test_proposals_made_before_ready_share_a_message() -> None:
     assert [len(message.entries) for message in messages] == [5, 5]
 
 
-def test_10_2_2_a_window_of_messages_is_on_its_way_and_what_is_left_shares_the_next() -> None:
+def test_10_2_2_entries_beyond_the_inflight_window_wait_and_go_in_one_batch() -> None:
     bench = followed(max_inflight=2)
     for number in range(5):
         bench.raft.propose([b"%d" % number])
@@ -143,7 +143,7 @@ def test_3_5_a_new_leader_probes_with_one_message_until_it_knows_where_the_logs_
     assert [each.index for each in message.entries] == [5]
 
 
-def test_3_5_a_refusal_steps_back_by_whole_terms() -> None:
+def test_3_5_leader_backtracks_a_whole_term_per_append_rejection() -> None:
     """Leader 1 1 1 4 4 5 5, follower 1 1 1 1 2 2 3 3: one refusal per term of the follower's, not per entry."""
     bench = Bench(entries=log_of(1, 1, 4, 4, 5, 5)).lead(settle=False).forget()
     step = bench.raft.step
@@ -160,7 +160,7 @@ def test_3_5_a_refusal_steps_back_by_whole_terms() -> None:
     assert [(message.prev_index, message.prev_term) for message in probes] == [(6, 5), (4, 4), (3, 1)]
 
 
-def test_3_5_a_follower_that_is_merely_short_is_found_with_one_refusal() -> None:
+def test_3_5_one_rejection_moves_the_probe_to_the_end_of_a_short_follower_log() -> None:
     bench = Bench(entries=log_of(*[1] * 50)).lead(settle=False).forget()
     bench.raft.step(AppendReply("b", "a", 2, False, 0, 11, 0, 0))
     (probe,) = [message for message in bench.take(AppendRequest) if message.to == "b"]
@@ -189,14 +189,14 @@ def test_a_lost_append_is_noticed_by_the_next_heartbeat() -> None:
     assert [each.index for each in again.entries] == [3]
 
 
-def test_a_late_refusal_does_no_harm() -> None:
+def test_stale_append_rejection_leaves_match_and_next_index_unchanged() -> None:
     bench = followed()
     bench.raft.step(AppendReply("b", "a", 2, False, 0, 1, 0, 0))
     assert bench.raft.progress()["b"].next == 3
     assert bench.raft.progress()["b"].match == 2
 
 
-def test_an_emptied_server_does_not_cause_a_storm() -> None:
+def test_repeated_rejections_by_an_emptied_follower_cause_at_most_two_appends() -> None:
     """If the leader probed a follower with an emptied disk without end, that follower would never catch up."""
     bench = followed()
     sent = 0
@@ -242,7 +242,7 @@ def test_proposals_beyond_the_limit_of_uncommitted_bytes_are_refused_until_some_
         bench.raft.propose([b"x"])
 
 
-def test_a_confirmation_of_what_was_never_sent_is_the_peers_fault() -> None:
+def test_acknowledgement_of_an_unsent_index_or_round_raises_peer_error() -> None:
     bench = followed()
     with pytest.raises(PeerError):
         bench.raft.step(AppendReply("b", "a", 2, True, 99))
@@ -263,7 +263,7 @@ def test_3_5_a_follower_appends_after_a_matching_entry_and_answers_after_its_syn
     assert ready.messages_after_sync == [AppendReply("a", "b", 1, True, 3, 0, 0, 7)]
 
 
-def test_a_new_commit_index_alone_is_acknowledged_once_in_a_round() -> None:
+def test_follower_acknowledges_commit_only_appends_once_per_heartbeat_round() -> None:
     """The reply to the entries does not count for that: it waits for the disk."""
     bench = Bench()
     bench.raft.step(AppendRequest("b", "a", 1, 1, 1, 0, [entry(1, index) for index in range(2, 7)], 7))
@@ -306,7 +306,7 @@ def test_3_5_conflicting_entries_are_replaced_and_those_after_them_dropped() -> 
     assert bench.entries == [entry(3, 3)]
 
 
-def test_3_5_a_late_message_does_not_cut_off_what_came_after_it() -> None:
+def test_3_5_delayed_append_does_not_truncate_later_entries() -> None:
     bench = Bench()
     bench.append(1, (1, 1), entry(1, 2), entry(1, 3), entry(1, 4))
     reply = bench.append(1, (1, 1), entry(1, 2))
@@ -315,7 +315,7 @@ def test_3_5_a_late_message_does_not_cut_off_what_came_after_it() -> None:
     assert len(bench.entries) == 3
 
 
-def test_3_5_a_follower_commits_only_as_far_as_it_was_compared() -> None:
+def test_3_5_follower_commits_only_up_to_the_last_entry_known_to_match_the_leader() -> None:
     bench = Bench(entries=log_of(1, 1, 1))
     bench.append(2, (2, 1), commit=4)
     assert bench.raft.commit_index == 2
@@ -330,7 +330,7 @@ def test_the_commit_index_never_goes_back() -> None:
     assert bench.raft.commit_index == 4
 
 
-def test_a_heartbeat_is_answered_at_once_and_speaks_only_of_what_is_stored() -> None:
+def test_heartbeat_is_answered_at_once_and_acknowledges_only_synced_entries() -> None:
     bench = Bench()
     bench.raft.step(AppendRequest("b", "a", 1, 1, 1, 0, [entry(1, 2)], 1))
     bench.drain(sync=False)
@@ -358,7 +358,7 @@ def test_two_leaders_in_a_term_stop_the_server() -> None:
         leader.append(2, (1, 1))
 
 
-def test_entries_that_do_not_follow_each_other_are_the_peers_fault_and_change_nothing() -> None:
+def test_non_consecutive_or_malformed_entries_raise_peer_error_and_change_nothing() -> None:
     bench = Bench()
     for entries in ([entry(1, 3)], [entry(1, 2), entry(1, 4)], [Entry(1, 2, CONFIG, b"\xff")]):
         with pytest.raises(PeerError):
@@ -370,7 +370,7 @@ def test_entries_that_do_not_follow_each_other_are_the_peers_fault_and_change_no
 # ---- what the driver is told
 
 
-def test_the_commit_index_is_stored_along_but_never_alone() -> None:
+def test_commit_index_is_persisted_only_together_with_other_writes() -> None:
     bench = Bench()
     bench.append(1, (1, 1), entry(1, 2))
     bench.append(1, (2, 1), commit=2)
@@ -393,7 +393,7 @@ def test_ready_hands_out_each_item_once_while_a_save_is_in_flight() -> None:
     assert raft.ready() is None
 
 
-def test_a_report_on_an_entry_that_was_overwritten_is_ignored() -> None:
+def test_sync_report_for_an_overwritten_entry_is_ignored() -> None:
     bench = Bench()
     bench.raft.step(AppendRequest("b", "a", 1, 1, 1, 0, [entry(1, 2), entry(1, 3)], 0))
     bench.drain(sync=False)
@@ -417,13 +417,13 @@ def test_committed_entries_come_in_pieces_of_bounded_size() -> None:
     assert [each.index for each in bench.committed] == list(range(1, 11))
 
 
-def test_what_was_committed_before_a_restart_is_applied_again() -> None:
+def test_committed_entries_are_applied_again_after_a_restart() -> None:
     bench = Bench(entries=log_of(1, 1), state=HardState(1, "b", 2)).drain()
     assert [each.index for each in bench.committed] == [1, 2]
     assert (bench.raft.role, bench.raft.vote) == (RaftRole.FOLLOWER, "b")
 
 
-def test_answers_of_strangers_and_of_other_roles_are_ignored() -> None:
+def test_append_reply_from_a_non_member_or_to_a_follower_is_ignored() -> None:
     bench = followed()
     bench.raft.step(AppendReply("x", "a", 2, True, 2))
     follower = Bench()

@@ -39,7 +39,7 @@ def test_a_restart_of_a_server_that_lost_its_disk_stores_nothing_anew() -> None:
     assert Bench(state=HardState(2, "", 0, (2, 9))).raft.ready() is None
 
 
-def test_a_request_from_the_furthest_term_that_one_step_reaches_is_handled() -> None:
+def test_append_with_the_largest_allowed_term_jump_is_accepted() -> None:
     assert Bench().append(1 + TERM_STEP_MAX, (1, 1)).success
 
 
@@ -98,7 +98,7 @@ def test_the_only_voter_has_a_lease_however_long_it_was_paused() -> None:
         (members("b", "c", "d"), RaftRole.FOLLOWER),
     ],
 )
-def test_outside_an_uncommitted_configuration_only_a_former_voter_campaigns(
+def test_server_absent_from_an_uncommitted_configuration_campaigns_only_if_it_was_a_voter(
     before: Configuration, role: RaftRole
 ) -> None:
     removal = Entry(1, 2, CONFIG, encode_configuration(members("b", "c")))
@@ -133,12 +133,12 @@ def test_a_bootstrapped_configuration_has_the_index_of_the_first_entry() -> None
 
 
 @pytest.mark.parametrize(("commit", "hint"), [(1, 2), (3, 4)])
-def test_a_rejection_repeats_the_round_and_hints_at_no_committed_entry(commit: int, hint: int) -> None:
+def test_append_rejection_echoes_the_read_round_and_hints_above_the_commit_index(commit: int, hint: int) -> None:
     bench = Bench(entries=log_of(2, 2, 2, 2), state=HardState(2, "", commit))
     assert bench.append(3, (5, 3), read_round=7) == AppendReply("a", "b", 3, False, 0, hint, 2, 7)
 
 
-def test_the_previous_configuration_is_the_latest_until_another_follows() -> None:
+def test_previous_configuration_equals_the_latest_while_there_is_only_one() -> None:
     history = Configurations(1, members("a"))
     assert history.before == members("a")
     history.append(2, members("a", "b"))
@@ -155,7 +155,7 @@ def test_compaction_up_to_a_configuration_forgets_the_earlier_ones_and_truncatio
     assert (history.before, history.latest) == (members("a", "b"),) * 2
 
 
-def test_a_server_that_lost_its_disk_names_a_candidate_only_after_withholding_a_vote_from_it() -> None:
+def test_emptied_server_records_the_candidate_from_which_it_withheld_its_vote() -> None:
     raft = Bench(state=HardState(2, "", 0, (2, 9))).elapse().raft
     assert not raft.withheld_from
     raft.step(PreVoteRequest("b", "a", 3, 8, 2))
@@ -184,11 +184,11 @@ def test_an_impossible_message_deposes_no_leader_and_the_error_names_sender_and_
     assert (raft.role, raft.term) == (RaftRole.LEADER, 2)
 
 
-def test_an_empty_log_is_no_unconfirmed_recovery_in_any_term() -> None:
+def test_empty_log_is_not_treated_as_an_unconfirmed_recovery() -> None:
     assert not Bench(entries=[], state=HardState(3)).raft.is_unconfirmed
 
 
-def test_a_change_of_configuration_is_put_off_with_the_reason_before_the_first_commit_and_in_a_transfer() -> None:
+def test_membership_change_is_refused_before_the_first_commit_and_during_a_transfer() -> None:
     bench = Bench().lead(settle=False)
     with pytest.raises(RetryError, match=r"^the leader has not committed an entry of its term yet$"):
         bench.raft.propose_configuration(RemoveServer("c"))

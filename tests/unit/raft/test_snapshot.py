@@ -77,7 +77,7 @@ def test_5_3_a_follower_whose_entries_are_gone_gets_the_snapshot_from_its_beginn
     assert bench.raft.progress()["c"].state is SendState.SNAPSHOT
 
 
-def test_5_3_one_chunk_at_a_time_and_each_answer_tells_where_to_go_on() -> None:
+def test_5_3_leader_sends_one_chunk_at_a_time_from_the_acknowledged_offset() -> None:
     bench = compacted()
     bench.raft.step(SnapshotReply("c", "a", 2, 10, 100, False))
     bench.raft.step(SnapshotReply("c", "a", 2, 10, 100, False))
@@ -85,7 +85,7 @@ def test_5_3_one_chunk_at_a_time_and_each_answer_tells_where_to_go_on() -> None:
     assert [request.offset for request in bench.chunk_requests] == [0, 100]
 
 
-def test_a_lost_chunk_is_asked_for_again_from_the_last_answer() -> None:
+def test_lost_chunk_is_resent_from_the_last_acknowledged_offset() -> None:
     bench = compacted()
     bench.raft.step(SnapshotReply("c", "a", 2, 10, 100, False))
     for _ in range(10):
@@ -113,7 +113,7 @@ def test_heartbeats_go_on_beside_a_snapshot() -> None:
     assert bench.raft.progress()["c"].acked_round == beat.read_round
 
 
-def test_a_follower_that_lost_its_part_starts_again_with_the_newest_snapshot() -> None:
+def test_follower_that_lost_its_partial_snapshot_restarts_with_the_newest_snapshot() -> None:
     bench = compacted()
     bench.raft.step(SnapshotReply("c", "a", 2, 10, 100, False))
     bench.drain().raft.snapshot_saved(bench.raft.snapshot_meta(11))
@@ -130,7 +130,7 @@ def test_a_newer_snapshot_takes_over_and_answers_about_the_older_are_ignored() -
     assert bench.chunk_requests[1:] == [ChunkRequest("c", 2, 11, 50)]
 
 
-def test_5_3_after_the_snapshot_entries_follow() -> None:
+def test_5_3_leader_resumes_appending_after_the_follower_installs_the_snapshot() -> None:
     bench = compacted().forget()
     bench.raft.step(SnapshotReply("c", "a", 2, 10, 0, True))
     (message,) = [message for message in bench.take(AppendRequest) if message.to == "c"]
@@ -138,12 +138,12 @@ def test_5_3_after_the_snapshot_entries_follow() -> None:
     assert bench.raft.progress()["c"].match == 10
 
 
-def test_an_installed_snapshot_that_cannot_exist_is_the_peers_fault() -> None:
+def test_reply_that_claims_an_impossible_snapshot_index_raises_peer_error() -> None:
     with pytest.raises(PeerError):
         compacted().raft.step(SnapshotReply("c", "a", 2, 99, 0, True))
 
 
-def test_a_follower_that_turns_out_to_have_enough_leaves_the_snapshot() -> None:
+def test_snapshot_transfer_stops_if_the_follower_can_catch_up_from_the_log() -> None:
     bench = compacted()
     bench.ack("c", index=9)
     assert bench.raft.progress()["c"].state is not SendState.SNAPSHOT
@@ -203,7 +203,7 @@ def test_nothing_is_applied_between_the_last_chunk_and_the_installation() -> Non
     assert [each.index for each in bench.drain().committed] == [1, 2, 3, 4, 5, 6]
 
 
-def test_chunks_out_of_order_are_answered_with_the_place_to_go_on() -> None:
+def test_out_of_order_chunk_is_answered_with_the_expected_offset() -> None:
     bench = Bench()
     bench.raft.step(chunk(3, b"de"))
     assert bench.take(SnapshotReply) == [SnapshotReply("a", "b", 3, 9, 0, False)]
@@ -214,7 +214,7 @@ def test_chunks_out_of_order_are_answered_with_the_place_to_go_on() -> None:
     assert len(bench.chunks) == 1
 
 
-def test_another_snapshot_or_another_leader_starts_from_the_beginning() -> None:
+def test_snapshot_transfer_restarts_at_offset_zero_for_a_new_snapshot_or_leader() -> None:
     newer = SnapshotMeta(12, 3, members("a", "b", "c"), 1)
     bench = Bench()
     bench.raft.step(chunk(0, b"abc"))
@@ -264,7 +264,7 @@ def test_a_snapshot_that_the_log_already_covers_is_not_transferred() -> None:
     assert bench.chunks == []
 
 
-def test_a_chunk_that_comes_before_the_last_was_fetched_is_left_to_be_repeated() -> None:
+def test_chunk_is_dropped_if_the_previous_chunk_still_waits_in_ready() -> None:
     bench = Bench()
     bench.raft.step(chunk(0, b"abc"))
     bench.raft.step(chunk(3, b"def"))
@@ -272,7 +272,7 @@ def test_a_chunk_that_comes_before_the_last_was_fetched_is_left_to_be_repeated()
     assert [each.offset for each in bench.chunks] == [0]
 
 
-def test_chunks_outside_of_the_snapshot_are_the_peers_fault() -> None:
+def test_chunk_inconsistent_with_the_snapshot_size_raises_peer_error() -> None:
     raft = Bench().raft
     for bad in (
         chunk(4, b"abc"),
@@ -283,7 +283,7 @@ def test_chunks_outside_of_the_snapshot_are_the_peers_fault() -> None:
             raft.step(bad)
 
 
-def test_an_installation_nobody_asked_for_stops_the_server() -> None:
+def test_installing_a_snapshot_that_was_never_received_raises_invariant_error() -> None:
     with pytest.raises(InvariantError):
         Bench().raft.snapshot_installed(META)
 

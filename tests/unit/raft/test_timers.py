@@ -7,7 +7,7 @@ from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexReque
 from tests.unit.raft.harness import Bench
 
 
-def test_a_pause_counts_against_the_lease_together_with_the_ticks_before_it() -> None:
+def test_process_pause_adds_to_elapsed_ticks_in_expiring_the_lease() -> None:
     bench = Bench().lead().tick(5).ack("b").tick(2)
     bench.raft.paused_for(bench.raft.config.lease_ticks - 3)
     assert bench.raft.has_lease()
@@ -15,14 +15,14 @@ def test_a_pause_counts_against_the_lease_together_with_the_ticks_before_it() ->
     assert not bench.raft.has_lease()
 
 
-def test_a_pause_brings_the_next_heartbeat_closer() -> None:
+def test_process_pause_counts_toward_the_heartbeat_interval() -> None:
     bench = Bench(heartbeat_ticks=5).lead().tick(2)
     bench.raft.paused_for(2)
     assert bench.take(AppendRequest) == []
     assert len(bench.tick().take(AppendRequest)) == 2
 
 
-def test_a_pause_adds_nothing_to_the_silence_of_followers() -> None:
+def test_process_pause_of_the_leader_does_not_count_toward_check_quorum() -> None:
     bench = Bench().lead().tick(5).ack("b").tick(2)
     bench.raft.paused_for(100)
     assert bench.raft.silent_ticks() == 2
@@ -47,7 +47,7 @@ def test_forwarded_reads_are_repeated_an_election_timeout_after_they_were_sent()
     assert bench.tick().take(ReadIndexRequest) == sent and bench.reads == []
 
 
-def test_reads_that_refuse_the_lease_wait_for_a_round_although_it_is_valid() -> None:
+def test_non_lease_reads_wait_for_a_heartbeat_round_despite_a_valid_lease() -> None:
     bench = Bench().lead()
     bench.raft.read_index(1)
     bench.raft.step(ReadIndexRequest("b", "a", 2, 7))
@@ -58,7 +58,7 @@ def test_reads_that_refuse_the_lease_wait_for_a_round_although_it_is_valid() -> 
     assert (bench.take(ReadIndexReply), bench.reads) == ([ReadIndexReply("a", "b", 2, 7, 2)], [ReadState(1, 2)])
 
 
-def test_reads_that_miss_the_lease_share_a_round_with_those_that_wait() -> None:
+def test_unanswered_lease_read_shares_the_heartbeat_round_of_quorum_reads() -> None:
     bench = Bench().lead()
     bench.raft.read_index(1)
     bench.raft.read_index(2, lease=True)

@@ -63,7 +63,7 @@ def test_expired_tokens_are_found_by_time(acl: AclTables) -> None:
     assert [token.accessor for token in acl.expired(10 * MINUTE_NS + 5)] == ["first", "soon"]
 
 
-def test_with_an_auth_method_go_its_rules_and_tokens(acl: AclTables) -> None:
+def test_deleting_an_auth_method_deletes_its_binding_rules_and_tokens(acl: AclTables) -> None:
     with pytest.raises(ApplyError, match='No such auth method with name "ci"'):
         acl.set(1, BindingRule("b", "ci"))
     acl.set(1, AuthMethod("ci", "jwt"))
@@ -85,7 +85,7 @@ def test_bootstrapping_again_needs_the_index_of_the_last_time(acl: AclTables) ->
     assert len(acl.tokens) == 2
 
 
-def test_a_link_to_a_deleted_policy_raises_the_index_of_token_reads_only_for_deletes(acl: AclTables) -> None:
+def test_dangling_policy_link_raises_the_token_read_index_only_on_policy_deletes(acl: AclTables) -> None:
     acl.set(5, Policy("gone", "gone"))
     acl.set(6, Token("a", "s", policies=["gone"]))
     acl.delete(7, POLICIES, ["gone"])

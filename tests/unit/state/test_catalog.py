@@ -101,7 +101,7 @@ def test_a_node_keeps_its_services_when_its_id_is_added_or_removed(driver: Any) 
     assert len(driver.catalog.services()) == 1
 
 
-def test_a_name_is_reserved_while_serf_is_not_critical(driver: Any) -> None:
+def test_node_name_cannot_go_to_another_id_unless_serf_health_is_critical(driver: Any) -> None:
     driver.node("n", Check("", "serfHealth", "s", status="passing"), node_id=ID1)
     text = f'failed inserting node: Error while renaming Node ID: "{ID2}"%s: Node name n is reserved by node {ID1} '
     text += "with name n (10.0.0.1)"
@@ -127,7 +127,7 @@ def test_a_node_is_found_by_a_prefix_of_its_id(driver: Any) -> None:
 # Services and checks
 
 
-def test_services_are_found_in_any_case(driver: Any) -> None:
+def test_service_lookups_are_case_insensitive(driver: Any) -> None:
     driver.node("B")
     driver.node("a")
     driver.service("b", "Web-1", "Web")
@@ -139,7 +139,7 @@ def test_services_are_found_in_any_case(driver: Any) -> None:
     assert len(driver.catalog.services()) == 3
 
 
-def test_a_service_under_another_name_moves(driver: Any) -> None:
+def test_renamed_service_instance_leaves_the_old_name_and_advances_both_indexes(driver: Any) -> None:
     driver.node("n")
     driver.service("n", "s", "old")
     fired = driver.wakes(driver.watches.service, "old")
@@ -256,7 +256,7 @@ def test_deregistering_removes_the_dependent_rows(driver: Any) -> None:
     assert driver.catalog.coordinate("n") is None
 
 
-def test_deregistering_nothing_moves_nothing(driver: Any) -> None:
+def test_deregistering_a_missing_record_advances_no_index(driver: Any) -> None:
     driver.node("n")
     for command in (c.Deregister("x"), c.Deregister("n", service_id="x"), c.Deregister("n", check_id="x")):
         assert driver.do(command) is True
@@ -264,7 +264,7 @@ def test_deregistering_nothing_moves_nothing(driver: Any) -> None:
     assert (catalog.nodes_index, catalog.services_index, catalog.checks_index) == (1, 1, 1)
 
 
-def test_a_service_without_id_and_name(driver: Any) -> None:
+def test_service_with_empty_id_and_name_is_stored_and_removed_with_its_node(driver: Any) -> None:
     driver.do(c.Register(node(), Service("n", "", ""), [Check("", "c", "c")]))
     assert driver.catalog.instances("") != []
     driver.do(c.Deregister("n"))
@@ -343,7 +343,7 @@ def test_a_write_advances_only_the_indexes_that_it_affects(driver: Any, what: st
     assert all(index == driver.index for name, index in indexes().items() if name in moved)
 
 
-def test_services_without_instances_share_the_index_of_the_last_loss(driver: Any) -> None:
+def test_service_without_instances_has_the_index_of_the_last_service_removal(driver: Any) -> None:
     catalog = driver.catalog
     assert catalog.service_index("x") == 1
     driver.node("n")

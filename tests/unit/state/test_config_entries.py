@@ -8,7 +8,7 @@ from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
 
 
-def test_names_in_any_case_are_one_entry(driver: Any) -> None:
+def test_config_entry_names_are_case_insensitive(driver: Any) -> None:
     entries = driver.store.config_entries
     assert driver.do(ConfigEntrySet(ConfigEntry("service-defaults", "Web", {"Protocol": "http"}), -1))
     assert entries.get("service-defaults", "web").name == "Web"

@@ -38,6 +38,6 @@ def test_nodes_instances_and_checks_are_sorted(store: Store, near: str, order: s
     assert " ".join(check.node for check in nearest_first(store.catalog, near, checks)) == order
 
 
-def test_adjustments_count_unless_they_make_the_time_negative() -> None:
+def test_round_trip_estimate_includes_adjustments_unless_it_would_be_negative() -> None:
     assert round_trip(at("a", 0.01, -0.001), at("b", 0.0)) == pytest.approx(0.011)
     assert round_trip(at("a", 0.01, -1.0), at("b", 0.0)) == pytest.approx(0.012)

@@ -129,7 +129,9 @@ removals = st.one_of(
 @pytest.mark.gate
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.tuples(edits | edits | removals, st.booleans()), min_size=10, max_size=40), st.data())
-def test_the_history_reports_its_gaps_and_never_guesses(steps: list[tuple[Any, bool]], data: st.DataObject) -> None:
+def test_history_never_returns_a_wrong_value_and_reports_its_gaps(
+    steps: list[tuple[Any, bool]], data: st.DataObject
+) -> None:
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
         server = HistoryMachine()
@@ -173,7 +175,7 @@ def check_state(past: HistoryReader, index: int, content: dict[bytes, tuple[byte
 
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.tuples(edits | st.builds(c.HistoryForget, names, st.booleans()), st.integers(0, 2)), max_size=40))
-def test_snapshots_do_not_depend_on_the_deferred_work(steps: list[tuple[Any, int]]) -> None:
+def test_snapshot_bytes_do_not_depend_on_the_progress_of_background_cleanup(steps: list[tuple[Any, int]]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
         patch.setattr(key_history, "PAGES_AT_ONCE", 1)
@@ -190,7 +192,7 @@ def test_snapshots_do_not_depend_on_the_deferred_work(steps: list[tuple[Any, int
         assert busy.past().latest(3) == [each for each in whole if newest[each.change.key] is each][:3]
 
 
-def test_a_change_tells_who_when_and_what(server: HistoryMachine) -> None:
+def test_change_records_author_time_and_old_and_new_value(server: HistoryMachine) -> None:
     server.do(c.KVSet(b"dsn", b"old"), HOUR, "setup")
     made = server.do(c.KVSet(b"dsn", b"new", 7), HOUR, "deploy")
     server.do(c.KVSet(b"other", b"x"))
@@ -224,7 +226,7 @@ def test_the_history_is_listed_page_by_page(server: HistoryMachine, small: None)
 
 
 @pytest.mark.gate
-def test_locks_and_heartbeats_take_no_space(server: HistoryMachine) -> None:
+def test_lock_churn_and_frequently_rewritten_keys_barely_grow_the_history(server: HistoryMachine) -> None:
     server.do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
     edited = server.do(c.KVSet(b"config", b"by a person"), HOUR)
@@ -244,7 +246,9 @@ def test_locks_and_heartbeats_take_no_space(server: HistoryMachine) -> None:
 @pytest.mark.parametrize(
     "end", [c.SessionDestroy(SESSION), c.Deregister("n"), c.Register(NODE, None, [Check("n", "c", "c", "critical")])]
 )
-def test_the_end_of_a_session_deletes_keys_at_its_time(server: HistoryMachine, end: Any) -> None:
+def test_key_deleted_with_its_session_is_recorded_at_the_time_the_session_ended(
+    server: HistoryMachine, end: Any
+) -> None:
     server.do(c.Register(NODE, None, [Check("n", "c", "c", "passing")]))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", ["c"], None, ["c"])))
     server.do(c.KVSet(b"a", b"1"))
@@ -255,7 +259,9 @@ def test_the_end_of_a_session_deletes_keys_at_its_time(server: HistoryMachine, e
 
 
 @pytest.mark.parametrize("delete", [c.KVDelete(b"beat/1"), c.KVDeleteTree(b"beat/")])
-def test_a_heartbeat_that_is_deleted_comes_back(server: HistoryMachine, delete: Any) -> None:
+def test_undo_restores_the_last_value_of_a_deleted_frequently_rewritten_key(
+    server: HistoryMachine, delete: Any
+) -> None:
     for number in range(30):
         server.do(c.KVSet(b"beat/1", b"%d" % number, 0), after_ms=1000)
     server.do(delete, after_ms=1000)
@@ -270,7 +276,7 @@ def undone(server: HistoryMachine, key: bytes) -> dict[bytes, bytes | None]:
 
 
 @pytest.mark.parametrize("asked", [b"app/state", b"app/"])
-def test_an_undo_takes_back_a_run_and_nothing_before_it(server: HistoryMachine, asked: bytes) -> None:
+def test_undo_reverts_a_coalesced_series_of_writes_and_nothing_earlier(server: HistoryMachine, asked: bytes) -> None:
     server.do(c.Register(NODE))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
     server.do(c.KVSet(b"app/state", b"good"))
@@ -283,7 +289,7 @@ def test_an_undo_takes_back_a_run_and_nothing_before_it(server: HistoryMachine, 
     assert undone(server, asked.replace(b"state", b"quick")) == {b"app/quick": b"9"}
 
 
-def test_a_heartbeat_does_not_hide_the_last_edit_of_its_folder(server: HistoryMachine) -> None:
+def test_undo_of_a_folder_skips_a_frequently_rewritten_key_and_reverts_the_last_edit(server: HistoryMachine) -> None:
     for number in range(60):
         server.do(c.KVSet(b"app/beat", b"%d" % number), 1000)
         if number in (30, 40):
@@ -331,7 +337,9 @@ def test_a_former_state_is_found_by_time(server: HistoryMachine) -> None:
         past.index_at(BEGUN - 1)
 
 
-def test_the_time_of_a_hidden_change_is_hidden(server: HistoryMachine, small: None) -> None:
+def test_lookup_by_time_does_not_reveal_changes_of_keys_that_the_reader_may_not_see(
+    server: HistoryMachine, small: None
+) -> None:
     was = {}
     for number in range(9):
         server.do(c.KVSet(b"secret" if number % 3 else b"a", b"%d" % number * 100), HOUR)
@@ -364,7 +372,9 @@ def test_old_changes_are_dropped(server: HistoryMachine, small: None) -> None:
     assert not server.store.history.on and not server.store.history.open
 
 
-def test_a_forgotten_value_is_kept_nowhere(server: HistoryMachine, small: None) -> None:
+def test_forgetting_a_key_removes_its_values_from_queries_and_history_pages(
+    server: HistoryMachine, small: None
+) -> None:
     for number in range(30):
         server.do(c.KVSet(b"app/secret", b"secret %d" % number), HOUR)
         server.do(c.KVSet(b"app/other", b"other %d" % number), HOUR)
@@ -394,7 +404,7 @@ def test_a_dropped_value_is_in_no_snapshot(server: HistoryMachine, later: int, h
     assert not holds(server, b"hunter2")
 
 
-def test_a_value_that_an_older_version_had_dropped_goes_at_the_start(server: HistoryMachine) -> None:
+def test_expired_value_left_by_an_older_version_is_purged_on_restart(server: HistoryMachine) -> None:
     server.do(c.KVSet(b"db/password", b"hunter2"))
     server.store.history.since = server.do(c.KVDelete(b"db/password"))
     assert holds(server, b"hunter2")
@@ -403,7 +413,9 @@ def test_a_value_that_an_older_version_had_dropped_goes_at_the_start(server: His
 
 
 @pytest.mark.parametrize("deleted", [b"", b"app/", b"app/secret/"])
-def test_an_excluded_key_is_not_recorded_with_its_folder(server: HistoryMachine, small: None, deleted: bytes) -> None:
+def test_excluded_key_is_not_recorded_when_its_folder_is_deleted(
+    server: HistoryMachine, small: None, deleted: bytes
+) -> None:
     server.do(c.HistoryExclude([b"app/secret/"], BEGUN))
     for number in range(9):
         server.do(c.KVSet(b"app/secret/%d" % number, b"hunter2"))

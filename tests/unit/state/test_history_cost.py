@@ -44,7 +44,7 @@ def test_the_cost_of_a_cleanup_step_does_not_grow_with_the_purges(recurse: bool)
     assert longest[1] < 2 * longest[0]
 
 
-def test_a_sweep_ends_although_purges_keep_coming(reads: list[Page]) -> None:
+def test_purge_of_a_key_completes_although_new_purges_keep_arriving(reads: list[Page]) -> None:
     server = filled(10)
     pages = server.store.history.pages
     for number in range(len(pages) + 40):
@@ -101,7 +101,7 @@ def test_a_search_holds_only_the_values_of_its_result(jobs: HistoryMachine, name
     assert peak < 600 * 64_000 / 10
 
 
-def test_a_command_compresses_few_pages() -> None:
+def test_recursive_delete_compresses_only_a_bounded_number_of_history_pages() -> None:
     server, random = HistoryMachine(), Random(1)
     for _ in range(2):
         for number in range(300):

@@ -37,7 +37,7 @@ def test_a_change_keeps_the_create_index(driver: Any) -> None:
     assert driver.kv.get(b"k") == KVEntry(b"k", b"2", 2**64 - 1, created, changed)
 
 
-def test_a_write_without_change_moves_nothing(driver: Any) -> None:
+def test_identical_write_advances_no_index_and_fires_no_watch(driver: Any) -> None:
     created = driver.set(b"k", b"1")
     fired = driver.wakes(driver.watches.key, b"k")
     driver.set(b"k", b"1")
@@ -78,7 +78,7 @@ def test_keys_are_listed_by_prefix_in_byte_order(driver: Any) -> None:
     assert len(driver.kv.keys(b"")) == len(driver.kv) == 8
 
 
-def test_separator_cuts_behind_the_prefix(driver: Any) -> None:
+def test_key_listing_truncates_keys_at_the_first_separator_after_the_prefix(driver: Any) -> None:
     for key in (b"a/b/c", b"a/b/d", b"a/x", b"ax/1", b"ax/2"):
         driver.set(key)
     assert driver.kv.keys(b"a", b"/") == [b"a/", b"ax/"]
@@ -86,7 +86,7 @@ def test_separator_cuts_behind_the_prefix(driver: Any) -> None:
     assert driver.kv.keys(b"", b"x/") == [b"a/b/c", b"a/b/d", b"a/x", b"ax/"]
 
 
-def test_the_index_of_a_list_is_its_largest(driver: Any) -> None:
+def test_prefix_index_is_the_largest_modify_index_under_the_prefix(driver: Any) -> None:
     driver.set(b"p/a")
     driver.set(b"p/b")
     index = driver.set(b"p/a", b"2")
@@ -95,7 +95,7 @@ def test_the_index_of_a_list_is_its_largest(driver: Any) -> None:
     assert driver.kv.index_of_prefix(b"") == driver.index
 
 
-def test_a_delete_moves_lists_above_and_an_emptied_list_keeps_it(driver: Any) -> None:
+def test_delete_advances_the_prefix_index_even_if_it_empties_the_prefix(driver: Any) -> None:
     driver.set(b"p/a")
     driver.set(b"p/b")
     driver.do(c.KVDelete(b"p/b"))
@@ -109,7 +109,7 @@ def test_a_delete_moves_lists_above_and_an_emptied_list_keeps_it(driver: Any) ->
     assert driver.kv.index_of_prefix(b"p/c") == driver.index  # no trace: the store's
 
 
-def test_a_recursive_delete_leaves_one_trace_at_its_prefix(driver: Any) -> None:
+def test_recursive_delete_leaves_one_tombstone_at_its_prefix(driver: Any) -> None:
     driver.set(b"a/x/1")
     driver.set(b"a/y")
     driver.do(c.KVDeleteTree(b"a/"))
@@ -120,7 +120,7 @@ def test_a_recursive_delete_leaves_one_trace_at_its_prefix(driver: Any) -> None:
     assert len(driver.kv.tombstones) == 1
 
 
-def test_deleting_everything_leaves_no_trace(driver: Any) -> None:
+def test_deleting_all_keys_leaves_no_tombstone(driver: Any) -> None:
     driver.set(b"a")
     driver.do(c.KVDeleteTree(b""))
     assert len(driver.kv.tombstones) == 0 and driver.kv.index == driver.index
@@ -129,7 +129,9 @@ def test_deleting_everything_leaves_no_trace(driver: Any) -> None:
 @pytest.mark.parametrize("later_keys", [[], [b"z"]])
 @pytest.mark.parametrize("parent", [b"", b"a/"])
 @pytest.mark.parametrize("folder", [b"a/b/", b"a/" * SEARCHED_BYTES_MAX], ids=["short", "long"])
-def test_a_folder_has_the_index_of_its_parents_delete_also_after_a_restart(driver, folder, parent, later_keys) -> None:
+def test_prefix_index_reflects_a_recursive_delete_of_its_parent_even_after_a_restart(
+    driver, folder, parent, later_keys
+) -> None:
     driver.set(folder + b"1")
     driver.set(folder + b"2")
     driver.do(c.KVDelete(folder + b"1"))
@@ -150,14 +152,14 @@ def test_a_delete_of_all_keys_that_is_rolled_back_moves_no_index(driver: Any) ->
     assert driver.kv.index_of_prefix(b"a/") == driver.index - 1
 
 
-def test_deletes_of_nothing_move_nothing(driver: Any) -> None:
+def test_deleting_missing_keys_advances_no_index_and_leaves_no_tombstone(driver: Any) -> None:
     index = driver.set(b"a")
     for command in (c.KVDelete(b"none"), c.KVDeleteTree(b"none"), c.KVDeleteCas(b"none", 3)):
         assert driver.do(command) is True
     assert driver.kv.index == index and len(driver.kv.tombstones) == 0 and driver.machine.drain_effects() == []
 
 
-def test_reaping_moves_no_index_and_wakes_nobody(driver: Any) -> None:
+def test_tombstone_reaping_leaves_the_kv_index_unchanged_and_fires_no_watch(driver: Any) -> None:
     driver.set(b"p/a")
     driver.do(c.KVDelete(b"p/a"))
     deleted = driver.index
@@ -171,7 +173,7 @@ def test_reaping_moves_no_index_and_wakes_nobody(driver: Any) -> None:
     assert not fired
 
 
-def test_a_later_delete_of_a_name_outlives_the_reaping_of_the_first(driver: Any) -> None:
+def test_tombstone_of_a_second_delete_survives_the_reaping_of_the_first(driver: Any) -> None:
     driver.set(b"a")
     driver.do(c.KVDelete(b"a"))
     first = driver.index
@@ -192,7 +194,7 @@ def test_acquire_creates_with_lock_index_1(locked: Any) -> None:
     assert locked.sessions.keys_of(SID) == [b"k"]
 
 
-def test_acquire_by_another_is_refused_and_moves_nothing(locked: Any) -> None:
+def test_acquire_of_a_key_held_by_another_session_fails_and_changes_nothing(locked: Any) -> None:
     index = locked.kv.index
     assert locked.lock(b"k", OTHER, b"other") is False
     assert locked.kv.index == index and locked.kv.get(b"k").value == b"v"
@@ -234,7 +236,7 @@ def test_deleting_a_held_key_ends_the_lock(locked: Any) -> None:
     assert locked.lock(b"k", OTHER) is True
 
 
-def test_another_spelling_is_another_holder_and_ends_with_the_session(locked: Any) -> None:
+def test_uppercase_session_id_is_a_distinct_lock_holder_but_is_released_with_the_session(locked: Any) -> None:
     assert locked.lock(b"u", SID.upper()) is True
     assert locked.lock(b"u", SID) is False
     assert locked.kv.get(b"u").session == SID.upper()
@@ -256,6 +258,6 @@ def test_an_invalid_acquire_is_refused_and_writes_nothing(driver: Any, session: 
     assert driver.kv.get(b"k") is None and driver.kv.index == 1
 
 
-def test_release_needs_some_id(driver: Any) -> None:
+def test_release_is_an_error_without_a_session_id_and_false_for_an_unknown_id(driver: Any) -> None:
     assert str(driver.unlock(b"k", "")) == "missing session"
     assert driver.unlock(b"k", "abc") is False

@@ -171,7 +171,9 @@ def compare(driver: Any, model: Model) -> None:
 
 @pytest.mark.gate
 @given(st.lists(steps, min_size=8, max_size=25), st.lists(steps, min_size=8, max_size=25), st.integers(0, 3))
-def test_a_view_shows_the_moment_it_was_made(new_driver: Any, before: list[Any], after: list[Any], taken: int) -> None:
+def test_frozen_view_is_unaffected_by_later_commands(
+    new_driver: Any, before: list[Any], after: list[Any], taken: int
+) -> None:
     driver = new_driver()
     for command in before:
         driver.do(command)

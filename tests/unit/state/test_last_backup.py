@@ -31,7 +31,7 @@ OLD, NEW, NOW, FUTURE = (f"{year}-01-01T00:00:00Z" for year in (2020, 2021, 2022
         pytest.param(LastBackup(FUTURE, True), [NEW], LastBackup(NEW, True), id="its clock was corrected"),
     ],
 )
-def test_the_next_record(
+def test_last_backup_record_follows_the_newest_time_that_snapshot_agents_report(
     known: LastBackup | None, reported: list[str | None], expected: LastBackup | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = Store()
@@ -43,7 +43,7 @@ def test_the_next_record(
 
 
 @pytest.mark.parametrize("value", [b"", b"[]", b'{"Time": "soon", "Saved": true}', b'{"Time": "\xff", "Saved": true}'])
-def test_another_value_of_the_key_is_no_record(value: bytes) -> None:
+def test_malformed_last_backup_value_reads_as_none(value: bytes) -> None:
     store = Store()
     store.kv.set(1, KEY, value, 0)
     assert last_backup(store) is None

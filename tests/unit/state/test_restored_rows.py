@@ -12,12 +12,12 @@ from pyconsul.state.store import Store
 from pyconsul.state.tombstones import Tombstones
 
 
-def test_a_link_that_an_archive_repeats_is_restored_once() -> None:
+def test_duplicate_acl_link_in_an_archive_is_restored_once() -> None:
     assert LINKS.from_msgpack is not None
     assert LINKS.from_msgpack([{b"ID": b"p"}, {b"ID": b"q"}, {b"ID": b"p"}]) == ["p", "q"]
 
 
-def test_a_delete_of_a_token_with_a_repeated_link_leaves_the_state_that_released_versions_left() -> None:
+def test_deleting_a_token_with_a_duplicate_policy_link_fails_as_in_released_versions() -> None:
     machine = StateMachine(Store())
     tokens = Token("1", "before"), Token("2", "twice", policies=["p", "p"]), Token("3", "after")
     for index, token in enumerate(tokens, 1):

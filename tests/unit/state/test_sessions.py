@@ -56,7 +56,7 @@ def test_an_invalid_session_is_refused_and_not_stored(ready: Any, more: dict[str
     assert ready.sessions.list() == [] and ready.sessions.index == 1
 
 
-def test_an_id_is_used_once(ready: Any) -> None:
+def test_duplicate_session_id_is_refused(ready: Any) -> None:
     ready.session(1)
     assert isinstance(ready.session(1), ApplyError)
 
@@ -70,7 +70,7 @@ def test_sessions_are_listed_in_the_order_of_their_ids(ready: Any) -> None:
 
 
 @pytest.mark.parametrize("bad", ["", "abc", SID + "0", "é" * 36])
-def test_what_is_no_uuid_is_no_session(ready: Any, bad: str) -> None:
+def test_malformed_session_id_is_not_found_and_destroying_it_succeeds(ready: Any, bad: str) -> None:
     assert ready.sessions.get(bad) is None
     assert ready.do(c.SessionDestroy(bad)) is True
 
@@ -171,7 +171,7 @@ STEPS_MAX = 600_000
 
 @pytest.mark.gate
 @pytest.mark.parametrize("behavior", ["release", "delete"])
-def test_the_end_of_a_session_is_quick(ready: Any, behavior: str) -> None:
+def test_destroying_a_session_with_the_maximum_of_locks_stays_within_its_cpu_budget(ready: Any, behavior: str) -> None:
     """It cannot be divided, so the number of keys is limited."""
     ready.session(1, behavior=behavior, lock_delay_ns=7)
     for number in range(SESSION_KEYS_MAX):
@@ -183,7 +183,7 @@ def test_the_end_of_a_session_is_quick(ready: Any, behavior: str) -> None:
     assert not ready.store.locks.refusal(b"more", SID)
 
 
-def test_the_end_of_a_node_costs_the_same_for_each_service(ready: Any) -> None:
+def test_cost_of_deregistering_a_node_is_linear_in_its_services(ready: Any) -> None:
     def cost(services: int) -> int:
         ready.node("busy")
         for number in range(services):

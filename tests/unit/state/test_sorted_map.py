@@ -118,14 +118,14 @@ def test_a_map_filled_in_order_needs_no_more_memory_than_one_made_of_all_rows(mo
     assert sizes[0] <= 1.1 * sizes[1]
 
 
-def test_the_oldest_rows_are_removed_without_a_scan() -> None:
+def test_removing_the_oldest_rows_keeps_the_newest_index_correct() -> None:
     rows = SortedMap(int, [(b"a", 2), (b"b", 1), (b"c", 2), (b"d", 2)])
     for name, newest in ((b"b", 2), (b"c", 2), (b"a", 2), (b"d", 0)):
         rows.remove(name, oldest=True)
         assert rows.newest_under(b"") == newest
 
 
-def test_deletes_are_undone_one_after_the_other() -> None:
+def test_undoing_two_prefix_deletes_in_reverse_order_restores_their_keys() -> None:
     """The second has emptied the block behind the names of the first."""
     with mock.patch.object(sorted_map, "BLOCK_MAX", 6):
         rows: SortedMap[int] = SortedMap(lambda value: value)
@@ -139,7 +139,7 @@ def test_deletes_are_undone_one_after_the_other() -> None:
         assert [name for name in names if rows.get(name) is None] == [b"b1"]
 
 
-def test_a_delete_is_undone_after_new_names_have_divided_its_place() -> None:
+def test_undoing_a_prefix_delete_restores_its_keys_after_their_block_was_split() -> None:
     with mock.patch.object(sorted_map, "BLOCK_MAX", 6):
         rows: SortedMap[int] = SortedMap(lambda value: value)
         names = [b"a1", b"a2", b"b1", b"b5", b"c1", b"c2"]

@@ -67,7 +67,7 @@ def test_a_check_from_an_older_format_has_no_time_until_it_changes() -> None:
     assert log.changes() == [(4, WARNING, False)] and not log.history.losses.rows
 
 
-def test_an_entry_without_a_time_drops_the_times_that_it_outdates() -> None:
+def test_status_change_without_a_timestamp_clears_the_checks_recorded_times() -> None:
     log = TimedLog()
     log.apply(1, register(PASSING))
     log.apply(0, register(CRITICAL))
@@ -94,7 +94,7 @@ def random_command(random: Random) -> c.Command[Any]:
 
 @pytest.mark.gate
 @pytest.mark.parametrize("seed", range(3))
-def test_the_start_of_an_outage_is_what_a_scan_after_each_entry_finds(seed: int) -> None:
+def test_recorded_outage_start_matches_a_full_scan_after_each_entry(seed: int) -> None:
     random, log, replica = Random(seed), TimedLog(), TimedLog()
     catalog = log.machine.store.catalog
     outages: dict[str, int] = {}

@@ -53,12 +53,12 @@ def ready(driver: Any) -> Any:
     return driver
 
 
-def test_a_session_does_not_hold_what_a_refused_transaction_has_locked(ready: Any) -> None:
+def test_failed_transaction_rolls_back_the_locks_that_it_acquired(ready: Any) -> None:
     assert errors(ready.do(c.Txn([kv("lock", b"new", session=OTHER), kv("get", b"none")])))
     assert ready.kv.count_held(OTHER) == 0 and ready.kv.count_held(SID) == 1
 
 
-def test_a_session_still_holds_what_a_refused_transaction_had_deleted_and_locked_again(ready: Any) -> None:
+def test_session_keeps_a_lock_that_a_failed_transaction_deleted_and_reacquired(ready: Any) -> None:
     ops: list[Any] = [kv("delete-tree", b"k"), kv("lock", b"k", session=SID), kv("get", b"none")]
     assert errors(ready.do(c.Txn(ops)))
     assert list(ready.kv.held_by(SID)) == [b"k"]
@@ -88,7 +88,7 @@ def test_operations_share_one_index_and_see_the_earlier_ones(driver: Any) -> Non
         (kv("check-session", session=SID), False),
     ],
 )
-def test_these_verbs_return_the_entry_of_their_key(ready: Any, op: KVOp, with_value: bool) -> None:
+def test_set_cas_lock_get_and_check_verbs_return_the_entry_of_their_key(ready: Any, op: KVOp, with_value: bool) -> None:
     result = ready.do(c.Txn([op]))
     assert result == TxnResult([KVResult(ready.kv.get(op.key), with_value)], [])
 
@@ -106,7 +106,7 @@ def test_these_verbs_return_the_entry_of_their_key(ready: Any, op: KVOp, with_va
         kv("get-tree", b"none"),
     ],
 )
-def test_these_verbs_succeed_without_a_result(ready: Any, op: KVOp) -> None:
+def test_deletes_check_not_exists_and_an_empty_get_tree_succeed_without_a_result(ready: Any, op: KVOp) -> None:
     assert ready.do(c.Txn([op])) == TxnResult([], [])
 
 
@@ -145,12 +145,12 @@ def test_every_failed_operation_of_a_transaction_is_reported(ready: Any) -> None
     assert errors(result) == [(0, 'failed to set key "a", index is stale'), (3, 'key "a" doesn\'t exist')]
 
 
-def test_failed_preconditions_hide_the_other_errors(ready: Any) -> None:
+def test_validation_errors_are_reported_without_execution_errors(ready: Any) -> None:
     result = ready.do(c.Txn([kv("get", b"none"), kv("set", b"")]))
     assert errors(result) == [(1, "Must provide key")]
 
 
-def test_lock_delays_are_checked_by_the_caller_of_a_transaction(driver: Any) -> None:
+def test_precheck_refuses_a_lock_on_a_key_under_lock_delay(driver: Any) -> None:
     ops = [kv("lock", b"a"), kv("lock", b"b"), kv("set", b"a")]
     assert precheck(ops, lambda key: key == b"a") == [OpError(0, 'failed to lock key "a" due to lock delay')]
     assert precheck(ops) == []
@@ -347,7 +347,7 @@ def test_a_refused_transaction_leaves_no_mark(new_driver: Any, before: list[Any]
     assert twin.snapshot_bytes() == driver.snapshot_bytes()
 
 
-def test_a_tree_that_is_too_large_is_refused(driver: Any) -> None:
+def test_get_tree_with_too_many_results_or_bytes_is_refused(driver: Any) -> None:
     """Every server carries out the transaction in one step."""
     for number in range(RESULTS_MAX // 2 + 1):
         driver.set(b"n/%d" % number)
@@ -360,7 +360,7 @@ def test_a_tree_that_is_too_large_is_refused(driver: Any) -> None:
     assert error.what.startswith('too much data under "large/"') and error.what.endswith("?recurse")
 
 
-def test_whatever_fails_halfway_is_undone(ready: Any) -> None:
+def test_exception_in_an_atomic_block_rolls_back_its_writes(ready: Any) -> None:
     def fail() -> None:
         ready.kv.set(99, b"half", b"", 0)
         raise RecursionError

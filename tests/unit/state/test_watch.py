@@ -46,7 +46,7 @@ def test_a_key_watch_fires_only_for_changes_of_its_key(driver: Any, command: Any
     assert len(driver.watches) == (0 if wakes else 1)
 
 
-def test_a_key_that_is_not_there_wakes_at_its_creation(driver: Any) -> None:
+def test_watch_on_a_missing_key_fires_when_the_key_is_created(driver: Any) -> None:
     fired = driver.wakes(driver.watches.key, b"k")
     driver.set(b"other")
     assert not fired
@@ -54,7 +54,7 @@ def test_a_key_that_is_not_there_wakes_at_its_creation(driver: Any) -> None:
     assert fired == [driver.index]
 
 
-def test_the_end_of_a_session_wakes_its_keys(driver: Any) -> None:
+def test_destroying_a_session_fires_the_watches_on_its_locked_keys(driver: Any) -> None:
     driver.node("n")
     driver.session(1)
     driver.lock(b"k", SID)
@@ -135,7 +135,7 @@ def test_session_watches_fire_only_for_their_sessions(driver: Any) -> None:
     assert one == node == [driver.index]
 
 
-def test_restore_wakes_everybody(driver: Any) -> None:
+def test_restore_fires_all_watches(driver: Any) -> None:
     watches = driver.watches
     fired = [
         driver.wakes(watches.key, b"k"), driver.wakes(watches.prefix, b"p"), driver.wakes(watches.sessions),

@@ -210,7 +210,9 @@ def stop_everywhere(kind: type[StoppingFiles], keeping: str, points: int) -> Non
 @pytest.mark.gate
 @pytest.mark.parametrize("kind", [StoppingFiles, ReservingFiles])
 @pytest.mark.parametrize("keeping", keepers())
-def test_every_stop_leaves_the_old_or_the_new_state(keeping: str, kind: type[StoppingFiles]) -> None:
+def test_crash_before_any_file_operation_recovers_the_old_or_the_new_state(
+    keeping: str, kind: type[StoppingFiles]
+) -> None:
     points = _all_points(kind)
     assert points > 100
     stop_everywhere(kind, keeping, points)
@@ -247,7 +249,7 @@ def _new_segment_without_hard_state(real: Callable[[Wal], None]) -> Callable[[Wa
     return new_segment
 
 
-def test_a_stop_during_recovery_changes_nothing() -> None:
+def test_crash_during_recovery_loses_no_acknowledged_state() -> None:
     for point in range(POINTS + 1):
         story = stopped_story(StoppingFiles, point, POINTS)
         files = story.files.copy()

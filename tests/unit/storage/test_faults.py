@@ -128,7 +128,7 @@ def test_a_failed_write_or_sync_ends_all_writing(name: str, code: int) -> None:
 
 
 @pytest.mark.parametrize("name", ["truncate", "sync"])
-def test_a_full_disk_that_cannot_be_taken_back_ends_all_writing(name: str) -> None:
+def test_failed_rollback_of_a_partial_write_on_a_full_disk_disables_writes(name: str) -> None:
     files, storage = opened()
     files.write_at_most = 10
     files.fail("write", errno.ENOSPC, after=1)
@@ -158,7 +158,7 @@ def test_short_writes_are_continued() -> None:
     assert reopened(files).recovered.entries == small_entries(1, 9)
 
 
-def test_writes_that_get_nowhere_end_all_writing() -> None:
+def test_write_that_accepts_zero_bytes_marks_the_storage_as_failed() -> None:
     files, storage = opened()
     files.write_at_most = 0
     with pytest.raises(StorageError, match="accepts no more data"):
@@ -193,7 +193,7 @@ def test_an_io_error_fails_the_start(name: str) -> None:
     assert reopened(files).recovered.entries == small_entries(1, 2)
 
 
-def test_a_full_disk_does_not_prevent_a_start() -> None:
+def test_full_disk_does_not_prevent_reopening_an_existing_log() -> None:
     files, _ = opened()
     files.kill()
     files.fail("write", errno.ENOSPC)
@@ -204,7 +204,7 @@ def test_a_full_disk_does_not_prevent_a_start() -> None:
     assert reopened(files).recovered.entries == small_entries(1, 3)
 
 
-def test_a_full_disk_at_the_end_is_no_error() -> None:
+def test_close_on_a_full_disk_succeeds_and_loses_nothing() -> None:
     files, storage = opened()
     files.fail("write", errno.ENOSPC)
     storage.close()
@@ -213,7 +213,7 @@ def test_a_full_disk_at_the_end_is_no_error() -> None:
     assert storage.recovered.torn_bytes == 0
 
 
-def test_a_failing_disk_at_the_end_is_told_and_the_lock_let_go() -> None:
+def test_io_error_on_close_is_raised_and_the_lock_is_released() -> None:
     files, storage = opened()
     files.fail("sync", errno.EIO)
     with pytest.raises(StorageError):
@@ -243,7 +243,9 @@ def test_a_removal_that_fails_ends_all_writing() -> None:
         (HardState(1, "me", 3), [], "what is committed is stored"),
     ],
 )
-def test_what_recovery_would_refuse_is_not_written(hard_state: HardState | None, added: list[Entry], text: str) -> None:
+def test_inconsistent_entries_or_hard_state_are_refused_before_any_write(
+    hard_state: HardState | None, added: list[Entry], text: str
+) -> None:
     files, storage = opened()
     with pytest.raises(InvariantError, match=text):
         storage.save(hard_state, added)
@@ -291,7 +293,7 @@ def test_a_snapshot_that_reads_back_differently_ends_all_writing() -> None:
     assert storage.failed is not None
 
 
-def test_receiving_on_a_full_disk_starts_again_later() -> None:
+def test_full_disk_while_receiving_a_snapshot_restarts_the_transfer_at_offset_zero() -> None:
     files, storage = opened()
     before = whole_disk(files)
     assert storage.snapshots.receive(META, 0, b"abc") == 3

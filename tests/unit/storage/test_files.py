@@ -22,13 +22,15 @@ def test_short_reads_are_continued_up_to_the_size_or_the_end(tmp_path: Path, siz
 
 
 @pytest.mark.parametrize(("old", "amended"), [(b"id=1", True), (b"ID=1", False), (b"id=10", False), (b"id=", False)])
-def test_a_file_is_amended_only_if_length_and_beginning_match(tmp_path: Path, old: bytes, amended: bool) -> None:
+def test_file_is_overwritten_in_place_only_if_its_length_and_prefix_match(
+    tmp_path: Path, old: bytes, amended: bool
+) -> None:
     path = tmp_path / "file"
     path.write_bytes(old)
     assert amend_file(Files(), Guard(), path, b"id=2", same=3) is amended
     assert path.read_bytes() == (b"id=2" if amended else old)
 
 
-def test_amending_creates_no_file(tmp_path: Path) -> None:
+def test_in_place_overwrite_of_a_missing_file_creates_nothing(tmp_path: Path) -> None:
     assert amend_file(Files(), Guard(), tmp_path / "file", b"id=2", same=3) is False
     assert list(tmp_path.iterdir()) == []

@@ -8,7 +8,7 @@ import threading
 from pyconsul.storage.file_queue import run_in_file_queue
 
 
-async def test_work_is_done_in_the_order_of_the_calls_even_if_nobody_waits_for_it() -> None:
+async def test_queued_file_operations_run_in_order_even_if_a_caller_is_cancelled() -> None:
     done: list[str] = []
     begin = threading.Event()
     calls = [

@@ -54,12 +54,12 @@ def test_offsets_are_those_in_the_file() -> None:
             assert files.contents(one.path)[one.offset + 8] == 2
 
 
-def test_an_orderly_end_is_shown() -> None:
+def test_last_record_is_shown_as_closed_after_a_clean_shutdown() -> None:
     files, _ = filled()
     assert [one for one in inspect(ROOT, files) if isinstance(one, RecordFound)][-1].note == "closed"
 
 
-def test_a_torn_end_is_told_from_damage() -> None:
+def test_torn_last_write_is_reported_as_torn_not_as_corruption() -> None:
     files, _ = filled(closed=False)
     last = [one for one in inspect(ROOT, files) if isinstance(one, SegmentFound)][-1]
     size = len(files.contents(last.path))
@@ -100,7 +100,7 @@ def test_damaged_headers_and_snapshots_are_shown() -> None:
     assert [one.path for one in problems] == [segments[0].path, snapshot.path]
 
 
-def test_records_that_are_fine_each_but_not_together_are_shown() -> None:
+def test_missing_middle_segment_is_reported() -> None:
     files, _ = filled()
     segments = [one for one in inspect(ROOT, files) if isinstance(one, SegmentFound)]
     files.remove(segments[1].path)

@@ -68,7 +68,7 @@ def test_a_failed_open_lets_go_of_the_lock(tmp_path: Path) -> None:
     RaftStorage.open(tmp_path).close()
 
 
-def test_a_path_that_is_a_file_is_named(tmp_path: Path) -> None:
+def test_opening_a_file_as_the_raft_directory_raises_an_error_with_its_path(tmp_path: Path) -> None:
     path = tmp_path / "raft"
     path.write_text("")
     with pytest.raises(StorageError, match=str(path)):
@@ -111,7 +111,7 @@ def test_a_real_full_disk_is_reported_as_full() -> None:
     ("number", "advice"),
     [(errno.EACCES, "run it as the owner of the folder, or give its files to this user"), (errno.EIO, "disk")],
 )
-def test_a_permission_is_not_taken_for_a_broken_disk(number: int, advice: str) -> None:
+def test_permission_error_advises_fixing_ownership_and_io_error_blames_the_disk(number: int, advice: str) -> None:
     guard, path = Guard(), Path("/var/lib/x")
     with pytest.raises(StorageError) as written, guard.change("write", path):
         raise OSError(number, os.strerror(number))

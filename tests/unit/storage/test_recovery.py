@@ -75,7 +75,7 @@ def test_a_last_batch_with_any_missing_sector_is_dropped(reserved: int) -> None:
         files.kill()
 
 
-def test_the_log_goes_on_after_a_cut() -> None:
+def test_log_accepts_new_entries_after_its_torn_tail_is_truncated() -> None:
     files = written()
     [path] = segments(files)
     data = files.contents(path)
@@ -107,7 +107,7 @@ def test_any_changed_byte_before_the_last_batch_is_refused(value: int, reserved:
     RaftStorage.open(ROOT, files)
 
 
-def test_after_an_orderly_end_the_last_batch_is_protected_too() -> None:
+def test_corruption_of_the_last_data_batch_is_refused_after_a_clean_shutdown() -> None:
     files = written(closed=True)
     [path] = segments(files)
     data = files.contents(path)
@@ -126,7 +126,7 @@ def test_after_an_orderly_end_the_last_batch_is_protected_too() -> None:
         replace(files, path, data)
 
 
-def test_after_a_restart_the_last_batch_before_it_is_protected() -> None:
+def test_corruption_of_the_last_batch_before_a_restart_is_refused() -> None:
     files = written()
     RaftStorage.open(ROOT, files)
     files.kill()
@@ -173,7 +173,7 @@ def test_a_cut_file_with_a_later_segment_is_refused() -> None:
             RaftStorage.open(ROOT, files)
 
 
-def test_the_first_batch_of_a_segment_cannot_be_torn() -> None:
+def test_truncated_first_batch_of_a_segment_is_refused_as_corruption() -> None:
     files = written(segment_bytes=300)
     path = segments(files)[-1]
     data = files.contents(path)
@@ -299,7 +299,7 @@ def test_progress_counts_up_to_the_total() -> None:
     assert {total for _, total in seen} == {seen[-1][0]}
 
 
-def test_what_is_recovered_is_synced_before_it_is_relied_on() -> None:
+def test_recovery_syncs_unsynced_data_so_that_it_survives_a_power_loss() -> None:
     files = UnsyncedFiles()
     storage = RaftStorage.open(ROOT, files)
     files.syncing = False  # the process is killed between write and sync; the page cache has the batch

@@ -28,7 +28,7 @@ ALL, DOCKERS = "000001ffffffffff", "00000000a80425fb"
         pytest.param(7, HOST, "0", "resuid=0 resgid=9", True, id="named-group"),
     ],
 )
-def test_reserved_blocks_count_only_on_ext4_and_for_those_who_may_use_them(
+def test_reserved_blocks_are_usable_only_on_ext4_and_by_privileged_users(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, user: int, uid_map: str, capabilities: str, options: str,
     may_use: bool,
 ) -> None:  # fmt: skip

@@ -47,7 +47,7 @@ def file_of(*batches: list[Entry]) -> tuple[bytes, list[int]]:
 
 
 @given(st.lists(ENTRIES, min_size=1, max_size=4))
-def test_what_is_written_is_read_back(batches: list[list[Entry]]) -> None:
+def test_segment_header_and_batches_round_trip(batches: list[list[Entry]]) -> None:
     data, starts = file_of(*batches)
     assert decode_header(data) == HEADER
     found = list(read_batches(data, HEADER))
@@ -87,7 +87,7 @@ def test_any_changed_byte_is_noticed(data: st.DataObject) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_any_bytes_are_read_or_refused(rest: bytes) -> None:
+def test_random_bytes_are_refused_and_zero_padding_reads_as_no_batches(rest: bytes) -> None:
     with pytest.raises(SegmentDamage):
         decode_header(rest)
     if not rest.strip(b"\0"):
@@ -104,7 +104,7 @@ def test_a_frame_of_another_segment_is_refused() -> None:
         list(read_batches(other.encode() + data[HEADER_BYTES:], other))
 
 
-def test_a_batch_at_another_place_is_refused() -> None:
+def test_batch_copied_to_another_offset_is_refused() -> None:
     data, starts = file_of([Entry(1, 7, 0, b"first")], [Entry(1, 8, 0, b"second")])
     repeated = data + data[starts[1] : starts[2]]
     with pytest.raises(SegmentDamage, match="commit record of batch 21") as caught:
@@ -129,7 +129,7 @@ def test_a_huge_length_is_refused_before_memory_is_taken() -> None:
         list(read_batches(data, HEADER))
 
 
-def test_another_version_is_refused_by_number() -> None:
+def test_unknown_segment_version_is_refused_with_its_number_in_the_error() -> None:
     fields = (segment.MAGIC, 2, 1, 1, 1, b"i" * 16)
     raw = segment.HEADER.pack(*fields, 0)
     raw = segment.HEADER.pack(*fields, crc32(raw[:-4]))

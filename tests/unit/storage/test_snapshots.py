@@ -204,7 +204,7 @@ def test_a_transfer_goes_on_where_it_stopped() -> None:
     assert newest_index(target) == 15
 
 
-def test_a_piece_of_another_snapshot_starts_again() -> None:
+def test_chunk_of_a_different_snapshot_restarts_the_transfer() -> None:
     files, target = opened(last=0)
     assert target.snapshots.receive(meta(5), 0, b"abc") == 3
     assert target.snapshots.receive(meta(6), 3, b"def") == 0
@@ -252,7 +252,9 @@ def test_a_transfer_that_says_it_is_another_snapshot_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("term", "kept"), [(1, list(range(16, 21))), (2, [])])
-def test_what_follows_an_installed_snapshot_stays_only_if_the_log_leads_there(term: int, kept: list[int]) -> None:
+def test_entries_after_an_installed_snapshot_are_kept_only_if_the_log_matches_its_term(
+    term: int, kept: list[int]
+) -> None:
     _, source = opened(last=0)
     sent = take(source, 15, term=term)
     files, target = opened()
@@ -276,7 +278,7 @@ def logs(files: MemoryFiles) -> int:
     return len([name for name in files.names(ROOT) if name.endswith(".wal")])
 
 
-def test_the_log_is_written_while_its_beginning_is_deleted() -> None:
+def test_appends_between_compaction_steps_are_durable() -> None:
     files, storage = opened()
     take(storage, 20)
     steps = storage.compact_in_steps(20)
@@ -323,7 +325,7 @@ def test_segments_from_before_a_reset_are_deleted_early(last: int, restarted: bo
     assert RaftStorage.open(ROOT, files, segment_bytes=400).recovered.entries == []
 
 
-def test_entries_that_the_core_adds_before_it_knows_of_the_snapshot() -> None:
+def test_save_skips_entries_that_an_installed_snapshot_covers_and_keeps_later_entries() -> None:
     files, storage = with_received(30)
     storage.save(None, entries(2, 21, 25))
     storage.save(HardState(2, "", 20), entries(2, 26, 29))
@@ -338,7 +340,7 @@ def test_entries_that_the_core_adds_before_it_knows_of_the_snapshot() -> None:
     assert storage.recovered.hard_state == HardState(2, "", 20)
 
 
-def test_what_comes_before_and_after_a_snapshot_is_written_together() -> None:
+def test_saves_from_before_and_after_a_snapshot_install_can_be_merged() -> None:
     _, storage = with_received(30)
     before, after = (PendingSave(None, entries(2, *ends), lambda: None) for ends in ((21, 25), (31, 33)))
     storage.save(*merge([before, after]))
@@ -405,7 +407,7 @@ def test_a_damaged_snapshot_that_the_log_needs_is_refused() -> None:
         RaftStorage.open(ROOT, files)
 
 
-def test_a_damaged_snapshot_from_the_leader_is_refused_though_the_log_reaches_back() -> None:
+def test_corrupt_installed_snapshot_beyond_the_end_of_the_log_fails_the_start() -> None:
     """The server told the leader that it has everything up to 25; its own log never did."""
     _, source = opened(last=0)
     sent = take(source, 25)
@@ -467,7 +469,7 @@ def test_nothing_is_deleted_that_no_snapshot_covers() -> None:
         storage.compact(6)
 
 
-def test_compaction_lets_go_of_what_was_recovered() -> None:
+def test_compaction_frees_the_entries_loaded_at_recovery() -> None:
     files, storage = opened()
     take(storage, 5)
     files.crash()

@@ -13,7 +13,7 @@ from pyconsul.storage.files import Files
 from pyconsul.storage.text_file import TEXT_BYTES_MAX, TextFile
 
 
-def test_a_text_file_is_missing_then_written_then_replaced(tmp_path: Path) -> None:
+def test_text_file_reads_as_none_until_written_and_then_as_the_last_write(tmp_path: Path) -> None:
     path = tmp_path / "data" / "node-id"
     file = TextFile(path)
     assert file.read() is None
@@ -50,7 +50,7 @@ def test_an_oversized_text_file_is_refused(tmp_path: Path) -> None:
         TextFile(tmp_path / "x").read()
 
 
-def test_a_folder_in_its_place_is_told(tmp_path: Path) -> None:
+def test_reading_a_directory_as_a_text_file_raises_storage_error(tmp_path: Path) -> None:
     (tmp_path / "x").mkdir()
     with pytest.raises(StorageError, match="cannot read"):
         TextFile(tmp_path / "x").read()

@@ -58,7 +58,7 @@ def assert_goes_on(storage: RaftStorage, files: MemoryFiles) -> None:
 @pytest.mark.gate
 @pytest.mark.parametrize("segment_bytes", [1 << 20, 300])
 @pytest.mark.parametrize("loss", LOSSES)
-def test_after_a_clean_stop_a_loss_from_any_byte_on_is_refused_until_it_is_accepted(
+def test_log_truncated_after_a_clean_stop_is_refused_until_the_operator_accepts_the_loss(
     loss: str, segment_bytes: int
 ) -> None:
     whole = written(True, segment_bytes)
@@ -94,7 +94,7 @@ def test_a_log_without_its_last_segments_is_refused_until_the_loss_is_accepted(c
     assert_goes_on(storage, files)
 
 
-def test_after_a_crash_the_loss_of_what_the_last_start_found_is_refused() -> None:
+def test_truncation_of_data_seen_at_the_previous_start_is_refused_after_a_crash() -> None:
     files = written()
     [path] = segments(files)
     data = files.contents(path)
@@ -128,7 +128,7 @@ def test_a_single_server_starts_from_its_snapshot_if_nothing_else_is_left(size: 
 
 
 @pytest.mark.parametrize("size", [0, 300])
-def test_a_crash_while_the_loss_is_accepted_leads_to_the_same_start(size: int) -> None:
+def test_crash_during_a_start_with_accept_loss_recovers_to_the_same_index(size: int) -> None:
     for allowed in range(25):
         files = StoppingFiles()
         path = with_snapshot(files)
@@ -153,7 +153,7 @@ def test_accepting_a_loss_does_not_accept_damage_within_the_log() -> None:
     assert "accept-loss" not in str(refusal.value)
 
 
-def test_an_outdated_log_end_accepts_a_log_that_a_version_without_it_has_continued() -> None:
+def test_log_that_grew_past_a_stale_log_end_marker_is_accepted() -> None:
     for count in (0, 1, 8):
         files = written(closed=True, segment_bytes=300)
         outdated = files.contents(LOG_END)
@@ -168,7 +168,7 @@ def test_an_outdated_log_end_accepts_a_log_that_a_version_without_it_has_continu
         assert RaftStorage.open(ROOT, files).last_index == storage.last_index
 
 
-def test_the_log_end_of_another_log_is_ignored() -> None:
+def test_log_end_marker_of_a_different_log_is_ignored() -> None:
     files = written(closed=True)
     of_former_log = files.contents(LOG_END)
     for path in [*segments(files), LOG_END]:

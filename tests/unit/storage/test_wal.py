@@ -184,7 +184,7 @@ def test_a_segment_whose_only_entry_was_overwritten_is_deleted_at_once() -> None
 
 
 @pytest.mark.parametrize("segment_bytes", [TINY, 400])
-def test_all_segments_before_a_reset_hold_no_entry_any_more(segment_bytes: int) -> None:
+def test_segments_from_before_a_reset_are_deleted_by_the_next_compaction(segment_bytes: int) -> None:
     files, wal = written(segment_bytes)
     wal.append(None, small_entries(3, 20))
     wal.reset(5, 2)

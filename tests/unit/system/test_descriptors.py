@@ -33,7 +33,7 @@ def exhausted(tmp_path: Path) -> Iterator[None]:
             os.close(each)
 
 
-def test_files_are_opened_from_the_reserve(exhausted: None, tmp_path: Path) -> None:
+def test_storage_files_still_open_when_descriptors_are_exhausted(exhausted: None, tmp_path: Path) -> None:
     files = Files()
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     handle = files.create(tmp_path / "new")
@@ -73,7 +73,7 @@ def test_a_file_in_memory_can_be_opened_by_its_path(library: type, monkeypatch: 
 
 
 @pytest.mark.linux
-def test_there_is_no_file_in_memory_without_a_descriptor(exhausted: None) -> None:
+def test_memory_file_raises_emfile_when_descriptors_are_exhausted(exhausted: None) -> None:
     with pytest.raises(OSError) as caught:
         descriptors.memory_file("key")
     assert caught.value.errno == errno.EMFILE

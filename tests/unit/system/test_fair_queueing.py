@@ -77,7 +77,7 @@ async def test_a_quiet_connection_does_not_wait_behind_a_flood(port, connections
 
 @pytest.mark.gate
 @pytest.mark.parametrize("seconds", [0.00015, 0.00025, 0.0005, 0.001])
-async def test_a_quiet_response_is_sent_within_a_slice_under_a_flood_of_moderate_requests(port, seconds):
+async def test_quiet_connection_is_answered_within_one_time_slice_during_a_flood(port, seconds):
     for _ in range(64):
         port.flood(seconds)
     await port.run_for(2)
@@ -102,7 +102,7 @@ async def test_cheap_requests_that_each_end_a_slice_do_not_delay_a_quiet_connect
     assert await port.latency(port.connect()) <= 3 * CHEAP_SECONDS
 
 
-async def test_short_lists_on_new_connections_do_not_starve_a_long_one(port):
+async def test_short_responses_on_new_connections_do_not_starve_a_long_response(port):
     async def short_lists():
         while port.is_open:
             connection = port.connect()
@@ -118,7 +118,7 @@ async def test_short_lists_on_new_connections_do_not_starve_a_long_one(port):
     assert sum(steps) >= 2 / 51 / 5, "a fifth of an equal share"
 
 
-async def test_a_short_list_does_not_wait_for_long_ones(port):
+async def test_short_response_does_not_wait_behind_long_responses(port):
     for _ in range(50):
         port.flood(0.001, in_large_steps=True)
     quiet = port.connect()

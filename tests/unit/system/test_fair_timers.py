@@ -15,7 +15,7 @@ pytestmark = pytest.mark.virtual_time
 SECONDS = 0.01
 
 
-async def test_time_in_the_queue_does_not_count() -> None:
+async def test_timeout_does_not_expire_while_the_work_queue_is_paused() -> None:
     time_slices, expired = TimeSlices(SetClock()), asyncio.Event()
     time_slices.hold()
     fair_timeout(time_slices, SECONDS, expired.set)
@@ -25,7 +25,7 @@ async def test_time_in_the_queue_does_not_count() -> None:
     await asyncio.wait_for(expired.wait(), 30)
 
 
-async def test_a_late_loop_has_several_more_iterations() -> None:
+async def test_timeout_on_a_stalled_event_loop_expires_only_after_several_iterations() -> None:
     expired = asyncio.Event()
     fair_timeout(TimeSlices(SetClock()), SECONDS, expired.set)
     block(2 * SECONDS)

@@ -31,7 +31,7 @@ async def test_short_steps_release_the_gil_every_5_ms_and_longer_ones_do_not(clo
     assert len(pauses) == expected
 
 
-async def test_rows_in_steps_pause_for_other_threads(clock, pauses):
+async def test_iterating_with_in_steps_releases_the_gil_periodically(clock, pauses):
     async for _ in in_steps(range(STEPS * BATCH_ROWS)):
         clock.now += 0.26 * gil.HOLD_SECONDS / BATCH_ROWS
     assert len(pauses) >= STEPS // 5

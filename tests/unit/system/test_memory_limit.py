@@ -27,7 +27,9 @@ V1 = "memory.limit_in_bytes"
         pytest.param("0::/a", {}, HOST, id="not mounted"),
     ],
 )
-def test_the_smallest_limit_counts(tmp_path: Path, groups: str, files: dict[str, object], expected: int) -> None:
+def test_memory_limit_is_the_smallest_of_the_cgroup_limits_and_host_memory(
+    tmp_path: Path, groups: str, files: dict[str, object], expected: int
+) -> None:
     contents = {"proc/self/cgroup": groups, **{f"sys/fs/cgroup/{name}": value for name, value in files.items()}}
     for name, value in contents.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)

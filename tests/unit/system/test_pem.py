@@ -56,7 +56,9 @@ def test_pem_files_are_accepted_in_all_forms(form: str, authority: KeyPair, made
     assert context.get_ca_certs(binary_form=True) == [ssl.PEM_cert_to_DER_cert(authority.certificate_pem.decode())]
 
 
-def test_mistakes_are_named(authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
+def test_unusable_certificate_or_key_file_is_refused_with_the_cause(
+    authority: KeyPair, made: KeyPair, tmp_path: Path
+) -> None:
     other = create_certificate(authority.certificate_pem, authority.key_pem, 1, ["b", "b"], [], True)
     private = serialization.load_pem_private_key(made.key_pem, None)
     assert isinstance(private, ec.EllipticCurvePrivateKey)
@@ -92,7 +94,9 @@ def test_mistakes_are_named(authority: KeyPair, made: KeyPair, tmp_path: Path) -
             use_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), str(tmp_path / "cert"), str(tmp_path / "key"))
 
 
-def test_the_certificate_of_the_key_may_stand_anywhere(authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
+def test_leaf_certificate_is_used_even_if_it_follows_the_ca_in_the_file(
+    authority: KeyPair, made: KeyPair, tmp_path: Path
+) -> None:
     (tmp_path / "cert").write_bytes(authority.certificate_pem + made.certificate_pem)
     (tmp_path / "key").write_bytes(made.key_pem)
     ours, theirs = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -118,7 +122,7 @@ def test_a_damaged_certificate_among_others_is_left_out(authority: KeyPair, tmp_
 
 
 @pytest.mark.parametrize("place", ["SSL_CERT_DIR", "SSL_CERT_FILE", "folder", "bundle"])
-def test_the_authorities_of_the_system_may_have_any_file_name(
+def test_system_ca_certificates_are_loaded_from_files_of_any_name(
     place: str, authority: KeyPair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "company.crt"

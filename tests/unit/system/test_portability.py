@@ -70,7 +70,7 @@ def test_a_failed_sync_on_macos_is_not_hidden_by_a_second_one(tmp_path: Path, mo
 
 
 @pytest.mark.parametrize(("soft", "highest"), [(256, 10_240), (60_000, 60_000)])
-def test_without_a_hard_limit_only_open_files_that_are_granted_are_asked_for(
+def test_unlimited_hard_file_limit_requests_only_10240_or_the_current_soft_limit(
     monkeypatch: pytest.MonkeyPatch, soft: int, highest: int
 ) -> None:
     limits = [soft]
@@ -117,13 +117,15 @@ def test_hashes_stay_the_same_where_hashlib_refuses_them(monkeypatch: pytest.Mon
     assert runpy.run_path(blake2.__file__)["blake2b"](b"text", digest_size=32).digest() == expected
 
 
-def test_a_server_that_could_take_no_snapshot_does_not_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_raft_storage_refuses_to_open_when_blake2_is_unavailable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(blake2, "_blake2b", refuse_hash)
     with pytest.raises(StorageError, match="FIPS mode"):
         RaftStorage.open(tmp_path)
 
 
-def test_the_garbage_collector_calls_nothing_after_the_exit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_gc_callback_is_removed_at_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     """Python 3.14.4 collects once more when the callback's module is already cleared."""
     at_exit = []
     monkeypatch.setattr(atexit, "register", lambda *call: at_exit.append(call))

@@ -32,14 +32,14 @@ async def test_stop_waits_for_all_tasks() -> None:
     assert len(tasks) == 0
 
 
-async def test_a_task_may_stop_its_owner() -> None:
+async def test_task_can_stop_its_own_task_group_without_deadlock() -> None:
     tasks = Tasks(reported_as("a test"))
     other = tasks.start(asyncio.sleep(3600))
     await asyncio.wait_for(tasks.start(tasks.stop()), 10)
     assert other.cancelled()
 
 
-async def test_a_failure_is_told_and_a_cancelled_task_is_none() -> None:
+async def test_task_exception_is_reported_but_cancellation_is_not() -> None:
     failures: list[BaseException] = []
     tasks = Tasks(failures.append)
     error = ValueError("broken")
@@ -54,7 +54,7 @@ async def test_a_failure_is_told_and_a_cancelled_task_is_none() -> None:
     assert failures == [error]
 
 
-def test_a_loop_goes_on_after_an_error_and_the_log_shows_where_an_unforeseen_one_was(
+def test_errors_logged_suppresses_errors_and_logs_a_traceback_only_if_unexpected(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     for error in (StorageError("disk"), OSError("file"), ValueError("ours")):

@@ -44,7 +44,7 @@ async def test_queued_work_runs_first_and_in_order() -> None:
 
 
 @pytest.mark.parametrize(("part", "each"), [(0.3, 4), (0.5, 2), (5.0, 1)])
-async def test_the_loop_gets_its_turn_in_between(part: float, each: int) -> None:
+async def test_queued_work_yields_to_the_event_loop_after_each_time_slice(part: float, each: int) -> None:
     time = SetClock(0.0)
     time_slices, worker = TimeSlices(time), Worker(time, part)
     for _ in range(8):
@@ -73,7 +73,7 @@ async def test_a_large_step_gets_a_whole_time_slice(queues: int) -> None:
     await asyncio.gather(*tasks)
 
 
-async def test_started_work_may_take_the_whole_time_slice() -> None:
+async def test_time_slice_that_is_ended_early_stays_over_until_the_next_loop_iteration() -> None:
     time_slices = TimeSlices(SetClock(0.0))
     assert not time_slices.is_over()
     time_slices.end()
@@ -113,7 +113,7 @@ async def test_child_queues_share_the_time_of_their_parent_fairly() -> None:
     assert set(worker.done[:6]) == set("abc"), "nobody waits until another has finished"
 
 
-async def test_new_work_also_checks_the_time_slice_of_the_parent() -> None:
+async def test_child_queue_has_no_time_left_once_the_parent_slice_is_used_up() -> None:
     time = SetClock(0.0)
     common = TimeSlices(time)
     first, second = TimeSlices(time, common), TimeSlices(time, common)
@@ -122,7 +122,7 @@ async def test_new_work_also_checks_the_time_slice_of_the_parent() -> None:
     assert second.is_over()
 
 
-async def test_waiting_queues_of_connections_schedule_nothing_on_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_many_waiting_child_queues_schedule_only_one_loop_callback(monkeypatch: pytest.MonkeyPatch) -> None:
     time = SetClock(0.0)
     common, worker = TimeSlices(time), Worker(time, 0.1)
     scheduled: list[object] = []
@@ -133,7 +133,7 @@ async def test_waiting_queues_of_connections_schedule_nothing_on_the_loop(monkey
     assert len(scheduled) == 1
 
 
-async def test_a_queue_gets_only_the_rest_of_the_common_time() -> None:
+async def test_child_queue_gets_only_the_remainder_of_the_shared_time_slice() -> None:
     time = SetClock(0.0)
     common, worker = TimeSlices(time), Worker(time, 0.3)
     short, long = TimeSlices(time, common), TimeSlices(time, TimeSlices(time, common))
@@ -144,7 +144,7 @@ async def test_a_queue_gets_only_the_rest_of_the_common_time() -> None:
         assert len(worker.done) == 4 * turn
 
 
-async def test_work_that_has_waited_for_its_turn_does_not_wait_again_in_the_queue_of_its_connection() -> None:
+async def test_dequeued_work_is_not_queued_again_in_its_connections_queue() -> None:
     common = TimeSlices(SetClock(0.0))
     found: list[bool] = []
     for _ in range(2):

@@ -68,7 +68,7 @@ def test_metrics_are_rendered_in_the_prometheus_format() -> None:
     assert "# TYPE process_cpu_seconds_total counter" in lines and "process_cpu_seconds_total 1.5" in lines
 
 
-def test_prometheus_knows_metrics_before_they_happen() -> None:
+def test_prometheus_output_lists_metrics_before_their_first_event() -> None:
     lines = as_prometheus(Metrics(retention_seconds=20)).splitlines()
     assert "consul_txn_apply_count 0" in lines and 'consul_txn_apply{quantile="0.5"} NaN' in lines
     assert "consul_client_rpc_failed 0" in lines
@@ -133,7 +133,7 @@ def test_dogstatsd_has_labels_as_tags() -> None:
     ]
 
 
-def test_values_that_were_left_out_are_counted_by_the_rate() -> None:
+def test_statsd_sample_rate_accounts_for_omitted_timer_values() -> None:
     metrics = Metrics()
     for number in range(1000):
         metrics.sample(KVS_APPLY).add(float(number))
@@ -142,7 +142,7 @@ def test_values_that_were_left_out_are_counted_by_the_rate() -> None:
     assert abs(sum(1 / float(line.rpartition("@")[2]) for line in lines) - 1000) < 1
 
 
-def test_filters_by_the_longest_prefix() -> None:
+def test_longest_matching_prefix_rule_decides_whether_a_metric_is_exported() -> None:
     naming = Naming(rules=["-consul.raft", "+consul.raft.apply", "consul.api"], keep=True)
     text = as_prometheus(some(naming))
     assert "consul_raft_apply 4\n" in text and "consul_raft_peers" not in text and "consul_api_http_count" in text

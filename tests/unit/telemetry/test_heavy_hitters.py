@@ -24,7 +24,7 @@ def sketch_of(events):
 
 
 @given(st.randoms(use_true_random=True), st.integers(1, 6))
-def test_a_row_never_overstates_and_lacks_a_bounded_share_of_the_total(random, kept):
+def test_sketch_never_overcounts_and_undercounts_by_a_bounded_share_of_the_total(random, kept):
     events = [(1, int(random.paretovariate(1)), int(random.paretovariate(0.3))) for _ in range(300)]
     with mock.patch.object(heavy_hitters, "KEPT", kept):
         rows = sketch_of(events).rows

@@ -19,7 +19,7 @@ from pyconsul.telemetry.metrics import (
 from pyconsul.telemetry.names import API_HTTP, KVS_APPLY, RAFT_APPLY, RAFT_PEERS
 
 
-def test_an_interval_has_what_happened_in_it() -> None:
+def test_ended_interval_holds_its_counters_gauges_and_sample_summaries() -> None:
     metrics = Metrics()
     metrics.count(RAFT_APPLY).total += 3
     metrics.set(RAFT_PEERS, 5)
@@ -64,7 +64,7 @@ def test_quantiles_are_those_of_the_last_minute() -> None:
     assert math.isnan(sample.quantiles([0.5])[0])
 
 
-def test_a_batch_weighs_as_much_as_it_has_events() -> None:
+def test_value_added_with_a_repeat_count_has_that_weight_in_quantiles() -> None:
     sample = Sample()
     sample.add(1.0, times=90)
     sample.add(9.0, times=10)
@@ -84,7 +84,7 @@ def test_a_bounded_sample_represents_all_values(count: int) -> None:
 
 
 @given(st.lists(st.integers(1, 3 * UNSAMPLED_MAX), min_size=1, max_size=4))
-def test_short_times_are_all_counted_though_few_are_measured(intervals: list[int]) -> None:
+def test_sampled_timer_counts_nearly_all_events_while_measuring_only_some(intervals: list[int]) -> None:
     sample, clock = Sample(), iter(range(10**6))
     times = SampledTimer(sample, lambda: next(clock))
     happened = 0
@@ -101,7 +101,7 @@ def test_short_times_are_all_counted_though_few_are_measured(intervals: list[int
     assert sample.sum == sample.count * 1000.0
 
 
-def test_each_of_a_few_short_times_is_shown_at_once() -> None:
+def test_sampled_timer_records_every_event_at_once_while_events_are_few() -> None:
     sample = Sample()
     times = SampledTimer(sample, lambda: 5.0)
     for count in (1, 2, 3):

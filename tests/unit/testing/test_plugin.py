@@ -23,7 +23,7 @@ def test_each_test_gets_an_empty_server_that_clients_find(consul_server: TestSer
     ]
 
 
-def test_time_can_be_moved(consul_server: TestServer) -> None:
+def test_advancing_the_clock_expires_sessions_and_ttl_checks(consul_server: TestServer) -> None:
     client = consul_server.client
     answer = client.request("PUT", "/v1/session/create", body={"TTL": "30s", "Behavior": "delete"})
     client.request("PUT", "/v1/kv/mine", [("acquire", answer.json()["ID"])])
@@ -54,7 +54,7 @@ def test_the_fixture_injects_failures_and_a_missing_leader(consul_server: TestSe
         assert client.kv["a"] == b"1"
 
 
-def test_two_servers_at_once() -> None:
+def test_two_test_servers_have_independent_state() -> None:
     with server() as one, server() as two:
         one.client.kv["a"] = "1"
         assert two.client.kv.keys() == []

@@ -22,7 +22,7 @@ def test_a_server_in_a_thread_applies_its_settings(settings):
         assert_limit_of_ten_bytes(address)
 
 
-def test_prepare_reaches_the_api_and_may_change_the_settings():
+def test_prepare_callback_can_access_the_api_and_change_the_server_settings():
     def prepare(http):
         assert http.events is http.api.events
         http.configure(HttpSettings(kv_max_value_size=10))
@@ -31,13 +31,13 @@ def test_prepare_reaches_the_api_and_may_change_the_settings():
         assert_limit_of_ten_bytes(running.address)
 
 
-async def test_limits_that_no_configuration_key_stands_for():
+async def test_other_body_max_setting_refuses_larger_request_bodies_with_413():
     local = LocalApi(HttpSettings(other_body_max=30))
     await local.ask("PUT", "/v1/session/create", {"Name": "short"})
     assert "max size: 30 bytes" in await local.ask("PUT", "/v1/session/create", {"Name": "x" * 30}, status=413)
 
 
-async def test_each_field_has_an_effect():
+async def test_every_http_settings_field_has_an_effect_unless_exempt():
     local, usual = LocalApi(), HttpSettings()
 
     def in_effect(settings):

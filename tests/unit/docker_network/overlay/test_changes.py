@@ -91,7 +91,7 @@ def test_a_network_is_created_used_and_removed(stored: Stored) -> None:
         stored.endpoint(network.vni)
 
 
-def test_an_endpoint_and_a_removal_at_the_same_moment_exclude_each_other(stored: Stored) -> None:
+def test_adding_an_endpoint_conflicts_with_a_concurrent_network_removal(stored: Stored) -> None:
     vni = stored.network().vni
     removal = changes.remove_network(stored.view, vni)
     endpoint, _ = changes.add_endpoint(stored.view, vni, "docker2", "")
@@ -147,7 +147,7 @@ def test_containers_get_addresses_only_from_the_ip_range(stored: Stored) -> None
     assert stored.endpoint(vni, wanted="10.5.0.99") == "10.5.0.99"
 
 
-def test_the_gateway_is_chosen_before_the_name(stored: Stored) -> None:
+def test_gateway_can_be_changed_only_before_the_network_is_named_and_shared(stored: Stored) -> None:
     vni = stored.network("10.5.0.0/24", name="").vni
     stored.apply(changes.set_gateway(stored.view, vni, "10.5.0.2"))
     stored.share(vni)
@@ -205,7 +205,7 @@ def test_a_host_changes_only_its_own_endpoints(stored: Stored) -> None:
     )
 
 
-def test_a_lost_host_is_forgotten(stored: Stored) -> None:
+def test_forgetting_a_dead_host_removes_its_record_and_endpoints(stored: Stored) -> None:
     vni = stored.network().vni
     stored.endpoint(vni, "docker1")
     stored.endpoint(vni, "docker2")
@@ -246,7 +246,7 @@ def test_a_preferred_address_is_taken_only_if_it_is_free_and_in_the_ip_range(sto
     assert changes.add_endpoint(stored.view, vni, "docker1", "", preferred=preferred[:3])[1] == "10.5.0.2"
 
 
-def test_a_lost_network_comes_back_if_it_has_containers_and_that_with_its_addresses_has_none(stored: Stored) -> None:
+def test_deleted_network_with_containers_is_restored_over_an_overlapping_empty_network(stored: Stored) -> None:
     lost = stored.network()
     stored.apply(changes.remove_network(stored.view, lost.vni))
     running = {"10.77.0.9": ContainerEndpoint("docker1", "c1", ["web"])}
@@ -260,7 +260,7 @@ def test_a_lost_network_comes_back_if_it_has_containers_and_that_with_its_addres
         changes.share_network(stored.view, other, running)
 
 
-def test_a_subnet_of_zeros_asks_for_a_free_one_of_its_size(stored: Stored) -> None:
+def test_all_zero_subnet_allocates_a_free_subnet_of_that_prefix_length(stored: Stored) -> None:
     def reserve(wanted, vni):
         change, added = changes.add_network(stored.view, "docker1", IPv4Network("10.77.0.0/16"), (wanted, ""), vni)
         stored.apply(change)
@@ -286,7 +286,7 @@ def test_the_ipv6_subnet_of_another_network_can_be_neither_reserved_nor_shared(s
         changes.share_network(stored.view, replace(reserved, name="other", **ipv6), {})
 
 
-def test_a_damaged_value_is_named() -> None:
+def test_undecodable_kv_value_raises_an_error_that_names_its_key() -> None:
     with pytest.raises(DecodeError, match="the key docker-network/networks holds something else"):
         View([KVEntry(NETWORKS.encode(), b"{", 0, 1, 1)])
 
@@ -305,7 +305,7 @@ def test_the_free_subnet_is_the_first_that_overlaps_none(taken: set[IPv4Network]
 
 
 @given(st.sets(st.integers(0, 15)), st.integers(0, 15) | st.none())
-def test_a_free_address_is_as_far_behind_the_last_as_can_be(taken: set[int], last: int | None) -> None:
+def test_next_free_address_follows_the_last_allocated_and_wraps_around(taken: set[int], last: int | None) -> None:
     part = IPv4Network("10.5.0.16/28")
     found = free_address(part, {str(part[number]) for number in taken}, "" if last is None else str(part[last]))
     order = [*range((last + 1) if last is not None else 0, 16), *range(16)]
@@ -313,7 +313,7 @@ def test_a_free_address_is_as_far_behind_the_last_as_can_be(taken: set[int], las
 
 
 @given(st.integers(0, 2**56 - 1))
-def test_two_networks_never_have_the_same_number(random: int) -> None:
+def test_allocated_vni_is_in_range_and_not_already_taken(random: int) -> None:
     first = free_vni(random, ())
     assert FIRST_VNI <= first <= LAST_VNI
     assert FIRST_VNI <= free_vni(random, {first}) != first

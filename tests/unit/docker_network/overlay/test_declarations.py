@@ -21,7 +21,7 @@ SHARED = Network(1, "10.77.0.0/24", "10.77.0.1", "docker1", name="prod")
         ({MTU: "1400"}, {}, {}, f"with {MTU}=none, but keeps {MTU}=1400,"),
     ],
 )
-def test_only_the_options_that_the_user_has_chosen_are_compared(stored, defaults, chosen, difference):
+def test_declared_network_conflicts_only_on_explicit_options_not_on_defaults(stored, defaults, chosen, difference):
     declared = of_driver_call(replace(SHARED, options=defaults | chosen), chosen)
     text = refusal(declared, replace(SHARED, options=stored), "docker2")
     assert difference in text and bool(text) == bool(difference)
@@ -30,5 +30,5 @@ def test_only_the_options_that_the_user_has_chosen_are_compared(stored, defaults
 @pytest.mark.parametrize(
     ("subnet", "fits"), [("10.77.0.0/24", True), ("0.0.0.0/24", True), ("0.0.0.0/26", False), ("10.5.0.0/24", False)]
 )
-def test_a_subnet_of_zeros_declares_only_its_size(subnet, fits):
+def test_all_zero_subnet_matches_any_existing_subnet_of_the_same_prefix_length(subnet, fits):
     assert (not refusal({SUBNET: subnet}, SHARED, "docker2")) == fits

@@ -36,7 +36,7 @@ def test_a_closed_tunnel_is_reported() -> None:
     assert problem.startswith("No packets of networks get from a to c and back: UDP port 4789 must be open")
 
 
-def test_a_dead_host_has_no_other_problem() -> None:
+def test_dead_host_is_reported_once_with_the_forget_command() -> None:
     (problem,) = find_problems(view(a=[], b=None))
     assert problem.startswith("b is not there")
     assert problem.endswith("pyconsul docker-network forget b")
@@ -49,7 +49,7 @@ def test_a_host_without_a_session_that_others_reach_is_not_called_dead() -> None
     assert problem.startswith("The plugin on b has no contact with the servers")
 
 
-def test_the_former_name_of_a_renamed_host_is_not_blamed_on_the_firewall() -> None:
+def test_old_name_of_a_renamed_host_is_reported_as_replaced_not_as_firewalled() -> None:
     renamed = KVEntry(f"{HOSTS}c".encode(), msgspec.json.encode(Host("address of b", reaches=["a"])), 0, 2, 2, 0, "s")
     (problem,) = find_problems(View([*view(a=["c"], b=["a"]).entries(), renamed]))
     assert problem.startswith("c has the address of b now") and problem.endswith("forget b")

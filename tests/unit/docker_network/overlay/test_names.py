@@ -60,7 +60,7 @@ def test_a_container_in_two_networks_gets_the_addresses_of_the_first_that_has_th
     assert find(1, "10.77.0.3", "web.test") == ["10.77.1.3"]
 
 
-def test_a_higher_gateway_priority_comes_first_and_then_a_network_that_is_not_internal() -> None:
+def test_name_lookup_prefers_higher_gateway_priority_then_non_internal_networks() -> None:
     found = directory()
     found.view = view(replace(NETWORK, internal=True))
     assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.1.3"]
@@ -68,7 +68,7 @@ def test_a_higher_gateway_priority_comes_first_and_then_a_network_that_is_not_in
     assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.0.2"]
 
 
-def test_an_old_view_loses_the_names_that_the_newer_holder_of_an_address_lacks() -> None:
+def test_stale_name_stops_resolving_when_a_peer_reports_a_newer_owner_of_its_address() -> None:
     old, other = directory(), directory()
     for index, expected in ((1, ["10.77.0.3"]), (2, None)):
         other.view = view(prod={"10.77.0.3": ContainerEndpoint("docker2", "eee", ["stranger", "www"])}, index=index)
@@ -114,6 +114,6 @@ def test_a_reverse_lookup_gives_name_and_network_of_a_live_container_in_the_netw
         assert find_name(1, "10.77.0.2", unknown) is None
 
 
-def test_a_container_may_ask_before_it_is_known() -> None:
+def test_container_not_yet_registered_can_resolve_names_in_its_network() -> None:
     assert find(1, "10.77.0.5", "db") == find(1, "10.77.0.99", "db") == ["10.77.0.3"]
     assert find(3, "10.77.0.2", "db") is None

@@ -32,7 +32,7 @@ def test_an_unknown_option_is_refused():
         check_options(network({"mtu": "1300"}))
 
 
-def test_only_live_hosts_with_an_older_plugin_stand_against_the_mtu_option():
+def test_only_live_hosts_with_an_older_plugin_block_the_mtu_option():
     hosts = {
         "new": (Host("192.0.2.1", reaches=["old-without-agent"], format=FORMAT), "session"),
         "old": (Host("192.0.2.2"), "other session"),

@@ -43,7 +43,7 @@ async def host_with_network(is_used=True, labels=None, seed=1):
 @pytest.mark.parametrize(
     ("labels", "rule"), [({}, RULE), ({COMPOSE_PROJECT: "shop"}, COMPOSE_RULE)], ids=["by-hand", "compose"]
 )
-async def test_a_network_in_use_is_back_when_its_removal_returns_and_the_log_states_the_rule(labels, rule):
+async def test_removing_a_network_used_on_another_host_recreates_it_at_once_with_a_warning(labels, rule):
     host = await host_with_network(labels=labels)
     removed = host.named("db")
     await host.remove(removed)
@@ -51,7 +51,7 @@ async def test_a_network_in_use_is_back_when_its_removal_returns_and_the_log_sta
     assert host.warnings == [f"the network db stays: it has containers on docker2. {rule}"]
 
 
-async def test_a_network_comes_back_with_all_labels_but_the_config_hash_of_compose():
+async def test_recreated_network_keeps_all_labels_except_the_compose_config_hash():
     host = await host_with_network(labels={COMPOSE_PROJECT: "shop", CONFIG_HASH: "1", "team": "a"})
     await host.remove(host.named("db"))
     assert host.named("db").shared.labels == {COMPOSE_PROJECT: "shop", "team": "a"}
@@ -91,7 +91,7 @@ async def test_a_reconciliation_does_not_create_a_network_that_is_being_removed(
 
 
 @pytest.mark.parametrize("overlaps", [False, True], ids=["alone", "while-an-earlier-removal-ends"])
-async def test_reconciliations_leave_a_network_to_its_removal_however_long_that_takes(overlaps):
+async def test_reconciliation_does_not_recreate_a_network_during_a_slow_removal(overlaps):
     host = await host_with_network()
     if overlaps:
         host.runtime.start(host.remove(host.named("db")))
@@ -109,7 +109,7 @@ async def test_reconciliations_leave_a_network_to_its_removal_however_long_that_
 
 
 @pytest.mark.parametrize("encrypted", ["true", "false"])
-async def test_a_second_network_of_the_same_name_gives_way_and_is_reported_if_its_settings_differ(encrypted):
+async def test_duplicate_network_is_replaced_by_the_original_and_reported_if_settings_differ(encrypted):
     first = await host_with_network()
     late = RecordingHost(first.runtime, 3)
     await late.create("db", "", options={ENCRYPTED: encrypted})

@@ -27,7 +27,7 @@ def test_a_host_with_the_address_of_a_dead_one_takes_its_place() -> None:
     assert view.peers("192.0.2.3") == {"192.0.2.1": "first"}
 
 
-def test_hosts_of_all_versions_share_networks() -> None:
+def test_stored_overlay_records_keep_their_recorded_json_layout() -> None:
     """``networks.json`` is what each host keeps of its own ones."""
     kinds = {
         NETWORKS: Networks,
@@ -38,7 +38,7 @@ def test_hosts_of_all_versions_share_networks() -> None:
     layouts.check_json("overlay", kinds, FORMAT)
 
 
-def test_what_a_host_leaves_out_has_the_same_meaning_for_all() -> None:
+def test_omitted_record_fields_decode_to_fixed_defaults() -> None:
     bare = b'{"vni":7340032,"subnet":"10.0.0.0/24","gateway":"10.0.0.1","maker":"docker1"}'
     view = View(
         [

@@ -146,7 +146,7 @@ def test_the_limits_of_a_chunked_body_do_not_depend_on_its_packets(body, size, a
 
 
 @pytest.mark.parametrize(("value", "accepted"), [(b"", 1), (b"100-Continue, 100-continue", 1), (b"200-ok", 0)])
-def test_only_an_unknown_expectation_is_refused(value, accepted):
+def test_expect_header_is_refused_only_for_an_unknown_value(value, accepted):
     assert len(requests_in(put(b"/a", b"1", b"Expect: " + value))[0]) == accepted
 
 
@@ -172,7 +172,7 @@ def test_headers_are_parsed_once_while_only_the_length_changes(monkeypatch: pyte
     assert b"".join(each.headers[b"x-consul-token"] for each in requests) == b"aaaab"
 
 
-def test_a_body_is_asked_for_after_the_same_headers_without_one() -> None:
+def test_100_continue_is_sent_after_a_bodyless_request_with_the_same_headers() -> None:
     expect = b"Expect: 100-continue"
     assert requests_in(put(b"/a", b"", expect) + put(b"/b", b"1", expect)[:-1]) == ([(b"PUT", b"/a", b"")], CONTINUE)
 
@@ -194,7 +194,7 @@ def test_a_body_is_asked_for_after_the_same_headers_without_one() -> None:
         b"Content-Length: 3\r\nContent-Length-2: %b\r\n",
     ],
 )
-def test_a_request_means_the_same_after_one_with_another_length(lines: bytes, length: bytes) -> None:
+def test_parsing_is_unaffected_by_a_previous_request_with_another_content_length(lines: bytes, length: bytes) -> None:
     first, second = (b"PUT /a" + HOST + lines % each + b"\r\nabc" for each in (b"3", length))
     alone, refusal = requests_in(second)
     found, sent = requests_in(first + second)
@@ -270,12 +270,12 @@ def check_both(data: bytes, pieces: int) -> None:
 
 
 @pytest.mark.gate
-def test_another_parser_sees_the_same_requests() -> None:
+def test_parser_finds_the_same_requests_as_llhttp() -> None:
     check_both()
     assert agreed > 300  # or nothing was compared
 
 
 @settings(max_examples=300, deadline=None)
 @given(data=st.binary(max_size=300), pieces=st.integers(1, 300))
-def test_any_bytes_give_requests_or_a_refusal(data: bytes, pieces: int) -> None:
+def test_arbitrary_bytes_parse_the_same_whole_or_in_chunks(data: bytes, pieces: int) -> None:
     assert requests_in(data, pieces)[0] == requests_in(data)[0]

@@ -21,7 +21,7 @@ from tests.kit.virtual_time import until
 from tests.unit.net.http.wire import DEADLINE_S, Peer, http_port
 
 
-async def test_the_answer_is_not_lost_when_the_client_ends_its_side() -> None:
+async def test_response_is_delivered_after_the_client_half_closes() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
@@ -30,7 +30,7 @@ async def test_the_answer_is_not_lost_when_the_client_ends_its_side() -> None:
         assert await peer.rest() == b""
 
 
-async def test_an_answer_that_needs_another_server_is_not_lost_when_the_client_ends_its_side() -> None:
+async def test_response_that_waits_for_the_leader_is_delivered_after_the_client_half_closes() -> None:
     async with http_port() as here:
         consensus, asked = here.backend.consensus, asyncio.get_running_loop().create_future()
         consensus.is_leader = False
@@ -45,7 +45,7 @@ async def test_an_answer_that_needs_another_server_is_not_lost_when_the_client_e
         assert (await peer.answer())[0] == 200
 
 
-async def test_a_server_that_stops_answers_what_it_has_of_a_request() -> None:
+async def test_stopping_server_finishes_a_partly_received_request() -> None:
     async with http_port() as here:
         writes, idle = await here.connect(), await here.connect()
         writes.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n1")
@@ -58,7 +58,7 @@ async def test_a_server_that_stops_answers_what_it_has_of_a_request() -> None:
         await closing
 
 
-async def test_a_change_that_has_begun_goes_on_without_its_client() -> None:
+async def test_started_write_request_completes_after_its_client_disconnects() -> None:
     async with http_port() as here:
         begun, goes_on, left = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
@@ -79,7 +79,7 @@ async def test_a_change_that_has_begun_goes_on_without_its_client() -> None:
             await left.wait()
 
 
-async def test_an_idle_connection_does_not_hold_what_was_sent() -> None:
+async def test_idle_connection_releases_the_last_request_body() -> None:
     async with http_port() as here:
         peer = await here.connect()
         body = b"x" * 100_000
@@ -88,7 +88,7 @@ async def test_an_idle_connection_does_not_hold_what_was_sent() -> None:
         assert not connection._http.request.body and not connection._http._data
 
 
-async def test_an_idle_connection_does_not_hold_a_large_head_and_a_waiting_one_counts_it() -> None:
+async def test_large_request_head_is_freed_when_idle_and_budgeted_during_a_blocking_query() -> None:
     async with http_port() as here:
         peer = await here.connect()
         long = b"x" * 1_000_000
@@ -103,7 +103,7 @@ async def test_an_idle_connection_does_not_hold_a_large_head_and_a_waiting_one_c
         await until(lambda: here.server.unfinished.bytes > 900_000, "what a waiting read holds is counted")
 
 
-async def test_a_large_body_counts_as_held_until_it_is_answered() -> None:
+async def test_large_body_counts_against_the_buffer_budget_until_the_response() -> None:
     async with http_port() as here:
         consensus, writes = here.backend.consensus, []
         submit = consensus.submit
@@ -119,7 +119,7 @@ async def test_a_large_body_counts_as_held_until_it_is_answered() -> None:
         await until(lambda: not here.server.unfinished.bytes, "an answered one is not held")
 
 
-async def test_nobody_writes_by_closing_the_connection_before_its_address_is_known() -> None:
+async def test_resetting_the_connection_early_does_not_bypass_allow_write_http_from() -> None:
     async with http_port(agent_config(http_config={"allow_write_http_from": ["192.0.2.0/24"]})) as here:
         for _ in range(20):
             with socket.create_connection(("127.0.0.1", here.port)) as client:
@@ -128,7 +128,7 @@ async def test_nobody_writes_by_closing_the_connection_before_its_address_is_kno
         assert (await (await here.connect()).ask(b"GET /v1/kv/x HTTP/1.1\r\nHost: x\r\n\r\n"))[0] == 404
 
 
-async def test_an_upload_is_not_dropped_when_the_client_ends_its_side(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_upload_completes_after_the_client_half_closes(monkeypatch: pytest.MonkeyPatch) -> None:
     goes_on = asyncio.Event()
 
     async def counted(call: Call) -> Response:
@@ -148,7 +148,7 @@ async def test_an_upload_is_not_dropped_when_the_client_ends_its_side(monkeypatc
         assert (await peer.answer())[2] == b"30000"
 
 
-async def test_all_that_was_sent_before_the_end_is_answered() -> None:
+async def test_all_requests_pipelined_before_a_half_close_are_answered() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" * 1000)
@@ -156,7 +156,7 @@ async def test_all_that_was_sent_before_the_end_is_answered() -> None:
         assert (await peer.rest()).count(b"\r\n\r\ntrue") == 1000
 
 
-async def test_a_waiting_read_of_a_client_that_has_gone_leaves_nothing_behind() -> None:
+async def test_blocking_query_releases_its_watch_when_the_client_disconnects() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"GET /v1/kv/a?index=99&wait=5m HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -167,7 +167,7 @@ async def test_a_waiting_read_of_a_client_that_has_gone_leaves_nothing_behind() 
         assert len(watches) == 0
 
 
-async def test_a_read_that_begins_to_wait_after_its_client_has_gone_leaves_nothing_behind() -> None:
+async def test_query_that_starts_blocking_after_a_half_close_releases_its_watch_and_connection() -> None:
     async with http_port() as here:
         consensus, asked = here.backend.consensus, asyncio.get_running_loop().create_future()
         consensus.is_leader = False
@@ -187,7 +187,7 @@ async def test_a_read_that_begins_to_wait_after_its_client_has_gone_leaves_nothi
         assert len(consensus.store.watches) == 0 and not here.server.half_closed
 
 
-async def test_closing_answers_what_waits_and_refuses_what_comes() -> None:
+async def test_shutdown_answers_blocking_queries_and_refuses_new_connections() -> None:
     async with http_port() as here:
         idle, waiting = await here.connect(), await here.connect()
         waiting.writer.write(b"GET /v1/kv/a?index=99&wait=5m HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -226,7 +226,7 @@ async def test_a_port_in_use_is_an_error_and_leaves_nothing_open() -> None:
             await asyncio.open_connection("127.0.0.2", here.port)
 
 
-async def test_a_dead_local_socket_is_replaced_and_a_living_one_is_not(tmp_path: Path) -> None:
+async def test_listening_on_a_unix_socket_in_use_raises_os_error(tmp_path: Path) -> None:
     path = str(tmp_path / "http.sock")
     async with http_port() as here, http_port() as there:
         await here.server.start(unix_sockets=[path])

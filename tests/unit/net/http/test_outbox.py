@@ -20,7 +20,7 @@ class Written:
         raise error
 
 
-async def test_answers_are_written_at_the_end_of_the_turn() -> None:
+async def test_responses_are_flushed_together_after_the_current_loop_iteration() -> None:
     outbox = Outbox(asyncio.get_running_loop(), lambda: 0.0, print)
     first, second = Written(), Written()
     outbox.add(first)
@@ -33,7 +33,7 @@ async def test_answers_are_written_at_the_end_of_the_turn() -> None:
     assert (first.times, second.times) == (2, 1)
 
 
-async def test_many_answers_do_not_wait_for_the_last() -> None:
+async def test_full_batch_of_responses_is_flushed_at_once() -> None:
     outbox = Outbox(asyncio.get_running_loop(), lambda: 0.0, print)
     writers = [Written() for _ in range(BATCH_MAX + 1)]
     for writer in writers:

@@ -36,7 +36,7 @@ async def test_pipelined_requests_are_answered_in_order_and_see_each_other() -> 
         ]
 
 
-async def test_many_pipelined_requests_stop_the_reading_and_all_are_answered() -> None:
+async def test_pipelined_requests_beyond_the_read_ahead_limit_are_all_answered() -> None:
     async with http_port() as here:
         peer = await here.connect()
         count = 3000  # more than is read ahead
@@ -56,7 +56,7 @@ async def test_many_pipelined_requests_stop_the_reading_and_all_are_answered() -
         b"\r\nGET http://x/v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n",
     ],
 )
-async def test_byte_by_byte_is_the_same_as_whole(request_bytes: bytes) -> None:
+async def test_request_sent_byte_by_byte_gets_the_same_response_as_when_sent_whole(request_bytes: bytes) -> None:
     async with http_port() as here:
         here.backend.consensus.apply(KVSet(b"a", b"1"))
         whole, slow = await here.connect(), await here.connect()
@@ -71,7 +71,7 @@ async def test_byte_by_byte_is_the_same_as_whole(request_bytes: bytes) -> None:
         assert (await slow.ask(b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"))[2] == b"1"
 
 
-async def test_raw_bytes_in_a_path_are_the_key() -> None:
+async def test_unescaped_non_ascii_bytes_in_a_path_are_stored_as_the_kv_key() -> None:
     async with http_port() as here:
         peer = await here.connect()
         await peer.ask(b"PUT /v1/kv/\xff\xc3\xbc HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
@@ -110,7 +110,7 @@ async def test_100_continue_waits_for_the_request_in_front() -> None:
         assert (await peer.ask(b"2"))[2] == b"true"
 
 
-async def test_http_1_0_gets_its_own_answer_and_the_end() -> None:
+async def test_http_1_0_request_gets_a_1_0_response_and_the_connection_closes() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"GET /v1/status/leader HTTP/1.0\r\n\r\n")
@@ -142,7 +142,7 @@ async def test_http_1_0_may_ask_to_keep_the_connection() -> None:
         (b"GET /v1/kv/" + b"x" * 9000 + b" HTTP/1.1\r\nHost: x\r\n\r\n", 431, TOO_LARGE),
     ],
 )  # fmt: skip
-async def test_what_is_no_request_is_refused_and_the_connection_closed(
+async def test_malformed_request_is_refused_and_the_connection_closed(
     request_bytes: bytes, status: int, text: bytes
 ) -> None:
     async with http_port(agent_config(http_config={"max_header_bytes": 4000})) as here:
@@ -154,7 +154,7 @@ async def test_what_is_no_request_is_refused_and_the_connection_closed(
         assert await peer.rest() == b""
 
 
-async def test_garbage_behind_a_request_does_not_take_its_answer() -> None:
+async def test_valid_request_followed_by_garbage_is_answered_before_the_400() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1garbage\r\n\r\n")
@@ -170,7 +170,7 @@ async def test_too_many_header_lines_are_refused() -> None:
         assert (await peer.ask(b"GET /v1/kv/a HTTP/1.1\r\n" + lines + HOST + b"\r\n"))[0] == 431
 
 
-async def test_headers_without_end_do_not_grow_in_memory() -> None:
+async def test_endless_header_line_is_refused_with_431() -> None:
     async with http_port(agent_config(http_config={"max_header_bytes": 10_000})) as here:
         peer = await here.connect()
         peer.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nEndless: ")
@@ -182,7 +182,7 @@ async def test_headers_without_end_do_not_grow_in_memory() -> None:
         assert (await peer.answer())[0] == 431
 
 
-async def test_an_offer_to_upgrade_is_not_taken() -> None:
+async def test_h2c_upgrade_header_is_ignored() -> None:
     async with http_port() as here:
         peer = await here.connect()
         ask = b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n\r\n"
@@ -197,7 +197,9 @@ UPGRADE = b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Setting
 
 @pytest.mark.parametrize("head", [b"", b"Expect: 100-continue\r\n", b"X: 1\r\nTransfer-Encoding: chunked\r\n"])
 @pytest.mark.parametrize("pieces", [1, 2, 10_000])
-async def test_the_body_behind_an_offer_to_upgrade_is_the_requests(head: bytes, pieces: int) -> None:
+async def test_body_of_a_request_with_an_upgrade_header_is_not_parsed_as_another_request(
+    head: bytes, pieces: int
+) -> None:
     """Whoever does not take the offer must answer as if it was not there: curl --http2, Java's HttpClient."""
     body = PUT_HIDDEN
     if b"chunked" in head:
@@ -233,7 +235,7 @@ async def test_nothing_in_the_body_of_a_connect_is_a_request(before: bytes, targ
         assert here.backend.consensus.store.kv.get(b"hidden") is None
 
 
-async def test_transfer_codings_in_two_lines_behind_an_offer_to_upgrade_count_together() -> None:
+async def test_upgrade_request_with_chunked_and_gzip_transfer_encoding_headers_gets_501() -> None:
     async with http_port() as here:
         peer = await here.connect()
         codings = b"Transfer-Encoding: chunked\r\nTransfer-Encoding: gzip\r\n"
@@ -255,7 +257,7 @@ async def test_a_large_refused_body_ends_the_connection_and_the_client_reads_why
         assert await peer.rest() == b""
 
 
-async def test_a_check_reports_with_much_output_which_is_cut() -> None:
+async def test_check_update_with_large_output_is_accepted_and_truncated() -> None:
     async with http_port() as here:
         peer = await here.connect()
         put = b"PUT %b HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%b"
@@ -276,7 +278,7 @@ async def test_a_small_refused_body_keeps_the_connection() -> None:
         assert (await peer.ask(put))[0] == 413
 
 
-async def test_a_chunked_body_has_a_bound() -> None:
+async def test_oversized_chunked_body_gets_413_and_is_not_stored() -> None:
     async with http_port(agent_config(limits={"kv_max_value_size": 10, "txn_max_req_len": 10})) as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
@@ -289,7 +291,7 @@ async def test_a_chunked_body_has_a_bound() -> None:
         assert here.backend.consensus.store.kv.get(b"a") is None
 
 
-async def test_the_limit_of_values_holds_for_chunked_bodies() -> None:
+async def test_kv_max_value_size_applies_to_chunked_bodies() -> None:
     async with http_port(agent_config(limits={"kv_max_value_size": 10})) as here:
         peer = await here.connect()
         put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n"

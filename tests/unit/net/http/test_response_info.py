@@ -34,18 +34,18 @@ def test_zero_and_false_differ_from_a_missing_header(info):
 
 
 @given(st.text(), st.binary())
-def test_no_text_of_a_user_adds_a_header(text, key):
+def test_user_supplied_text_cannot_inject_a_header(text, key):
     assert len(ResponseInfo(next_after=key, reason=f"x{text}", warnings=(text,)).render().splitlines()) == 3
 
 
 @pytest.mark.parametrize("line", [b"X-Consul-Index: x", b"X-Pyconsul-Warnings: [1]", b"X-Consul-Reason: \xff"])
-def test_an_unreadable_header_is_named(line):
+def test_malformed_header_raises_an_error_that_names_it(line):
     with pytest.raises(DecodeError, match=line.partition(b":")[0].decode()):
         parse_head(line + b"\r\n")
 
 
 @given(st.integers(0, len(HEAD)), st.binary(max_size=4))
-def test_damaged_headers_are_refused_or_can_be_passed_on(at, damage):
+def test_corrupt_headers_raise_decode_error_or_can_be_rendered_again(at, damage):
     with suppress(DecodeError):
         rest, info = parse_head(HEAD[:at] + damage + HEAD[at + 1 :])
         assert (rest + info.render()).endswith(b"\r\n")

@@ -91,7 +91,7 @@ async def test_body_of_a_blocking_query_counts_against_the_budget_while_the_quer
 @pytest.mark.parametrize(
     ("limits", "is_counted"), [({}, True), ({"http_max_conns_per_client": 300}, False)], ids=["default", "set limit"]
 )
-async def test_small_buffers_count_against_their_own_budgets_beyond_200_connections_of_an_address(
+async def test_connections_beyond_200_per_address_use_a_separate_buffer_budget_by_default(
     limits: dict[str, int], is_counted: bool
 ) -> None:
     async with http_port(agent_config(limits=limits)) as here:
@@ -141,7 +141,7 @@ async def test_refused_connection_lingers_only_while_descriptors_are_plentiful(
         assert close_later.called == lingers
 
 
-async def test_a_further_connection_of_a_client_is_turned_away() -> None:
+async def test_connection_over_the_per_client_limit_gets_429() -> None:
     async with http_port(agent_config(limits={"http_max_conns_per_client": 2})) as here:
         first, second = await here.connect(), await here.connect()
         get = b"GET /v1/nothing HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -173,7 +173,7 @@ async def test_a_client_that_does_not_finish_its_headers_is_cut_off() -> None:
         assert (await quiet.ask(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n"))[0] == 404
 
 
-async def test_time_that_the_server_was_late_is_not_held_against_a_client() -> None:
+async def test_server_stall_does_not_count_toward_a_clients_read_timeout() -> None:
     async with http_port() as here:
         slow = await here.connect()
         slow.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHo")
@@ -200,7 +200,7 @@ async def test_a_client_that_does_not_finish_its_body_is_cut_off() -> None:
         assert await slow.rest() == b""
 
 
-async def test_a_request_behind_a_waiting_read_does_not_count_as_slow() -> None:
+async def test_request_pipelined_behind_a_blocking_query_does_not_time_out() -> None:
     async with http_port() as here:
         here.backend.consensus.apply(KVSet(b"a", b"1"))
         index = here.backend.consensus.machine.applied_index
@@ -262,7 +262,7 @@ class Line(asyncio.Transport):
         pass
 
 
-async def test_a_client_that_waits_for_its_turn_cannot_send_on() -> None:
+async def test_socket_reading_pauses_while_a_request_waits_for_a_time_slice() -> None:
     """A fast one sends megabytes within one iteration of the loop, and to put them together takes long."""
     server = await local_server()
     line, protocol = Line(), HttpProtocol(server)

@@ -207,7 +207,7 @@ async def until_it_rests(value: object, name: str) -> int:
     return last
 
 
-async def test_an_upload_waits_for_its_handler(client: Client) -> None:
+async def test_slow_handler_applies_backpressure_to_an_upload(client: Client) -> None:
     streams, _, reader, writer = client
     streams.go_on.clear()
     writer.write(b"PUT /up HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % (PIECES * len(PIECE)))
@@ -228,7 +228,7 @@ async def test_an_upload_waits_for_its_handler(client: Client) -> None:
 
 
 @pytest.mark.parametrize("query", [b"", b"?size"])
-async def test_a_download_waits_for_its_client(client: Client, query: bytes) -> None:
+async def test_slow_client_applies_backpressure_to_a_download(client: Client, query: bytes) -> None:
     streams, _, reader, writer = client
     writer.write(b"GET /down%b HTTP/1.1\r\nHost: x\r\n\r\n" % query)
     assert 0 < await until_it_rests(streams, "given") < PIECES * len(PIECE)
@@ -239,7 +239,7 @@ async def test_a_download_waits_for_its_client(client: Client, query: bytes) -> 
     assert (await reader.read(-1)).endswith(PIECE)
 
 
-async def test_an_answer_that_breaks_off_does_not_look_whole(client: Client) -> None:
+async def test_response_that_fails_midstream_lacks_the_final_chunk(client: Client) -> None:
     _, _, reader, writer = client
     writer.write(b"GET /broken HTTP/1.1\r\nHost: x\r\n\r\n")
     await reader.readuntil(b"\r\n\r\n")
@@ -247,7 +247,7 @@ async def test_an_answer_that_breaks_off_does_not_look_whole(client: Client) -> 
         assert not (await reader.read(-1)).endswith(b"0\r\n\r\n")
 
 
-async def test_large_answers_are_compressed_beside_the_event_loop(client: Client) -> None:
+async def test_large_response_is_gzipped_only_if_the_client_accepts_gzip(client: Client) -> None:
     _, _, reader, writer = client
     for _ in range(2):
         writer.write(b"GET /large HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip\r\n\r\n")
@@ -259,7 +259,7 @@ async def test_large_answers_are_compressed_beside_the_event_loop(client: Client
 
 @pytest.mark.gate
 @pytest.mark.parametrize("value", [b"", b"x" * 2000])
-async def test_a_long_list_of_entries_is_the_same_in_parts(value: bytes) -> None:
+async def test_streamed_kv_entry_list_equals_the_unstreamed_encoding(value: bytes) -> None:
     backend = LocalBackend()
     server = await local_server(DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
@@ -278,7 +278,7 @@ async def test_a_long_list_of_entries_is_the_same_in_parts(value: bytes) -> None
     backend.consensus.close()
 
 
-async def test_a_long_list_of_names_is_the_same_in_parts() -> None:
+async def test_streamed_key_list_equals_the_unstreamed_encoding() -> None:
     backend = LocalBackend()
     server = await local_server(DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
@@ -293,7 +293,7 @@ async def test_a_long_list_of_names_is_the_same_in_parts() -> None:
     backend.consensus.close()
 
 
-async def test_a_long_answer_of_a_transaction_is_sent_in_parts() -> None:
+async def test_large_txn_response_arrives_complete() -> None:
     backend = LocalBackend()
     server = await local_server(DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
@@ -310,7 +310,7 @@ async def test_a_long_answer_of_a_transaction_is_sent_in_parts() -> None:
     backend.consensus.close()
 
 
-async def test_others_are_answered_while_a_large_answer_is_compressed(client: Client) -> None:
+async def test_other_connections_are_served_while_a_large_response_is_compressed(client: Client) -> None:
     _, server, reader, writer = client
     release = threading.Event()
     blocker = asyncio.create_task(streaming.compressing.run(release.wait))  # what is compressed now has to wait
@@ -349,7 +349,7 @@ async def test_cancelled_forwarded_reads_leave_no_reference_cycles() -> None:
             gc.enable()
 
 
-async def test_a_client_that_ends_in_the_middle_leaves_nothing_behind(client: Client) -> None:
+async def test_client_abort_during_a_download_leaves_no_connection_state(client: Client) -> None:
     _, server, reader, writer = client
     writer.write(b"GET /down HTTP/1.1\r\nHost: x\r\n\r\n")
     await reader.readuntil(b"\r\n\r\n")
@@ -377,7 +377,7 @@ async def test_a_slow_upload_handler_does_not_time_out_its_client() -> None:
 
 @pytest.mark.gate
 @pytest.mark.parametrize("size", [45_000, 200_000])
-async def test_reads_of_a_client_agent_that_wake_together_are_answered_as_fast_as_it_reads(size: int) -> None:
+async def test_forwarded_blocking_queries_that_together_exceed_the_send_buffer_need_no_retry(size: int) -> None:
     """Together their answers are more than may wait for one connection."""
     readers = 2 * UNSENT_BYTES_MAX // size
     async with asyncio.timeout(DEADLINE_S), asking(ROUTES) as rpc:

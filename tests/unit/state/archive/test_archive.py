@@ -77,7 +77,7 @@ async def test_archives_of_consul_contain_the_recorded_state(name: str) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("size", [1, 7, 1000])
-def test_pieces_of_any_size_are_read(name: str, size: int) -> None:
+def test_archive_reads_the_same_in_chunks_of_any_size(name: str, size: int) -> None:
     archive = (DATA / f"{name}.snap").read_bytes()
     assert contents_of(archive, size) == contents_of(archive)
 
@@ -89,7 +89,7 @@ def test_a_written_archive_is_read_back(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_what_is_written_has_the_records_of_consul(name: str) -> None:
+def test_rewritten_archive_keeps_the_records_that_consul_wrote(name: str) -> None:
     """Each record that Consul wrote is there again, and has the same values in all fields that we write."""
     original = (DATA / f"{name}.snap").read_bytes()
     _, header, ours = consul_format.read(archive_of(contents_of(original)))
@@ -167,7 +167,7 @@ def test_fields_of_later_versions_are_passed_over(name: str) -> None:
     assert without_more(rows_of([(kind, with_more(record)) for kind, record in records])) == expected
 
 
-def test_reads_of_a_restored_service_have_the_index_of_the_state() -> None:
+def test_restored_service_indexes_are_set_to_the_last_index_of_the_snapshot() -> None:
     proxy = {"Kind": "connect-proxy", "ID": "p", "Service": "p", "Proxy": {"DestinationServiceName": "Web"}}
     reader = StateReader()
     list(reader.feed(msgpack.packb({"LastIndex": 9}) + b"\0" + msgpack.packb({"Node": "n", "Service": proxy})))
@@ -190,7 +190,7 @@ def test_a_restored_proxy_looks_as_before() -> None:
     assert json.dumps(restored.proxy) == json.dumps(proxy)
 
 
-def test_damage_is_named() -> None:
+def test_truncated_or_corrupt_archive_raises_decode_error() -> None:
     good = (DATA / "locks.snap").read_bytes()
     for cut in range(0, len(good), 37):
         with pytest.raises(DecodeError, match="EOF"):
@@ -202,7 +202,7 @@ def test_damage_is_named() -> None:
             contents_of(good[:at] + bytes((good[at] ^ 0x10,)) + good[at + 1 :])
 
 
-def test_an_unreadable_record_is_named() -> None:
+def test_malformed_or_truncated_record_raises_a_descriptive_error() -> None:
     reader = StateReader()
     with pytest.raises(DecodeError, match="unreadable KVS record"):
         list(reader.feed(b"\x81\xa9LastIndex\x05\x02\x81\xa3Key\x05"))

@@ -94,7 +94,7 @@ def test_intentions_keep_their_fields() -> None:
     assert restored(archive_of(contents_of(data))).config_entries.of_kind(INTENTIONS) == [entry]
 
 
-def test_wildcards_for_namespaces_decide_as_before() -> None:
+def test_converted_intentions_with_namespace_wildcards_keep_their_precedence() -> None:
     """Any two of the nine levels of precedence, the first of which wins where both match."""
     sources, destinations = ("default/web", "default/*", "*/*"), ("default/db", "default/*", "*/*")
     levels = [(source, destination) for destination in destinations for source in sources]
@@ -109,7 +109,7 @@ def test_wildcards_for_namespaces_decide_as_before() -> None:
             assert (found and found[1]["Action"]) == next(matching, None), (rules, web, db)
 
 
-def test_an_intention_that_is_left_out_is_named() -> None:
+def test_intention_dropped_in_conversion_causes_a_warning() -> None:
     _, foreign, shadowed = warnings(
         intention("team/web", "default/db", "allow"),
         intention("*/*", "default/db", "allow"),
@@ -128,12 +128,12 @@ def test_an_intention_that_is_left_out_is_named() -> None:
         ((kinds.LEGACY_INTENTION, 5), "unreadable Intention record"),
     ],
 )
-def test_a_deny_that_cannot_be_converted_refuses_the_restore(record: Record, error: str) -> None:
+def test_unconvertible_deny_intention_fails_the_restore(record: Record, error: str) -> None:
     with pytest.raises(DecodeError, match=error):
         warnings(record)
 
 
-def test_intentions_that_an_earlier_version_kept_unused_join_the_newer_ones() -> None:
+def test_unconverted_legacy_intentions_merge_into_config_entries_without_overriding_them() -> None:
     kept = [intention("default/web", "default/db", "allow"), intention("default/api", "default/db", "deny")]
     newer = ConfigEntry(INTENTIONS, "db", {"Sources": [{"Name": "web", "Action": "deny", "Precedence": 9}]})
     data = saved({CONFIG_ENTRIES: [newer], FOREIGN: [(kind, msgpack.packb(value)) for kind, value in kept]})
@@ -151,7 +151,7 @@ def test_intentions_that_an_earlier_version_kept_unused_join_the_newer_ones() ->
         (r'{"key": {"\"}\n\\ü${": {"policy": "deny"}}}', r'{"key_prefix": {"\"}\n\\ü${": {"policy": "deny"}}}'),
     ],
 )
-def test_legacy_rules_are_prefixes(legacy: str, meant: str) -> None:
+def test_legacy_acl_rules_translate_to_prefix_rules(legacy: str, meant: str) -> None:
     assert parse_rules(translate_rules(legacy)) == parse_rules(meant)
 
 
@@ -187,7 +187,7 @@ def test_unreadable_rules_deny_everything_and_are_named_without_the_secret() -> 
     assert "s3cret" not in first and '("ci")' in second
 
 
-def test_a_policy_that_somebody_has_changed_is_not_used_again() -> None:
+def test_legacy_token_gets_a_new_policy_if_the_generated_policy_was_edited() -> None:
     changed = POLICY.to_msgpack(policy_with(translate_rules(RULES), "0")) | {"Rules": ""}
     store = restored(archive(token("t", RULES), (kinds.POLICY, changed)))
     assert len(store.acl.policies) == 2 and not may(store, "t", "key:read", "secret/a")
@@ -208,7 +208,7 @@ def test_skipped_records_are_counted() -> None:
     assert skipped == f"{SKIPPED}1 ConnectCAConfig" and "new root" in authority
 
 
-def test_the_key_of_the_authority_has_the_id_that_old_versions_look_for() -> None:
+def test_ca_provider_state_is_written_with_the_id_that_old_consul_versions_expect() -> None:
     _, _, records = consul_format.read(archive_of(contents_of((DATA / "consul116.snap").read_bytes())))
     (id_,) = [record["ID"] for kind, record in records if kind == kinds.CA_PROVIDER_STATE]
     assert id_.startswith(b"07:80:c8:de:f6:41:86:29")
@@ -226,7 +226,9 @@ def test_the_key_of_the_authority_has_the_id_that_old_versions_look_for() -> Non
         ({}, (1, 6, 2), "nothing is known"),
     ],
 )  # fmt: skip
-def test_what_an_old_version_cannot_take_is_named(rows: dict[int, Any], version: tuple[int, ...], problem: str) -> None:
+def test_data_that_an_old_consul_version_cannot_restore_is_reported(
+    rows: dict[int, Any], version: tuple[int, ...], problem: str
+) -> None:
     file = io.BytesIO(saved(rows))
     (found,) = problems_in_consul(file, version)
     assert problem in found

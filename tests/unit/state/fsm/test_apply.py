@@ -45,22 +45,22 @@ def test_an_unreadable_entry_changes_nothing(empty: StateMachine, entry: list[ob
     assert empty.applied_index == 0 and len(empty.store.kv.list(b"")) == 0
 
 
-def test_a_newer_log_names_the_version_that_reads_it(empty: StateMachine) -> None:
+def test_entry_of_a_newer_data_format_raises_an_error_naming_the_required_version(empty: StateMachine) -> None:
     entry = c.encode(c.FormatSet(FORMAT + 1, "9.9.0"))
     with pytest.raises(StorageError, match=rf"data format {FORMAT + 1}: start pyconsul 9.9.0 or later"):
         empty.apply_bytes(1, entry)
 
 
-def test_a_state_with_rows_of_an_unknown_kind_is_not_passed_over(empty: StateMachine) -> None:
+def test_restoring_rows_of_an_unknown_kind_raises_storage_error(empty: StateMachine) -> None:
     with pytest.raises(StorageError, match="start the newer version"):
         empty.apply(1, c.RestorePiece("a", 0, 250, b""))
 
 
-def test_every_command_says_what_it_does() -> None:
+def test_every_command_class_defines_apply() -> None:
     assert [command for command in get_args(c.AnyCommand) if "apply" not in vars(command)] == []
 
 
-def test_effects_are_told_once_in_order(machine: StateMachine) -> None:
+def test_side_effects_are_drained_once_and_in_order(machine: StateMachine) -> None:
     effects = machine.drain_effects()
     assert [type(effect) for effect in effects] == [SessionCreated] * 2 + [TombstonesCreated] * 3
     assert machine.drain_effects() == []

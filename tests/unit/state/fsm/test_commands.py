@@ -69,7 +69,7 @@ def test_a_command_survives_encoding_and_decoding(command: c.AnyCommand) -> None
     assert c.decode(c.encode(command)) == command
 
 
-def test_every_command_is_tried() -> None:
+def test_round_trip_samples_cover_every_command_type() -> None:
     assert {type(command) for command in ALL} == set(c.AnyCommand.__args__)  # type: ignore[attr-defined]
 
 
@@ -81,7 +81,7 @@ def test_the_history_is_stored_as_released_versions_read_and_wrote_it() -> None:
     layouts.check("history", {kind.__name__: kind for kind in (Author, Change, Gap)}, FORMAT)
 
 
-def test_a_command_never_gets_other_fields() -> None:
+def test_released_commands_keep_exactly_their_fields() -> None:
     """Those who do not know them would refuse the entry: what needs more is a new command."""
     now = {kind.__name__: kind.__struct_fields__ for kind in get_args(c.AnyCommand)}
     for layout in layouts.read("commands"):

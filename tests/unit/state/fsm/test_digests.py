@@ -67,7 +67,7 @@ def test_a_missing_row_changes_the_hash_of_its_table_alone() -> None:
     assert {TABLES[kind] for kind in seen} >= set(TABLES.values()) - not_in_walks
 
 
-def test_entries_that_are_applied_between_the_steps_do_not_count() -> None:
+def test_entries_applied_during_incremental_hashing_do_not_change_the_digest() -> None:
     log = entries(1)
     machine = state_after(log[:25])
     expected, digests = hashes(machine.store), StateDigests(machine.store)
@@ -79,7 +79,7 @@ def test_entries_that_are_applied_between_the_steps_do_not_count() -> None:
     assert digests.tables == expected != hashes(machine.store)
 
 
-def test_an_int_at_the_leader_equals_the_float_that_a_follower_has_decoded() -> None:
+def test_int_at_the_leader_hashes_like_the_float_that_a_follower_decoded() -> None:
     leader, follower = StateMachine(Store()), StateMachine(Store())
     commands = [c.Register(Node("", "n", "10.0.0.1", "dc1")), c.CoordinateBatch([("n", [0] * 8, 1, 0, 0)])]
     for index, command in enumerate(commands, 1):

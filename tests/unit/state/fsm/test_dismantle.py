@@ -34,7 +34,7 @@ def test_a_store_is_freed_in_steps_without_the_garbage_collector() -> None:
         gc.enable()
 
 
-def test_what_a_recursive_delete_removed_is_freed_in_steps() -> None:
+def test_keys_of_a_large_recursive_delete_are_freed_in_steps() -> None:
     machine = filled()
     machine.apply(KEYS + 1, KVDeleteTree(b""))
     assert len(machine.store.kv) == 0
@@ -45,7 +45,7 @@ def test_what_a_recursive_delete_removed_is_freed_in_steps() -> None:
     machine.tidy()  # nothing is left, and nothing happens
 
 
-def test_what_many_small_deletes_removed_is_freed_at_once() -> None:
+def test_keys_of_many_small_recursive_deletes_are_freed_in_one_step() -> None:
     machine = StateMachine(Store())
     for number in range(500):
         machine.apply(2 * number + 1, KVSet(b"jobs/%d/state" % number, b""))

@@ -55,7 +55,7 @@ def machine() -> StateMachine:
         c.AclSet(Token("new", "new")),
     ],
 )
-def test_more_bytes_of_keys_new_instances_and_new_tokens_are_growth(machine: StateMachine, command: Any) -> None:
+def test_added_kv_bytes_new_services_and_new_tokens_count_as_data_growth(machine: StateMachine, command: Any) -> None:
     assert growing_kinds(command, machine.store, replicates_tokens=False)
 
 
@@ -81,22 +81,24 @@ def test_more_bytes_of_keys_new_instances_and_new_tokens_are_growth(machine: Sta
         c.AclDelete("tokens", ["known"]),
     ],
 )
-def test_other_writes_are_no_growth(machine: StateMachine, command: Any) -> None:
+def test_deletes_locks_sessions_and_in_place_updates_do_not_count_as_data_growth(
+    machine: StateMachine, command: Any
+) -> None:
     assert not growing_kinds(command, machine.store, replicates_tokens=False)
 
 
 @pytest.mark.parametrize("local", [False, True])
-def test_in_a_secondary_datacenter_only_local_tokens_are_growth(machine: StateMachine, local: bool) -> None:
+def test_only_local_tokens_count_as_data_growth_in_a_secondary_datacenter(machine: StateMachine, local: bool) -> None:
     kinds = growing_kinds(c.AclSet(Token("new", "new", local=local)), machine.store, replicates_tokens=True)
     assert kinds == [DataKind.TOKENS] * local
 
 
-def test_a_transaction_can_add_both_an_instance_and_keys(machine: StateMachine) -> None:
+def test_transaction_that_adds_a_service_and_a_key_counts_as_growth_of_both(machine: StateMachine) -> None:
     command = c.Txn([c.KVOp("set", b"new"), c.ServiceOp("set", service("db"))])
     assert growing_kinds(command, machine.store, replicates_tokens=False) == [DataKind.INSTANCES, DataKind.KEYS]
 
 
-def test_the_disk_size_of_instances_is_all_that_they_add_to_a_snapshot(machine: StateMachine) -> None:
+def test_disk_size_of_instances_includes_their_nodes_and_checks(machine: StateMachine) -> None:
     store = machine.store
     rest = store.snapshot_size() - DataKind.INSTANCES.disk_size(store)
     apply(machine, c.Register(Node("", "m", "10.0.0.2", "dc1"), None))
@@ -104,7 +106,7 @@ def test_the_disk_size_of_instances_is_all_that_they_add_to_a_snapshot(machine: 
     assert store.snapshot_size() - DataKind.INSTANCES.disk_size(store) == rest
 
 
-def test_the_sizes_depend_only_on_the_state(machine: StateMachine) -> None:
+def test_tracked_sizes_equal_those_of_the_same_state_restored_from_a_snapshot(machine: StateMachine) -> None:
     failing = [c.KVOp("delete-tree", b"a/"), c.KVOp("set", b"a/1", b"x"), c.KVOp("delete", b"a/1")]
     apply(machine, c.Txn([*failing, c.ServiceOp("set", service("db")), c.KVOp("get", b"missing")]))
     apply(machine, c.Register(NODE, service("web", tags=["more"])), c.KVSet(b"a/1", b"longer"), c.KVDelete(b"a/2"))

@@ -24,7 +24,7 @@ def names(store: Store) -> list[bytes]:
     return store.kv.keys(b"")
 
 
-def test_the_old_state_is_there_until_the_end() -> None:
+def test_old_state_stays_visible_until_the_restore_completes() -> None:
     state = machine()
     before = state.store
     assert state.apply(2, piece("x", 0, b"a", b"b")) is True
@@ -38,7 +38,7 @@ def test_the_old_state_is_there_until_the_end() -> None:
     assert entry is not None and entry.create_index > 90
 
 
-def test_indexes_stay_larger_in_snapshots_of_our_own() -> None:
+def test_index_offset_from_a_restore_survives_a_raft_snapshot() -> None:
     state = machine()
     state.apply(2, piece("x", 0, b"a"))
     state.apply(3, RestoreEnd("x", 1, 90, 50))
@@ -79,7 +79,7 @@ def test_an_aborted_restore_is_freed_in_steps() -> None:
     assert state.drain_effects() == [RestoreAborted(first.store), RestoreAborted(second.store)]
 
 
-def test_a_missing_piece_is_noticed() -> None:
+def test_restore_with_a_missing_chunk_is_refused_and_keeps_the_old_state() -> None:
     state = machine()
     state.apply(2, piece("x", 0, b"a"))
     assert state.apply(3, RestoreEnd("x", 2, 9, 9)) is False

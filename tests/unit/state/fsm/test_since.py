@@ -111,7 +111,7 @@ def test_each_command_requires_the_right_data_format(command: c.Command[Any], ne
     assert newest_format(type(command)) >= need.format
 
 
-def test_what_older_servers_can_do_without_is_left_out_for_them() -> None:
+def test_optional_new_fields_are_stripped_for_older_data_formats() -> None:
     plain = msgspec.structs.replace(POLICY, rules=[msgspec.structs.replace(rule, claim="") for rule in POLICY.rules])
     assert without_dispensable(c.AclSet(POLICY), FORMAT_2) == c.AclSet(plain) != c.AclSet(POLICY)
     assert without_dispensable(c.AclSet(POLICY), FORMAT_3) == c.AclSet(POLICY)

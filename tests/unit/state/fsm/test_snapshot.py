@@ -60,7 +60,7 @@ def test_a_restored_state_gives_the_same_snapshot_bytes(machine: StateMachine) -
 
 
 @pytest.mark.parametrize("number", range(FORMAT_1, FORMAT + 1))
-def test_the_format_of_the_data_comes_back(empty: StateMachine, number: int) -> None:
+def test_data_format_number_survives_a_snapshot(empty: StateMachine, number: int) -> None:
     """As a number that released versions look at, if they could not read the rest."""
     empty.store.use_format(number)
     data = b"".join(empty.snapshot())
@@ -76,13 +76,13 @@ def test_an_empty_state_survives_a_snapshot(empty: StateMachine) -> None:
 
 
 @pytest.mark.parametrize("cut", [1, 7, 4096, 65536])
-def test_chunks_may_be_cut_anywhere(machine: StateMachine, cut: int) -> None:
+def test_snapshot_restores_from_chunks_of_any_size(machine: StateMachine, cut: int) -> None:
     machine.apply(1000, c.KVDelete(b"large"))
     data = b"".join(machine.snapshot())
     assert b"".join(restored(data, cut).snapshot()) == data
 
 
-def test_chunks_are_small(machine: StateMachine) -> None:
+def test_snapshot_chunks_stay_within_the_size_limit(machine: StateMachine) -> None:
     for n in range(2000):
         machine.apply(1000 + n, c.KVSet(b"k%04d" % n, b"v" * 300))
     sizes = [len(chunk) for chunk in machine.snapshot()]
@@ -104,7 +104,7 @@ def test_a_snapshot_is_not_affected_by_later_writes(machine: StateMachine, log: 
     assert b"".join([*got, *chunks]) == expected
 
 
-def test_restore_replaces_and_drops_effects(machine: StateMachine, empty: StateMachine) -> None:
+def test_restore_replaces_the_state_and_drops_pending_side_effects(machine: StateMachine, empty: StateMachine) -> None:
     data = list(empty.snapshot())
     running = machine.snapshot()
     first = next(running)
