@@ -36,7 +36,7 @@ def bench(tmp_path):
     return run
 
 
-def test_results_show_medians_and_are_completed_by_an_earlier_run():
+def test_results_table_shows_medians_and_fills_gaps_from_an_earlier_run():
     earlier, results = Results("", ""), Results("bench", "two cores")
     for peer in ("ours", "theirs"):
         earlier.table("work").add("GET", peer, 7, "/s")
@@ -66,14 +66,14 @@ def test_a_figure_is_rounded_to_significant_digits(value, text):
     [('-gcflags="all=-l -dwarf=false"', True), ("-gcflags=-l", True), ("-gcflags=all=-N", True),
      ("-gcflags=-lang=go1.20", False), ('-ldflags="-s -w"', False)],
 )  # fmt: skip
-def test_a_consul_without_inlining_is_refused(setting, is_refused, tmp_path):
+def test_benchmark_refuses_a_consul_binary_built_without_inlining(setting, is_refused, tmp_path):
     (program := tmp_path / "consul").write_text(f"\nbuild\t-compiler=gc\nbuild\t{setting}\nbuild\tGOOS=linux\n")
     program.chmod(0o755)
     with pytest.raises(SystemExit, match="--for-benchmarks") if is_refused else nullcontext():
         assert "consul" in peer_makers([f"consul={program}"])
 
 
-def test_no_two_measurements_share_a_row():
+def test_benchmark_row_titles_are_unique():
     assert len(set(map(full_title, ROWS))) == len(ROWS)
 
 
@@ -88,7 +88,7 @@ def test_each_benchmark_loads_and_has_help(name, capsys):
 @pytest.mark.slow
 @pytest.mark.skipif(not (shutil.which("wrk") and shutil.which("dnsperf")), reason="wrk or dnsperf is not installed")
 @pytest.mark.timeout(900)
-def test_all_groups_of_requests_are_measured(bench, tmp_path):
+def test_requests_benchmark_measures_every_group_and_draws_a_chart(bench, tmp_path):
     groups = "overview,frequent,one,access,https,three,services,many-services,fairness,growth"
     rows = bench("requests", "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}")
     for title in (
@@ -107,45 +107,45 @@ def test_all_groups_of_requests_are_measured(bench, tmp_path):
 @pytest.mark.slow
 @pytest.mark.skipif(not all(map(shutil.which, ("wrk", "dnsperf", "ss"))), reason="wrk, dnsperf or ss is not installed")
 @pytest.mark.timeout(300)
-def test_a_deployment_is_measured_at_the_leader_and_at_a_follower(bench):
+def test_deployed_benchmark_reports_results_for_the_leader_and_a_follower(bench):
     rows = bench("deployed", "--tiny", "--rounds=1", "--seconds=1")
     assert rows["GET, 1 at a time"]["leader: pyconsul"] > 0 and rows["GET, 32 at a time"]["follower: pyconsul"] > 0
     assert set(deployed.ROWS) < set(rows)
 
 
 @pytest.mark.slow
-def test_the_costs_of_idle_agents_are_shown(bench):
+def test_idle_benchmark_reports_resource_use_of_idle_agents(bench):
     rows = bench("idle", "--settle=0", "--seconds=3", "--rounds=1")
     assert len(rows) == 12 and all(row["pyconsul"] > 0 for row in rows.values())
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("wrk"), reason="wrk is not installed")
-def test_writes_with_and_without_the_history_are_shown(bench):
+def test_history_benchmark_reports_write_rates_with_and_without_history(bench):
     (row,) = bench("history-rate", "--rounds=1", "--seconds=1", "--keys=10").values()
     assert row["without"] > 0 and row["with"] > 0
 
 
 @pytest.mark.slow
-def test_the_time_to_replicate_tokens_is_shown(bench):
+def test_token_replication_benchmark_reports_its_timings(bench):
     rows = bench("token-replication", "--tokens=1000")
     assert rows["time"]["all"] > 0 and rows["secondary: longest step, CPU time"]["all"] > 0
 
 
 @pytest.mark.slow
-def test_the_time_of_work_on_many_keys_is_shown(bench):
+def test_bulk_benchmark_reports_a_figure_for_every_operation(bench):
     rows = bench("bulk", "--keys=200", "--rounds=1")
     assert len(rows) == 18 and all(row["pyconsul"] > 0 for row in rows.values())
 
 
 @pytest.mark.slow
-def test_the_time_of_pages_is_shown(bench):
+def test_pagination_benchmark_reports_timings_for_each_key_count(bench):
     rows = bench("pages", "--keys=500,1000", "--requests=1")
     assert len(rows) == 9 and all(row["500 keys"] > 0 and row["1,000 keys"] > 0 for row in rows.values())
 
 
 @pytest.mark.slow
-def test_the_cost_of_a_watched_change_is_shown(bench):
+def test_stream_benchmark_reports_fewer_bytes_for_streams_than_for_blocking_queries(bench):
     rows = bench("stream", "--keys=100", "--watchers=2", "--seconds=0.01")
     sent = {title: row["bytes"] for title, row in rows.items()}
     assert 0 < sent["pyconsul, stream"] < sent["pyconsul, blocking query, gzip"] < sent["pyconsul, blocking query"]
@@ -153,7 +153,7 @@ def test_the_cost_of_a_watched_change_is_shown(bench):
 
 @pytest.mark.slow
 @pytest.mark.skipif(not Path(CHROMIUM).exists(), reason="Chromium is not installed")
-def test_the_cost_of_the_web_ui_is_shown(bench):
+def test_web_ui_benchmark_reports_a_row_for_each_page(bench):
     pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
     rows = bench("web-ui", "--nodes=5", "--seconds=0.2")
     assert list(rows) == ["no tab", "overview", "services", "nodes", "service web"]

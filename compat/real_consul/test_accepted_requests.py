@@ -128,7 +128,7 @@ def send(agent, method, path, body=None):
     return response.status, response.body
 
 
-def test_each_selector_of_consul_is_accepted_and_selects_the_same(pair, consul_source):
+def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pair, consul_source):
     theirs, ours = pair
     for agent, (path, body) in product(pair, RECORDS.items()):
         wait_for(path, lambda agent=agent, path=path, body=body: send(agent, "PUT", path, body)[0] == 200)
@@ -150,7 +150,7 @@ def test_each_selector_of_consul_is_accepted_and_selects_the_same(pair, consul_s
     assert not wrong, "\n".join(wrong)
 
 
-def test_each_field_that_consul_decodes_is_decoded(pair, consul_source):
+def test_every_request_body_field_that_consul_decodes_is_decoded_without_error(pair, consul_source):
     theirs, ours = pair
     is_undecoded = re.compile(rb"(?i)decod|parse body|json:|unexpected").search
     wrong, tried = [], 0

@@ -25,7 +25,7 @@ def doctor(server: AgentProcess) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
-def test_joins_are_refused_and_a_mix_through_an_agent_is_reported(
+def test_joins_with_consul_servers_are_refused_and_doctor_reports_indirectly_mixed_clusters(
     old_consul: Old, start: Start, tmp_path: Path
 ) -> None:
     old, new = start(real=old_consul), start()

@@ -228,7 +228,9 @@ async def endpoints() -> AsyncIterator[NotingEndpoints]:
     backend.consensus.close()
 
 
-async def test_each_field_of_each_method_is_read_or_listed(consul_source: Path, endpoints: NotingEndpoints) -> None:
+async def test_every_rpc_argument_field_that_consul_uses_is_read_or_listed_as_ignored(
+    consul_source: Path, endpoints: NotingEndpoints
+) -> None:
     go = GoSource(consul_source)
     served = {
         name for name in go.methods if name in {*METHODS.by_method, SIGN} or handler_for(name, Argument({}), None)
@@ -255,7 +257,7 @@ async def test_each_field_of_a_snapshot_request_is_read(
     assert set(GoSource(consul_source).paths("SnapshotRequest")) - seen == set()
 
 
-async def test_each_field_in_protobuf_is_read_or_listed(
+async def test_every_protobuf_request_field_is_read_or_listed_as_ignored(
     consul_source: Path, endpoints: NotingEndpoints, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The messages are read in the order of IGNORED_IN_PROTOBUF."""

@@ -16,7 +16,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to
 
 @pytest.mark.consensus
 @pytest.mark.parametrize("real", [True, False], ids=["at Consul", "at ours"])
-def test_locks_exclude_each_other(start: Callable[..., AgentProcess], consul: str, real: bool) -> None:
+def test_python_client_locks_and_semaphores_block_the_consul_and_pyconsul_lock_commands(
+    start: Callable[..., AgentProcess], consul: str, real: bool
+) -> None:
     server = start(real=real)
     environment = {**os.environ, "CONSUL_HTTP_ADDR": server.http_url, "CONSUL_HTTP_TOKEN": server.token}
 
@@ -36,7 +38,7 @@ def test_locks_exclude_each_other(start: Callable[..., AgentProcess], consul: st
             client.kv.delete_all("job")
 
 
-def test_servers_refuse_each_other(start: Callable[..., AgentProcess]) -> None:
+def test_consul_and_pyconsul_servers_refuse_to_join_each_other(start: Callable[..., AgentProcess]) -> None:
     theirs, ours = start(real=True), start()
     for one, other in ((theirs, ours), (ours, theirs)):
         answer = one.request("PUT", f"/v1/agent/join/{other.address}")

@@ -39,7 +39,7 @@ def agent(consul: str, server: AgentProcess, tmp_path: Path) -> Iterator[AgentPr
         yield started
 
 
-def test_a_consul_agent_serves_its_host_with_our_servers(
+def test_consul_client_agent_can_use_catalog_kv_snapshots_and_acls_of_our_servers(
     consul: str, server: AgentProcess, agent: AgentProcess, tmp_path: Path
 ) -> None:
     environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": server.token}
@@ -103,7 +103,9 @@ def connected(consul: str, agent: AgentProcess) -> Iterator[str]:
         yield connect(stack, consul, agent, agent)
 
 
-def test_services_of_a_consul_agent_reach_each_other(agent: AgentProcess, connected: str) -> None:
+def test_sidecars_of_a_consul_agent_follow_intentions_and_get_routes_from_our_servers(
+    agent: AgentProcess, connected: str
+) -> None:
     wait_for("web reaches db", lambda: is_reached(connected))
     rule = "/v1/connect/intentions/exact?source=web&destination=db"
     assert agent.request("PUT", rule, b'{"Action": "deny"}').status == 200

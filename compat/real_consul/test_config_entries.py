@@ -32,7 +32,9 @@ async def mismatches(module: Any, server: ConfigEntryClient, number: int) -> lis
 
 @pytest.mark.parametrize("numbers", NUMBERS)
 @pytest.mark.parametrize("module", [chains, proxies], ids=["chains", "proxies"])
-async def test_answers_are_those_of_consul(start: Callable[..., AgentProcess], module: Any, numbers: range) -> None:
+async def test_discovery_chains_and_proxy_configs_match_consuls_for_generated_config_entries(
+    start: Callable[..., AgentProcess], module: Any, numbers: range
+) -> None:
     agent = start(real=True)
     server = ConfigEntryClient(agent.http_url, agent.token)
     found = {number: await mismatches(module, server, number) for number in numbers}

@@ -29,14 +29,14 @@ def nothing_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("nothing_installed")
-def test_only_the_release_is_taken_from_the_path(tmp_path: Path) -> None:
+def test_consul_binary_on_path_is_used_only_if_its_version_matches_exactly(tmp_path: Path) -> None:
     assert fake(tmp_path, "v1.16.1") == consul_release.program()
     fake(tmp_path, "v1.16.10")
     with pytest.raises(SkipTest, match="cannot be fetched"):
         consul_release.program()
 
 
-def test_pyconsul_is_not_taken_for_consul(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pyconsul_is_rejected_as_the_reference_consul_binary(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CONSUL", str(Path(sys.executable).with_name("pyconsul")))
     with pytest.raises(ValueError, match="is not Consul"):
         consul_release.program()

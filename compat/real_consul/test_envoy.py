@@ -88,7 +88,7 @@ def test_sidecars_follow_intentions_and_resolvers(hosts: list[MeshHost]) -> None
     expect(host, port, "api-v2")
 
 
-def test_a_terminating_gateway_carries_requests_while_it_is_linked(hosts: list[MeshHost]) -> None:
+def test_terminating_gateway_proxies_requests_only_while_its_config_entry_exists(hosts: list[MeshHost]) -> None:
     host = hosts[0]
     host.register("legacy", host.application("legacy"))
     intention(host, "billing", "legacy")

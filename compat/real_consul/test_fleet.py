@@ -137,7 +137,7 @@ def replace_root(fleet: Fleet, bits: int) -> None:
     assert [root["PrivateKeyBits"] for root in roots if root["Active"]] == [bits]
 
 
-def test_a_fleet_of_consul_agents_outlives_its_certificates_and_roots(fleet: Fleet) -> None:
+def test_consul_agents_keep_working_through_certificate_expiry_and_ca_root_rotation(fleet: Fleet) -> None:
     servers = fleet.servers
     wait_for("the fleet works", lambda: works(fleet), 120)
     replace_root(fleet, 384)

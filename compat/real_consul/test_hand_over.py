@@ -30,7 +30,7 @@ ALIVE = 1
 
 
 @pytest.mark.slow
-def test_running_agents_move_to_our_servers_and_back(consul: str, tmp_path: Path) -> None:
+def test_running_consul_agents_migrate_to_our_servers_and_back(consul: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul)
         hosts, old = fleet.hosts, fleet.servers
@@ -80,7 +80,7 @@ def test_running_agents_move_to_our_servers_and_back(consul: str, tmp_path: Path
 
 
 @pytest.mark.slow
-def test_a_move_that_fails_is_undone_by_starting_the_old_servers(consul: str, tmp_path: Path) -> None:
+def test_failed_migration_is_rolled_back_by_restarting_the_old_servers(consul: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul)
         before = fleet.locks()
@@ -116,7 +116,7 @@ sys.exit(main())
 
 
 @pytest.mark.slow
-def test_agents_keep_their_locks_during_a_copy_that_outlasts_the_search_for_lost_members(consul, tmp_path):
+def test_agents_keep_their_locks_when_migration_takes_longer_than_the_lost_member_timeout(consul, tmp_path):
     """The target has their nodes from its first moment, and its servers have restarted before."""
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul)
@@ -159,7 +159,7 @@ def from_printed_config(fleet: Fleet, name: str, program: tuple[str, ...], folde
 
 
 @pytest.mark.slow
-def test_an_old_version_moves_to_servers_with_the_printed_configuration(old_consul: Old, tmp_path: Path) -> None:
+def test_old_consul_cluster_migrates_to_servers_configured_by_print_config(old_consul: Old, tmp_path: Path) -> None:
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, old_consul.program, 2, servers=1)
         new = from_printed_config(fleet, "new", PYCONSUL, tmp_path)
@@ -174,7 +174,7 @@ def test_an_old_version_moves_to_servers_with_the_printed_configuration(old_cons
 
 
 @pytest.mark.soak
-def test_three_servers_of_an_old_version_move_and_back(old_consul: Old, tmp_path: Path) -> None:
+def test_old_three_server_consul_cluster_migrates_to_our_servers_and_back(old_consul: Old, tmp_path: Path) -> None:
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, old_consul.program)
         fleet.move(fleet.start.servers("new", PYCONSUL))
@@ -189,7 +189,9 @@ def test_three_servers_of_an_old_version_move_and_back(old_consul: Old, tmp_path
 
 
 @pytest.mark.soak
-def test_agents_that_join_but_cannot_call_have_not_moved_and_go_back(consul: str, tmp_path: Path) -> None:
+def test_migration_reports_an_agent_with_an_untrusted_certificate_and_can_be_rolled_back(
+    consul: str, tmp_path: Path
+) -> None:
     """One agent's certificate is of a CA that only the old servers trust, and the command is shown another one."""
     other = create_certificates(tmp_path / "other", "-client")
     with ExitStack() as stack:
@@ -224,7 +226,7 @@ def test_agents_that_join_but_cannot_call_have_not_moved_and_go_back(consul: str
 
 @pytest.mark.soak
 @pytest.mark.skipif(REASON is not None, reason=str(REASON))
-def test_many_hosts_move_under_load_and_back(consul: str, tmp_path: Path) -> None:
+def test_migrating_many_agents_and_back_under_load_keeps_the_history_consistent(consul: str, tmp_path: Path) -> None:
     chance, book = random.Random(1), history.Book()
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul, scaled(20, at_least=HOSTS), LocalNetwork(stack))

@@ -101,7 +101,9 @@ def test_an_idle_agent_makes_no_more_calls_than_with_consul(
         wait_for("both agents are idle", is_as_quiet, 90)
 
 
-def test_a_full_sync_adds_no_log_entry(consul: str, start: Callable[..., AgentProcess], tmp_path: Path) -> None:
+def test_anti_entropy_sync_of_unchanged_services_adds_no_raft_log_entry(
+    consul: str, start: Callable[..., AgentProcess], tmp_path: Path
+) -> None:
     server = start("-hcl=disable_coordinates = true", real=False)
     services = [
         {"name": "bare", "check": {"ttl": "1h"}},

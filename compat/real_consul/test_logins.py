@@ -15,7 +15,9 @@ from tests.support.login_forms import LOGINS, NOT_DECODED, SELECTOR, USUAL
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]  # Consul may have to be built
 
 
-def test_consul_decodes_auth_methods_weakly(start: Callable[..., AgentProcess]) -> None:
+def test_real_consul_coerces_auth_method_config_types_as_our_unit_tests_expect(
+    start: Callable[..., AgentProcess],
+) -> None:
     server, issuer = start(real=True), Issuer()
 
     def method(name: str, given: dict[str, Any]) -> dict[str, Any]:

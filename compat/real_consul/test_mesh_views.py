@@ -176,7 +176,9 @@ def compare_sequence(seed: int, consul: AgentProcess, server: AgentProcess, coun
         pytest.param(range(10, 10 + scaled(290)), marks=pytest.mark.soak, id="more"),
     ],
 )
-def test_derived_views_and_their_blocking_queries_match_consuls(start: Start, seeds: range) -> None:
+def test_mesh_endpoints_match_consuls_and_wake_blocking_queries_after_random_changes(
+    start: Start, seeds: range
+) -> None:
     consul, server = start(real=True), start()
     empty, counts = snapshot_of(consul), Counter[str]()
     for seed in seeds:

@@ -26,7 +26,9 @@ ODD = ["a//b", "/a", "a/../b", "a/./b", "ü ?#%2F", "a/", "tab\t", "k" * 500]
 
 
 @pytest.mark.parametrize("back", [False, True], ids=["to ours", "back to Consul"])
-def test_nothing_is_lost_that_is_written_meanwhile(start: Callable[..., AgentProcess], back: bool) -> None:
+def test_migrate_loses_no_concurrent_writes_even_when_killed_and_restarted(
+    start: Callable[..., AgentProcess], back: bool
+) -> None:
     """The command is killed in between, and started again."""
     old, new = start(real=not back), start(real=back)
     with ExitStack() as stack:

@@ -139,7 +139,7 @@ def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, 
 
 
 @pytest.mark.access_control
-def test_intentions_and_legacy_tokens_come_from_an_old_primary(start: Start, old_consul: Old) -> None:
+def test_intentions_and_legacy_tokens_replicate_from_an_old_consul_primary(start: Start, old_consul: Old) -> None:
     old = start(MESH, real=old_consul)
     fill(old)
     call_api(old, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http"})
@@ -160,7 +160,9 @@ def test_intentions_and_legacy_tokens_come_from_an_old_primary(start: Start, old
 
 
 @pytest.mark.access_control
-def test_old_agents_and_secondaries_work_with_tokens(start: Start, old_consul: Old, tmp_path: Path) -> None:
+def test_old_consul_agents_and_secondaries_enforce_our_acls_and_intentions(
+    start: Start, old_consul: Old, tmp_path: Path
+) -> None:
     new = start(MESH, TOKENS, DENY)
     for kind, fields in (("service-defaults", {"Protocol": "http"}), ("terminating-gateway", {})):
         call_api(new, "PUT", "/v1/config", {"Kind": kind, "Name": "db", **fields})
@@ -199,7 +201,9 @@ def test_old_agents_and_secondaries_work_with_tokens(start: Start, old_consul: O
 
 
 @pytest.mark.access_control
-def test_tokens_and_warnings_come_from_other_datacenters(start: Start, old_consul: Old) -> None:
+def test_secondary_resolves_an_old_primarys_tokens_and_relays_remote_restore_warnings(
+    start: Start, old_consul: Old
+) -> None:
     old = start(MESH, real=old_consul)
     fill(old)
     direct = new_token(old, "p", 'key_prefix "app/" { policy = "deny" }')

@@ -47,7 +47,9 @@ def written(dc: str) -> list[tuple[str, str, Any]]:
 
 
 @pytest.mark.parametrize("far_is_real", [True, False], ids=["Consul is asked", "Consul asks"])
-def test_answers_are_those_of_the_datacenter_itself(start: Callable[..., AgentProcess], far_is_real: bool) -> None:
+def test_reads_forwarded_between_consul_and_pyconsul_datacenters_match_direct_reads(
+    start: Callable[..., AgentProcess], far_is_real: bool
+) -> None:
     near = start("-hcl", SETTINGS, "-datacenter=dc1", real=not far_is_real)
     far = start("-hcl", SETTINGS, "-datacenter=dc2", f"-retry-join-wan={near.address}", real=far_is_real)
     wait_for("they know each other", lambda: near.request("GET", "/v1/status/leader?dc=dc2").status == 200)

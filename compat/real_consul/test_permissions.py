@@ -92,7 +92,7 @@ def compare(ours: dict[Cell, Answer], reference: dict[Cell, Answer]) -> None:
 
 
 @pytest.mark.parametrize("routes_max", SIZES)
-def test_tokens_get_no_more_than_from_consul(
+def test_no_token_gets_more_access_than_in_consul_by_any_route(
     start: Callable[..., AgentProcess], consul: str, tmp_path: Path, routes_max: int
 ) -> None:
     matrix = cells(routes_max)

@@ -20,7 +20,9 @@ RESTRICTS = re.compile('"(Deny|DENY|Read|READ)"')
 
 @pytest.mark.parametrize("generated", [pytest.param(80, marks=pytest.mark.gate), 400])
 @pytest.mark.parametrize("default", ["deny", "allow"])
-def test_policies_mean_the_same(start: Callable[..., AgentProcess], default: str, generated: int) -> None:
+def test_acl_policies_are_validated_like_in_consul_and_never_grant_more(
+    start: Callable[..., AgentProcess], default: str, generated: int
+) -> None:
     more = f'-hcl=acl {{ default_policy = "{default}" }}'
     both = [start(more, real=real).http_url for real in (True, False)]
     with closing(PolicyClient(both[0])) as theirs, closing(PolicyClient(both[1])) as ours:

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.timeout(3600)  # Consul may have to be built
 
 
 @pytest.mark.slow
-def test_the_recipes_work_with_a_server_of_consul(start):
+def test_python_client_recipes_work_with_a_consul_server(start):
     server = start(real=True)
     with pyconsul.Client(server.http_url, server.token) as client:
         use_all_recipes(client)
@@ -20,6 +20,6 @@ def test_the_recipes_work_with_a_server_of_consul(start):
 
 @pytest.mark.consensus
 @pytest.mark.soak
-def test_the_example_service_survives_the_nemesis_with_agents_of_consul(consul, tmp_path):
+def test_example_service_survives_fault_injection_with_consul_agents(consul, tmp_path):
     with three_copies(tmp_path, (consul,)) as nemesis:
         nemesis.run_all(rounds=1)

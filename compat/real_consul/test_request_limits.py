@@ -51,7 +51,9 @@ def outcome(agent: AgentProcess, method: str, target: str, body: bytes = b"") ->
     return response.status, response.body
 
 
-def test_servers_and_their_client_agents_refuse_alike(start: Start, consul: str, tmp_path: Path) -> None:
+def test_servers_and_client_agents_return_the_same_rate_limit_errors_as_consul(
+    start: Start, consul: str, tmp_path: Path
+) -> None:
     flags = limit_flags(tmp_path)
     theirs, ours = start(*flags, real=True), start(*flags)
     with ExitStack() as stack:
@@ -85,7 +87,7 @@ def test_servers_and_their_client_agents_refuse_alike(start: Start, consul: str,
 
 
 @pytest.mark.access_control
-def test_intentions_and_revocations_reach_both_kinds_of_client_agent_while_all_reads_are_refused(
+def test_intention_changes_and_acl_revocations_reach_client_agents_at_read_rate_zero(
     start: Start, consul: str, tmp_path: Path
 ) -> None:
     server = start(*limit_flags(tmp_path))

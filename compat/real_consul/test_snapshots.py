@@ -116,7 +116,7 @@ def test_config_entries_of_all_kinds_round_trip_through_snapshots(
         assert said(taker) == before
 
 
-def test_no_config_entry_that_we_accept_harms_consul(start: Callable[..., AgentProcess]) -> None:
+def test_consul_restores_our_snapshots_with_fuzzed_config_entries_unchanged(start: Callable[..., AgentProcess]) -> None:
     theirs, ours = start(real=True), start()
     for seed in range(20):
         vary = Maker(seed).vary

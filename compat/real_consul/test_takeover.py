@@ -37,7 +37,9 @@ def block() -> Iterator[AddressBlock]:
         yield found
 
 
-def test_a_client_agent_goes_on_with_what_was_registered(consul: str, tmp_path: Path, block: AddressBlock) -> None:
+def test_client_agent_keeps_services_and_checks_from_consuls_data_directory(
+    consul: str, tmp_path: Path, block: AddressBlock
+) -> None:
     """Consul's needs a server for the sidecar, ours does not."""
     server = block.address(2)
 
@@ -76,7 +78,7 @@ def test_a_client_agent_goes_on_with_what_was_registered(consul: str, tmp_path: 
         assert list(found(new)[0]) == ["db"], "with its sidecar, it stays away"
 
 
-def test_a_server_does_not_start_empty_on_consuls_data_directory(
+def test_server_refuses_to_start_on_a_consul_servers_data_directory(
     consul: str, tmp_path: Path, block: AddressBlock
 ) -> None:
     address = block.address(1)

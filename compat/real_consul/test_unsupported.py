@@ -22,7 +22,7 @@ OF_ENTRY, OF_SERVICE = (
 
 
 @pytest.mark.storage
-def test_migrate_check_reports_config_entries_and_services(start: Start) -> None:
+def test_migrate_check_reports_config_entries_and_services_with_unsupported_features(start: Start) -> None:
     old, new = start(real=True), start()
     call_api(old, "PUT", "/v1/config", ENTRY)
     service = {"Service": "edge", "Kind": "api-gateway"}
@@ -32,7 +32,7 @@ def test_migrate_check_reports_config_entries_and_services(start: Start) -> None
     assert done.returncode == 2 and OF_ENTRY in done.stdout and OF_SERVICE in done.stdout, done
 
 
-def test_commands_at_a_client_agent_print_the_warning_and_servers_log_it(tmp_path: Path) -> None:
+def test_unsupported_mesh_feature_causes_a_warning_in_the_cli_and_in_server_logs(tmp_path: Path) -> None:
     file = tmp_path / "entry.json"
     file.write_text(json.dumps(ENTRY))
     with ExitStack() as stack:

@@ -180,7 +180,9 @@ def table(ours: list[Statuses], consuls: list[Statuses]) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
-def test_a_client_agent_serves_what_consuls_serves(consul: str, tmp_path: Path) -> None:
+def test_agent_endpoint_statuses_in_an_outage_match_the_documented_comparison_with_consul(
+    consul: str, tmp_path: Path
+) -> None:
     with ThreadPoolExecutor() as pool:
         ours, consuls = pool.map(observe, (PYCONSUL, (consul,)), (tmp_path / "ours", tmp_path / "consul"))
     found = table(ours, consuls)

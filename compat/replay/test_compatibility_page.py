@@ -9,5 +9,5 @@ def test_the_compatibility_page_and_the_list_of_exceptions_are_current() -> None
         assert path.read_text("utf-8") == text, "run python -m compat.replay.write_compatibility"
 
 
-def test_no_recording_is_left_out_silently() -> None:
+def test_every_agent_recording_file_is_replayed_or_listed_as_skipped() -> None:
     assert set(files(AGENT)) == {*AGENT_FILES, "agent-cluster", *NOT_PLAYED}

@@ -20,5 +20,7 @@ RECORDED = [
 
 
 @pytest.mark.parametrize(("module", "recorded"), RECORDED)
-async def test_answers_are_those_of_consul(module: Any, recorded: dict[str, Any]) -> None:
+async def test_discovery_chains_and_proxy_configs_match_consuls_recorded_responses(
+    module: Any, recorded: dict[str, Any]
+) -> None:
     assert await module.mismatches(recorded) == []

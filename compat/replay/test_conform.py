@@ -66,7 +66,7 @@ def test_the_matcher_reports_differing_values(want: Any, got: Any, scenario: dic
     assert str(caught.value) == why
 
 
-def test_an_order_that_indexes_rule_out_is_taken_back() -> None:
+def test_unordered_list_match_binds_index_placeholders_from_the_matching_order() -> None:
     want = [{"n": 1, "i": {"$index": "i1"}}, {"n": "<any>", "i": {"$index": "i2"}}]
     judge = matcher(unordered=["body"])
     judge.match(want, [{"n": 2, "i": 9}, {"n": 1, "i": 8}], "body")
@@ -95,7 +95,7 @@ def test_paths_select_filter_and_count_parts_of_a_body() -> None:
     assert look_up(body, ["Servers", 2, "ID"]) == look_up("text", ["*"]) == "$missing"
 
 
-def test_a_recording_keeps_the_order_of_indexes_only() -> None:
+def test_recorded_indexes_are_replaced_by_placeholders_numbered_in_order() -> None:
     scenario = {"steps": [{"expect": {"headers": {"I": {"$index": 90}}, "body": [{"$index": 7}]}}, {"sleep": 1}]}
     name_indexes(scenario)
     assert scenario["steps"][0] == {"expect": {"headers": {"I": {"$index": "i2"}}, "body": [{"$index": "i1"}]}}
@@ -138,7 +138,9 @@ def test_responses_are_checked_against_expectations(expect: dict[str, Any], got:
 
 
 @pytest.mark.parametrize(("took", "holds"), [([9, 9, 2], True), ([9, 9, 9, 2], False), ([0, 2], False)])
-def test_only_late_answers_are_played_again(took: list[float], holds: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scenario_is_retried_after_a_late_response_but_not_after_an_early_response(
+    took: list[float], holds: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     seconds = iter(took)
     monkeypatch.setattr(Run, "send", lambda run, step: answer(seconds=next(seconds)))
     step = {"method": "GET", "path": "/", "expect": {"status": 200, "seconds": [1, 3]}}
@@ -156,7 +158,9 @@ def test_values_are_captured_from_body_and_headers() -> None:
                 run.capture({"capture": {"other": path}}, got)
 
 
-def test_exit_code_and_report(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_replay_command_reports_results_and_exits_1_if_a_scenario_fails(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     step = {"method": "GET", "path": "/", "expect": {"status": 200}}
     scenarios = [{"name": "nobody", "steps": [step]}, {"name": "three", "cluster": 3, "steps": []}]
     (tmp_path / "a.json").write_text(json.dumps([*scenarios, {"name": "empty", "steps": []}]))

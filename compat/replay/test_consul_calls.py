@@ -41,7 +41,7 @@ KNOWN = {
 """Differences that remain, with the reason."""
 
 
-async def test_an_agent_of_consul_reads_what_it_would_read_from_consul() -> None:
+async def test_scripted_client_agent_rpcs_get_consuls_recorded_responses() -> None:
     assert [method for method, _ in STEPS] == [method for method, _ in RECORDED]
     async with served_port() as port:
         client = await ConsulClient.connect("127.0.0.1", port.number)
@@ -58,7 +58,7 @@ async def test_an_agent_of_consul_reads_what_it_would_read_from_consul() -> None
 @pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.parametrize("name", marked(captured.SETTINGS, access_control=["access-control"]))
-async def test_captured_calls_get_the_answers_of_consul(name: str, tmp_path: Path) -> None:
+async def test_captured_rpcs_get_consuls_recorded_responses(name: str, tmp_path: Path) -> None:
     found, deadline = [], 0.0
     with captured.servers(name, tmp_path, PYCONSUL) as servers:
         client = await ConsulClient.connect(servers[-1].address, 8300)
@@ -79,7 +79,7 @@ async def test_captured_calls_get_the_answers_of_consul(name: str, tmp_path: Pat
     assert not any("Traceback" in server.log() for server in servers)
 
 
-def test_there_is_an_answer_to_each_method_that_an_agent_calls() -> None:
+def test_every_rpc_method_that_consul_agents_call_has_a_handler() -> None:
     """``real_consul/test_agent_methods.py`` compares this list with the program's source."""
     called = (HERE / "consul_calls/methods.txt").read_text().split()
     known = {*METHODS.by_method, SIGN, CONFIGURE}

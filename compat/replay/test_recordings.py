@@ -137,7 +137,7 @@ def agent() -> Iterator[Results]:
 
 
 @pytest.mark.parametrize("file", AGENT)
-def test_services_and_checks_of_the_agent(agent: Results, file: str) -> None:
+def test_agent_service_and_check_endpoints_match_consuls_recordings(agent: Results, file: str) -> None:
     judge(agent, file)
 
 
@@ -149,7 +149,7 @@ def catalog() -> Iterator[Results]:
 
 
 @pytest.mark.parametrize("file", OF_CATALOG)
-def test_catalog_and_health(catalog: Results, file: str) -> None:
+def test_catalog_and_health_endpoints_match_consuls_recordings(catalog: Results, file: str) -> None:
     judge(catalog, file)
 
 
@@ -179,17 +179,17 @@ def test_recordings_match_over_tls(tmp_path: Path, names: list[str]) -> None:
         judge(play_all(names, [url], {"plain"}))
 
 
-def test_dev_mode() -> None:
+def test_responses_in_dev_mode_match_consuls_recordings() -> None:
     judge(play_here(["dev-mode"], msgspec.structs.replace(agent_config(), dev=True), {"dev"}), "dev-mode")
 
 
-def test_http_config() -> None:
+def test_responses_with_custom_http_config_match_consuls_recordings() -> None:
     judge(play_here(["http-config"], HTTP_CONFIG, {"http-config"}), "http-config")
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_checks_that_the_agent_runs() -> None:
+def test_health_checks_run_by_the_agent_match_consuls_recordings() -> None:
     judge(play_here([CHECK_KINDS], agent_config(ui_config={"enabled": True}), set()), CHECK_KINDS)
 
 

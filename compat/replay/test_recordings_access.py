@@ -78,7 +78,7 @@ def test_recordings_match_without_a_management_token(tmp_path: Path, setup: str)
 
 @pytest.mark.gate
 @pytest.mark.slow
-def test_what_no_rule_allows_is_refused(tmp_path: Path) -> None:
+def test_responses_with_default_policy_deny_match_consuls_recordings(tmp_path: Path) -> None:
     with recorded_agent(tmp_path, "deny") as agent:
         wait_for_tokens(agent)
         replay(agent, "deny", (A_MINUTE,))

@@ -80,7 +80,7 @@ def test_all_recordings_match_on_three_servers(shared_servers: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_before_there_is_a_leader(tmp_path: Path) -> None:
+def test_responses_before_the_first_election_match_consuls_recordings(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, expect=3) as cluster:
         cluster.agents[0].start()
         check(["no-leader"], [cluster.agents[0].http_url], {"no-leader"})
@@ -89,7 +89,7 @@ def test_before_there_is_a_leader(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(240)
-def test_after_the_quorum_was_lost(tmp_path: Path) -> None:
+def test_responses_after_quorum_loss_match_consuls_recordings(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3, failover=True) as cluster:
         cluster.start()
         cluster.agents[0].kv_put("quorum/kept", b"v")
@@ -106,7 +106,7 @@ def test_after_the_quorum_was_lost(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_configured_http_layer(tmp_path: Path) -> None:
+def test_agent_with_custom_http_config_matches_consuls_recordings(tmp_path: Path) -> None:
     config = tmp_path / "http.hcl"
     config.write_text(HTTP_CONFIG)
     with Cluster(tmp_path, size=1, extra=["-config-file", str(config)]) as cluster:
@@ -117,7 +117,7 @@ def test_a_configured_http_layer(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_development_mode(tmp_path: Path) -> None:
+def test_agent_in_dev_mode_matches_consuls_recordings(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=0) as cluster:
         address = cluster.block.address(1)
         agent = cluster.add(AgentProcess("dev", address, tmp_path, ["-dev", "-bind", address, "-client", address]))
@@ -127,7 +127,7 @@ def test_development_mode(tmp_path: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
-def test_every_recording_has_a_set_up() -> None:
+def test_kv_recordings_need_at_most_three_servers_and_listed_agent_recordings_exist() -> None:
     """No file, and no scenario of one, is left out of the runs above without being named."""
     tags = {"plain", "dev", "no-leader", "lost-quorum", "http-config"}
     for name in files(KV):

@@ -81,7 +81,7 @@ def test_snapshot_recordings_match() -> None:
         judge(replay(["single/snapshot"], [f"http://{site.address}"]))
 
 
-def test_one_server_with_prometheus(tmp_path: Path) -> None:
+def test_prometheus_metrics_endpoint_matches_consuls_recordings(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-config-file", str(RECORDINGS / "telemetry" / "agent.json")]) as cluster:
         named(cluster, ["op-telemetry"])
         cluster.start()
@@ -89,7 +89,7 @@ def test_one_server_with_prometheus(tmp_path: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
-def test_one_server_with_encryption(tmp_path: Path) -> None:
+def test_keyring_endpoints_with_gossip_encryption_match_consuls_recordings(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-encrypt", KEY]) as cluster:
         named(cluster, ["op-keyring"])
         cluster.start()

@@ -43,7 +43,9 @@ def total(servers: Servers, counter: str) -> float:
         ("forwarding", False, "blocking_query_evaluated"),
     ],
 )
-def test_a_change_is_encoded_once_on_each_server(tmp_path: Path, protocol: str, secure: bool, counter: str) -> None:
+def test_each_server_encodes_a_change_once_for_all_its_watchers(
+    tmp_path: Path, protocol: str, secure: bool, counter: str
+) -> None:
     """60 watchers follow the only service. A phase finishes when each of them has the last change."""
     servers = Servers(tmp_path, secure=secure, flags=[PROMETHEUS])
     with servers.running(COUNT):
@@ -61,7 +63,7 @@ def test_a_change_is_encoded_once_on_each_server(tmp_path: Path, protocol: str, 
 
 
 @pytest.mark.usefixtures("built")
-def test_played_members_join_and_fail(tmp_path: Path) -> None:
+def test_simulated_gossip_members_enter_the_catalog_and_a_failed_member_turns_critical(tmp_path: Path) -> None:
     servers = Servers(tmp_path)
     with servers.running(COUNT):
         plan = servers.admit(Plan("gossip", agents=9, seconds=0.1))
@@ -74,7 +76,7 @@ def test_played_members_join_and_fail(tmp_path: Path) -> None:
     assert statuses[node_name(plan.agents - 1)] == "critical"
 
 
-def test_the_table_shows_the_loss_of_the_leader() -> None:
+def test_fleet_benchmark_with_kill_leader_reports_watch_latency_after_the_kill() -> None:
     command = [sys.executable, "-m", "compat.bench", "fleet", "views", "--agents=10", "--seconds=0.2"]
     command += ["--secure", "--kill-leader"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
@@ -83,6 +85,6 @@ def test_the_table_shows_the_loss_of_the_leader() -> None:
     assert "| leader killed: p99 until a watcher knows |" in ended.stdout
 
 
-def test_only_loopback_is_played() -> None:
+def test_fleet_plan_rejects_server_addresses_outside_loopback() -> None:
     with pytest.raises(ValueError, match="not a loopback address"):
         Plan("streaming", agents=1, servers=("192.0.2.1",))

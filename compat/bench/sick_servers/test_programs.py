@@ -23,12 +23,12 @@ def output_of(module: str, *arguments: str) -> str:
     return done.stdout
 
 
-def test_a_sick_server_gets_a_row_for_each_kind_of_client_agent(tmp_path: Path) -> None:
+def test_sick_server_benchmark_prints_a_row_for_each_kind_of_client_agent(tmp_path: Path) -> None:
     arguments = "--rows=cut-off/follower", "--servers=pyconsul", "--seconds=2", f"--results={tmp_path}"
     assert output_of("compat.bench.sick_servers", *arguments).count("\n| follower | ") == 2
 
 
-def test_a_seed_of_slow_servers_is_saved_and_gets_a_row(tmp_path: Path) -> None:
+def test_slow_server_benchmark_saves_the_result_and_prints_a_row_for_the_seed(tmp_path: Path) -> None:
     table = output_of("compat.bench.sick_servers.all_slow", "--seeds=1", "--only=pyconsul", f"--results={tmp_path}")
     assert (tmp_path / "pyconsul/1/1/result.json").exists()
     assert "\n| 1 | " in table

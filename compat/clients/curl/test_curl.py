@@ -23,7 +23,7 @@ def curl(*arguments: str, stdin: bytes = b"") -> bytes:
     return result.stdout
 
 
-def test_put_get_delete(real_server: AgentProcess) -> None:
+def test_curl_writes_reads_and_deletes_a_key(real_server: AgentProcess) -> None:
     url = f"{real_server.http_url}/v1/kv/curl/a"
     assert curl("-X", "PUT", "-d", "hello", url) == b"true"
     assert curl(f"{url}?raw") == b"hello"
@@ -33,7 +33,9 @@ def test_put_get_delete(real_server: AgentProcess) -> None:
     assert curl("-o", "/dev/null", "-w", "%{http_code}", url) == b"404"
 
 
-def test_bodies_of_every_kind(real_server: AgentProcess, tmp_path: Path) -> None:
+def test_values_round_trip_with_file_upload_100_continue_chunking_and_gzip(
+    real_server: AgentProcess, tmp_path: Path
+) -> None:
     url = f"{real_server.http_url}/v1/kv/curl/body"
     data = bytes(range(256)) * 2000
     file = tmp_path / "body"
@@ -63,7 +65,7 @@ def test_an_h2c_upgrade_is_ignored_and_its_body_is_read(real_server: AgentProces
     assert curl("-o", "/dev/null", "-w", "%{http_code}", f"{real_server.http_url}/v1/kv/curl/hidden") == b"404"
 
 
-def test_a_body_that_is_too_large(real_server: AgentProcess) -> None:
+def test_oversized_kv_value_is_rejected_with_413(real_server: AgentProcess) -> None:
     url = f"{real_server.http_url}/v1/kv/curl/large"
     answer = curl("-X", "PUT", "--data-binary", "@-", "-w", " %{http_code}", url, stdin=b"x" * 600_000)
     assert answer.startswith(b"Request body(600000 bytes) too large") and answer.endswith(b" 413"), answer
@@ -75,13 +77,13 @@ def test_one_connection_serves_several_requests(real_server: AgentProcess) -> No
     assert printed.split() == [b"1", b"0"], "the second request took the connection of the first"
 
 
-def test_versions_of_http(real_server: AgentProcess) -> None:
+def test_response_uses_the_http_version_of_the_request(real_server: AgentProcess) -> None:
     url = f"{real_server.http_url}/v1/status/leader"
     assert curl("--http1.0", "-w", " %{http_version}", url).endswith(b" 1")
     assert curl("--http1.1", "-w", " %{http_version}", url).endswith(b" 1.1")
 
 
-def test_head_and_redirects(real_server: AgentProcess) -> None:
+def test_head_on_kv_returns_405_and_a_non_canonical_path_is_redirected(real_server: AgentProcess) -> None:
     assert b"405 Method Not Allowed" in curl("--head", f"{real_server.http_url}/v1/kv/x")
     shown = curl("--location", "--path-as-is", "-w", " %{http_code}", f"{real_server.http_url}/v1//status/./leader")
     assert shown.endswith(b" 200"), shown

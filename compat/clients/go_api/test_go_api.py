@@ -24,7 +24,7 @@ def client() -> Iterator[Suite]:
 @pytest.mark.parametrize(
     "with_acl", [pytest.param(True, marks=pytest.mark.access_control), False], ids=["access control", "others"]
 )
-def test_the_official_clients_own_tests(client: Suite, with_acl: bool) -> None:
+def test_go_client_test_suite_passes_except_for_the_listed_failures(client: Suite, with_acl: bool) -> None:
     """In two parts, since CI never retries the first."""
     assert NOT_PASSING.keys() <= {test.name for test in client.tests}
     tests = [test for test in client.tests if bool(ACCESS_CONTROL.search(test.name)) == with_acl]

@@ -26,7 +26,7 @@ def program() -> str:
     "seed",
     [pytest.param(seed, marks=pytest.mark.slow if seed < 3 else pytest.mark.soak) for seed in range(3 + scaled(57))],
 )
-def test_generated_templates_agree(program: str, seed: int) -> None:
+def test_generated_address_templates_give_the_same_results_as_go_sockaddr(program: str, seed: int) -> None:
     command = [
         "unshare",
         "--net",

@@ -14,7 +14,7 @@ HERE = Path(__file__).parent
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_npm_consul(real_server: AgentProcess) -> None:
+def test_npm_consul_client_works_against_the_server(real_server: AgentProcess) -> None:
     folder = downloads.npm_consul()
     command = ["node", str(HERE / "checks.js"), real_server.address, str(HTTP_PORT)]
     output = run(command, folder, dict(os.environ))

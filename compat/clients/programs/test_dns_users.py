@@ -108,7 +108,7 @@ def test_dnsmasq_forwards_questions_about_services(
 
 @needs("unbound", "unbound")
 @pytest.mark.filterwarnings("ignore:DSA is deprecated")
-def test_unbound_believes_the_agent_although_the_root_knows_no_consul(
+def test_unbound_resolves_services_although_the_dnssec_root_has_no_consul_zone(
     agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path
 ) -> None:
     host = start_instance("web1").partition(":")[0]

@@ -35,7 +35,7 @@ def test_prometheus_finds_services(agent: AgentProcess, start_instance: Callable
         wait_for("the old one gone", lambda: found() == [second])
 
 
-def test_consul_template_writes_files_again(
+def test_consul_template_rerenders_its_file_when_a_key_or_service_changes(
     agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path
 ) -> None:
     file, reloaded = tmp_path / "app.conf", tmp_path / "reloaded"

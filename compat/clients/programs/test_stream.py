@@ -74,7 +74,9 @@ def follow_and_resume(agent: AgentProcess, port: int, prefix: str, *options: str
         assert keys(next(stream)) == ("change", [f"{prefix}missed"])
 
 
-def test_each_event_arrives_at_once_and_the_stream_resumes(agent: AgentProcess, tmp_path: Path) -> None:
+def test_event_stream_is_unbuffered_and_resumable_with_curl_and_behind_nginx(
+    agent: AgentProcess, tmp_path: Path
+) -> None:
     """Without ``X-Accel-Buffering: no`` in the response, nginx would hold events back."""
     follow_and_resume(agent, HTTP_PORT, "curl/")
     follow_and_resume(agent, HTTP_PORT, "curl-gzip/", "--compressed")

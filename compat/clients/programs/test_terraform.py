@@ -26,7 +26,7 @@ def terraform(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]
 
 @pytest.mark.consensus
 @pytest.mark.soak
-def test_the_state_is_kept_and_locked(agent: AgentProcess, tmp_path: Path) -> None:
+def test_terraform_stores_its_state_in_kv_and_respects_the_state_lock(agent: AgentProcess, tmp_path: Path) -> None:
     backend = example("terraform", "hcl", {"127.0.0.1:8500": f"{agent.address}:8500"})
     (tmp_path / "main.tf").write_text(backend + RESOURCE)
     for arguments in (["init"], ["apply", "-auto-approve"]):

@@ -15,7 +15,7 @@ HERE = Path(__file__).parent
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_py_consul(real_server: AgentProcess, tmp_path: Path) -> None:
+def test_py_consul_client_works_against_the_server(real_server: AgentProcess, tmp_path: Path) -> None:
     packages = downloads.py_consul()
     command = [sys.executable, str(HERE.parent / "python_checks.py"), real_server.address, str(HTTP_PORT)]
     output = run(command, tmp_path, {**os.environ, "PYTHONPATH": str(packages)})

@@ -233,7 +233,7 @@ async def test_serf_detects_that_our_member_was_killed(pair: Pair) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pair", ["plain", "encrypted"], indirect=True)
-async def test_both_stay_alive_for_a_minute(pair: Pair) -> None:
+async def test_serf_agent_and_our_member_see_each_other_alive_for_a_minute(pair: Pair) -> None:
     await pair.agent.run("join", pair.where)
     await eventually(pair.both_alive, "both list both as alive")
     loop = asyncio.get_running_loop()
@@ -246,7 +246,7 @@ async def test_both_stay_alive_for_a_minute(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize("pair", ["encrypted"], indirect=True)
-async def test_another_key_is_refused(pair: Pair) -> None:
+async def test_joining_serf_with_a_wrong_gossip_key_fails(pair: Pair) -> None:
     config = GossipConfig(name="stranger", bind_address="127.0.0.63", bind_port=0, keyring=Keyring([bytes(32)]))
     stranger = GossipPool(config, SystemClock(), seeded_random(4), print, logging.getLogger("test"))
     await stranger.start()

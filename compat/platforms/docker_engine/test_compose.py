@@ -35,7 +35,7 @@ def peers(engine: Engine) -> list[dict[str, str]]:
 
 
 @pytest.mark.consensus
-def test_three_servers_outlive_their_leader_and_their_containers(engine: Engine) -> None:
+def test_compose_cluster_keeps_its_data_after_a_leader_crash_and_container_recreation(engine: Engine) -> None:
     compose(engine, "up", "--wait")
     compose(engine, "exec", "server1", "consul", "kv", "put", "before", "1")
     assert "<html" in ask(engine, "server1", "/ui/")

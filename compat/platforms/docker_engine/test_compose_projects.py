@@ -142,7 +142,7 @@ class Project:
 
 
 @pytest.mark.parametrize("is_current", [False, True], ids=["debians-compose", "current-compose"])
-def test_a_project_is_redeployed_on_any_host_while_another_one_uses_its_networks(hosts, is_current):
+def test_project_can_be_redeployed_while_another_host_uses_its_networks(hosts, is_current):
     project = Project(hosts, downloads.current_compose() if is_current else "docker-compose")
     chance = random.Random(first_seed())
     actions = [project.redeploy] * 2 + [project.use_external_networks, project.restore]
@@ -155,7 +155,7 @@ def test_a_project_is_redeployed_on_any_host_while_another_one_uses_its_networks
 
 
 @pytest.mark.parametrize("hosts", ["ordinary", "current"], indirect=True)
-def test_a_changed_declaration_takes_effect_only_once_the_containers_of_all_hosts_have_stopped(hosts):
+def test_changed_network_settings_apply_only_after_containers_on_all_hosts_stop(hosts):
     project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
     changed = DRIVERS | {"internal": True, "driver_opts": {"encrypted": "true"}}
 
@@ -184,7 +184,7 @@ def test_a_changed_declaration_takes_effect_only_once_the_containers_of_all_host
     assert settings_of(creator, "shop_front")[1:] == ["yes", "yes", "auto"]
 
 
-def test_status_names_a_service_that_a_plain_up_has_left_without_its_name_and_down_and_up_restore_it(hosts):
+def test_dns_name_lost_by_compose_up_is_reported_by_status_and_restored_by_down_and_up(hosts):
     """Only on the host where Compose has created the network does it try to replace it."""
     project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
     changed = SHARED | {"front": DRIVERS | {"labels": {"team": "shop"}}}
@@ -202,7 +202,7 @@ def network_that_answers(host, client):
     return found.pop() if len(found) == 1 else None
 
 
-def test_an_alias_in_two_networks_leads_to_the_same_one_as_in_dockers_bridge_networks(hosts):
+def test_alias_in_two_networks_resolves_with_the_same_priority_as_in_bridge_networks(hosts):
     here, there, _ = hosts
     numbers = {"a-inner": "1", "b": "2", "c": "3"}
     for (name, number), is_shared in product(numbers.items(), (False, True)):
@@ -229,7 +229,7 @@ def test_an_alias_in_two_networks_leads_to_the_same_one_as_in_dockers_bridge_net
     wait_for("status names the hidden container", lambda: "Use api.shared-b," in here.status())
 
 
-def test_a_host_without_its_agent_learns_that_an_unrelated_container_has_the_address_of_a_name(hosts):
+def test_host_with_a_dead_agent_drops_a_dns_name_when_another_container_reuses_its_ip(hosts):
     one, other, _ = hosts
     one.create_network("prod")
     wait_for("the network is shared", partial(other.has_network, "prod"))

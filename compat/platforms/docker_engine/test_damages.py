@@ -42,7 +42,7 @@ def test_an_engine_starts_again_once_a_half_deleted_network_is_gone(engines: lis
 
 
 @pytest.mark.slow
-def test_a_network_can_be_removed_once_its_endpoints_are_counted_right(engines: list[Engine]) -> None:
+def test_check_fix_repairs_a_wrong_endpoint_count_so_the_network_can_be_removed(engines: list[Engine]) -> None:
     engine = engines[0]
     start(engine)
     network = engine.docker("network", "create", "-d", "overlay", "prod_net")

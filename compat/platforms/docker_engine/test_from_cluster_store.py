@@ -32,7 +32,7 @@ def hosts(engines: list[Engine], tmp_path: Path) -> Iterator[list[PluginHost]]:
         host.close()
 
 
-def test_the_networks_move_while_containers_run(hosts: list[PluginHost]) -> None:
+def test_containers_stay_reachable_when_migrating_from_cluster_store_to_the_plugin(hosts: list[PluginHost]) -> None:
     newer = package.fetched_engine("ordinary")
     for host in hosts:
         host.start_helper()

@@ -104,7 +104,7 @@ def get(engine: Engine, url: str) -> str:
     return engine.run("busybox", "wget", "-qO-", url).stdout
 
 
-def test_without_a_command_published_ports_work_and_it_is_a_good_first_process(engine: Engine) -> None:
+def test_default_container_serves_published_ports_reaps_orphans_and_forwards_signals(engine: Engine) -> None:
     consul = started(engine, "-p 8500:8500 pyconsul")
     assert get(engine, f"http://{engine.host.address}:8500/v1/status/leader") == '"127.0.0.1:8300"\n'
     assert [consul.agent_status(field) for field in ("Uid", "Gid", "Name")] == ["100", "1000", "consul"]
@@ -131,7 +131,7 @@ def test_without_a_command_published_ports_work_and_it_is_a_good_first_process(e
     wait_for_log(consul, "signal=interrupt")
 
 
-def test_without_a_command_it_is_not_reachable_on_the_hosts_network(engine: Engine) -> None:
+def test_default_container_on_the_host_network_listens_only_on_loopback(engine: Engine) -> None:
     started(engine, "--network host pyconsul")
     assert "<html" in get(engine, "http://127.0.0.1:8500/ui/")
     listening = engine.run("ss", "-Hlntu").stdout
@@ -157,7 +157,7 @@ def test_consul_local_config_takes_effect(engine: Engine, options: str, uid: str
 
 
 @pytest.mark.parametrize("command", ["pyconsul consul agent -dev", "--entrypoint consul pyconsul agent -dev"])
-def test_local_config_that_nothing_reads_is_warned_of(engine: Engine, command: str) -> None:
+def test_agent_warns_when_consul_local_config_is_set_but_not_loaded(engine: Engine, command: str) -> None:
     wait_for_log(started(engine, f"-e {DENY} {command}"), "[WARN]  agent: CONSUL_LOCAL_CONFIG is NOT in effect")
 
 
@@ -185,13 +185,15 @@ def test_a_server_keeps_its_data_in_a_folder_of_the_host(engine: Engine, tmp_pat
     assert started(engine, f"-v {tmp_path}:/consul/data pyconsul {command}").sh("consul kv get a") == "1"
 
 
-def test_dns_on_port_53_of_the_host(engine: Engine) -> None:
+def test_non_root_agent_serves_dns_on_port_53_when_privileged_ports_are_allowed(engine: Engine) -> None:
     consul = started(engine, "--network host -e CONSUL_ALLOW_PRIVILEGED_PORTS= pyconsul agent -dev -dns-port=53")
     assert "Address: 127.0.0.1" in consul.sh("nslookup -type=a consul.service.consul 127.0.0.1")
     assert (consul.agent_status("Uid"), int(consul.agent_status("CapEff"), 16)) == ("100", 1 << 10)
 
 
-def test_a_volume_of_an_earlier_image_is_found_by_flag_and_by_file(engine: Engine, tmp_path: Path) -> None:
+def test_older_images_data_volume_is_reused_with_data_dir_set_by_flag_or_config_file(
+    engine: Engine, tmp_path: Path
+) -> None:
     """Those ran the program directly, as user 8500."""
     (tmp_path / "server.hcl").write_text('data_dir = "/data"')
     (tmp_path / "server.hcl").chmod(0o644)
@@ -228,7 +230,7 @@ def test_the_health_check_fails_without_a_leader_and_passes_without_an_agent(eng
     wait_for("it passes", lambda: idle.health() == "Not checked: no agent runs in this container")
 
 
-def test_other_programs_run_as_they_are(engine: Engine) -> None:
+def test_entry_point_runs_non_consul_commands_unchanged(engine: Engine) -> None:
     script = """
         printf '#!/usr/bin/dumb-init /bin/sh\\necho below init' >/tmp/own; chmod +x /tmp/own; /tmp/own
         id -u; su-exec consul sh -c 'echo $(id -u):$(id -g) $HOME'; /sbin/su-exec 5:consul id -g
@@ -275,7 +277,7 @@ def test_ping_needs_no_capability_on_a_bridge(engine: Engine, options: str) -> N
     engine.docker(*f"run --rm --user consul {options} pyconsul ping -c1 127.0.0.1".split())
 
 
-def test_a_deployment_of_bitnamis_image_is_told_a_command_that_keeps_its_data(engine: Engine) -> None:
+def test_bitnami_variables_are_refused_with_a_suggested_command_that_persists_data(engine: Engine) -> None:
     options = "-v bitnami:/bitnami -e CONSUL_AGENT_MODE=server -e CONSUL_NODE_NAME=one"
     refusing = Container(engine, f"{options} pyconsul")
     assert engine.docker("wait", refusing.name) == "1"
@@ -286,7 +288,7 @@ def test_a_deployment_of_bitnamis_image_is_told_a_command_that_keeps_its_data(en
     assert started(engine, f"{options} -e {variable} pyconsul {command}").sh("consul kv get a") == "1"
 
 
-def test_the_tools_of_derived_images_work(engine: Engine) -> None:
+def test_image_has_working_apk_adduser_flock_gpg_and_cron_for_derived_images(engine: Engine) -> None:
     script = f"""
         apk update; apk add --virtual .all {" ".join(apk.PRESENT)}; apk del .all; apk add git || echo refused
         addgroup -g 77 app; adduser -D -G app app; su - app -c 'touch own; echo $(id -u):$(id -g) $PWD'
@@ -301,14 +303,16 @@ def test_the_tools_of_derived_images_work(engine: Engine) -> None:
     assert printed == ["refused", "1000:77 /home/app", "locked", "* * * * * my-job", "user:consul entry"]
 
 
-def test_the_manuals_step_in_the_entry_point_loads_keys(engine: Engine, tmp_path: Path) -> None:
+def test_documented_entry_point_customization_imports_kv_keys_at_startup(engine: Engine, tmp_path: Path) -> None:
     (tmp_path / "keys.json").write_text('[{"key": "a", "value": "MQ=="}]')
     build(engine, tmp_path, from_the_manual("Building on the image"))
     consul = started(engine, "derived")
     wait_for("the key is loaded", lambda: consul.sh("consul kv get a || true") == "1")
 
 
-def test_a_step_in_the_entry_point_sets_variables_and_delays_health(engine: Engine, tmp_path: Path) -> None:
+def test_custom_entry_point_step_can_set_variables_and_delays_readiness_until_it_ends(
+    engine: Engine, tmp_path: Path
+) -> None:
     step = "mkfifo /tmp/go; echo waiting; read CONSUL_LOCAL_CONFIG </tmp/go; (sleep 600; true) &"
     build(engine, tmp_path, f"FROM pyconsul\nRUN sed -i '/^exec \"$@\"/i {step}' /usr/local/bin/docker-entrypoint.sh")
     idle = Container(engine, "derived sleep 600")
@@ -319,7 +323,7 @@ def test_a_step_in_the_entry_point_sets_variables_and_delays_health(engine: Engi
     assert idle.sh("cat /consul/config/local.json") == "{}"
 
 
-def test_the_manuals_dockerfiles_for_debian(engine: Engine, tmp_path: Path) -> None:
+def test_documented_dockerfiles_for_debian_build_working_images(engine: Engine, tmp_path: Path) -> None:
     files = downloads.small_debian()
     with tarfile.open(tmp_path / "base.tar", "w") as base:
         for name in ("bin", "etc", "lib", "lib64", "usr/bin", "usr/lib", "usr/sbin"):
@@ -336,7 +340,7 @@ def test_the_manuals_dockerfiles_for_debian(engine: Engine, tmp_path: Path) -> N
     assert "Consul v1.16.1" in run(engine, "derived consul version")
 
 
-def test_the_manuals_dockerfile_for_a_base_without_glibc(engine: Engine, tmp_path: Path) -> None:
+def test_documented_dockerfile_for_a_base_without_glibc_builds_a_working_image(engine: Engine, tmp_path: Path) -> None:
     """A static BusyBox takes the place of Alpine."""
     package.write_image(tmp_path / "base.tar")
     engine.docker("import", str(tmp_path / "base.tar"), "alpine")
@@ -345,7 +349,7 @@ def test_the_manuals_dockerfile_for_a_base_without_glibc(engine: Engine, tmp_pat
     assert run(engine, f"derived sh -c '{script}'") == "Ready"
 
 
-def test_the_steps_in_the_message_take_over_a_volume_of_consul(engine: Engine) -> None:
+def test_consul_data_volume_is_refused_and_the_printed_steps_migrate_its_data(engine: Engine) -> None:
     """Consul's image is ours, with the real program first in the PATH."""
     token = "11111111-2222-3333-4444-555555555555"
     acl = {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"initial_management": token, "agent": token}}}

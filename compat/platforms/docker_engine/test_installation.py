@@ -44,7 +44,7 @@ def test_dockerd_accepts_the_written_daemon_json(root: Path) -> None:
     assert checked.returncode == 0
 
 
-def test_what_an_engine_refuses_is_not_written(root: Path) -> None:
+def test_install_fails_and_keeps_daemon_json_if_dockerd_rejects_the_configuration(root: Path) -> None:
     """Whoever has chosen it."""
     chosen = '{"dns": ["fe80::1%eth0"]}'
     (root / DAEMON).write_text(chosen)

@@ -120,7 +120,7 @@ def drop_large_packets(host: PluginHost) -> None:
     )
 
 
-def test_running_and_stopped_containers_get_through_maintenance(tmp_path):
+def test_containers_keep_names_and_addresses_through_restarts_prunes_and_outages(tmp_path):
     package.write_image(tmp_path / "image.tar")
     with plugin_hosts(tmp_path, package.fetched_engine("current"), tmp_path / "image.tar") as hosts:
         one, other, third = hosts

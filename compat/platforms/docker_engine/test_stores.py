@@ -21,7 +21,7 @@ FOUND = {
 
 
 @pytest.mark.parametrize("name", FOUND)
-def test_exactly_the_damages_are_found(name: str) -> None:
+def test_docker_check_finds_exactly_the_known_corruption_in_each_recorded_store(name: str) -> None:
     values = store.saved_networks(name)
     look = Scan(store.NETWORKS, [KVEntry(key.encode(), value.encode(), 0, 1, 1) for key, value in values.items()])
     assert [damage.what for damage in find_damages(look, look)] == FOUND[name]

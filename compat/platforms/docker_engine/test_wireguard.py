@@ -36,7 +36,7 @@ def has_met_another(host: Machine) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("wg") or not shutil.which("wireguard-go"), reason="there is no WireGuard here")
-def test_hosts_agree_on_a_key_before_the_first_packet(tmp_path: Path) -> None:
+def test_wireguard_peers_complete_the_handshake_before_any_traffic(tmp_path: Path) -> None:
     """Whoever hears last of the other begins. A first packet that had to wait for a second attempt would be lost."""
     reason = netns.reason_against()
     if reason:

@@ -131,7 +131,9 @@ def test_auto_join_uses_the_in_cluster_configuration(
         ("certificate-authority: ca.pem", "a: b", "certificate verify failed"),
     ],
 )
-def test_the_server_is_verified(files: dict[str, str], old: str, new: str, error: str) -> None:
+def test_pod_discovery_rejects_an_api_server_with_a_wrong_hostname_or_untrusted_ca(
+    files: dict[str, str], old: str, new: str, error: str
+) -> None:
     path = Path(files["token-file"])
     path.write_text(path.read_text().replace(old, new))
     with pytest.raises(DiscoveryError, match=error):

@@ -219,7 +219,9 @@ class Operator:
 
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
-def test_a_new_cluster_is_scaled_gets_new_volumes_and_is_updated_without_a_quorum(node: Node, tmp_path: Path) -> None:
+def test_documented_steps_scale_a_cluster_replace_volumes_and_update_it_without_quorum(
+    node: Node, tmp_path: Path
+) -> None:
     operator = Operator(node, tmp_path)
     with operator.page("Start a new cluster") as page:
         for words in ("create secret", "apply", "rollout status"):
@@ -244,7 +246,7 @@ def test_a_new_cluster_is_scaled_gets_new_volumes_and_is_updated_without_a_quoru
 
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
-def test_a_running_cluster_gets_a_quota_and_a_gossip_key(node: Node, tmp_path: Path) -> None:
+def test_rolling_updates_enable_a_storage_quota_and_gossip_encryption(node: Node, tmp_path: Path) -> None:
     operator = Operator(node, tmp_path)
     node.run("kubectl", "apply", "--filename=-", stdin=WITHOUT_QUOTA)
     wait_until_ready(node, 3)

@@ -203,5 +203,5 @@ def test_the_client_warns_if_uwsgi_lacks_lazy_apps(agent):
 @pytest.mark.soak
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("server", SERVERS | MORE_SERVERS)
-def test_the_service_survives_repeated_reloads_and_deaths_of_workers_with_current_settings(agent, server):
+def test_service_serves_fresh_settings_through_repeated_reloads_and_worker_kills(agent, server):
     assert survive(agent, (SERVERS | MORE_SERVERS)[server], rounds=2 * scaled(20), kills_leaders=True) < 2

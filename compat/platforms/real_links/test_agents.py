@@ -132,7 +132,7 @@ def save_and_restore(links: RealLinks, transport: Transport, agent: AgentProcess
     assert agent.kv_get("large", f"dc={datacenter}") == VALUE
 
 
-def test_the_link_has_its_packet_size_rate_and_round_trip(links: RealLinks) -> None:
+def test_emulated_link_enforces_its_mtu_bandwidth_and_latency(links: RealLinks) -> None:
     """Only lower bounds of time, which hold on a busy machine, too."""
     data = VALUE * 10
     with AddressBlock() as block, socket.create_server((block.address(1), 0)) as listener:
@@ -176,7 +176,7 @@ def test_federation_with_consul_replicates_acls_and_forwards_in_both_directions(
 
 
 @pytest.mark.parametrize("is_real", [True, False], ids=["Consul's", "pyconsul's"])
-def test_a_client_agent_forwards_streams_saves_and_restores(
+def test_client_agent_forwards_large_requests_streams_and_snapshots(
     links: RealLinks, transport: Transport, consul: str, tmp_path: Path, is_real: bool
 ) -> None:
     with whole_cluster(tmp_path, 1, transport.agent_flags()) as cluster:

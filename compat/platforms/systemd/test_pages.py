@@ -137,7 +137,7 @@ def test_a_server_never_starts_without_the_disk_that_its_data_was_moved_to(suite
 
 
 @pytest.mark.parametrize("version", IGNORED)
-def test_a_secured_host_needs_only_the_lines_that_an_old_systemd_obeys(version: int) -> None:
+def test_secured_agent_runs_without_the_unit_directives_that_old_systemd_ignores(version: int) -> None:
     """Its address comes late, so that its first starts fail."""
     with booted_hosts("bookworm") as [host]:
         install_one_file(host)
@@ -163,7 +163,7 @@ def test_a_secured_host_needs_only_the_lines_that_an_old_systemd_obeys(version: 
 
 
 @pytest.mark.parametrize("suite", BOOTED_SUITES)
-def test_the_printed_chown_repairs_a_run_as_root(suite: str) -> None:
+def test_logged_chown_command_repairs_the_data_dir_after_the_agent_ran_as_root(suite: str) -> None:
     with booted_hosts(suite) as [host]:
         host.install(built("deb"))
         host.serve()
@@ -181,7 +181,7 @@ def test_the_printed_chown_repairs_a_run_as_root(suite: str) -> None:
         host.wait_for("pyconsul catalog services | grep -x web")
 
 
-def test_the_service_gets_a_private_key_and_directories_for_its_log_and_socket() -> None:
+def test_documented_steps_let_the_service_read_its_tls_key_and_create_its_log_and_socket() -> None:
     tls, service = Procedure("reference/tls.md", "HTTPS", NOWHERE), Procedure(PAGE, FIRST_STEPS, NOWHERE)
     with booted_hosts("bookworm") as [host]:
         host.install(built("deb"))
@@ -201,7 +201,7 @@ def test_the_service_gets_a_private_key_and_directories_for_its_log_and_socket()
         assert host.run("stat -c %a /etc/consul/dc1-server-consul-0-key.pem") == "600"
 
 
-def test_the_one_file_runs_as_consul_service() -> None:
+def test_single_file_executable_runs_as_the_consul_service_unit() -> None:
     with booted_hosts("bookworm") as [host], Procedure(PAGE, "consul.service", NOWHERE) as page:
         host.put(built("bundle"), "/root/pyconsul")
         follow(host, page, "cp ", "useradd", "systemd -consul", "daemon-reload")

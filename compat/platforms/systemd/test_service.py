@@ -58,7 +58,7 @@ def host(booted: Host) -> Host:
     return booted
 
 
-def test_a_host_cannot_change_the_kernel_of_this_machine(booted: Host) -> None:
+def test_booted_test_host_cannot_write_the_real_machines_kernel_settings(booted: Host) -> None:
     assert booted.attempt("test -w /proc/sys/kernel/core_pattern").returncode == 1
 
 
@@ -68,7 +68,7 @@ def test_the_service_works_within_its_sandbox(host: Host) -> None:
     assert host.run("stat --format=%a /var/lib/private/pyconsul") == "700"
 
 
-def test_a_check_can_ask_systemd(host: Host) -> None:
+def test_os_service_check_passes_from_inside_the_units_sandbox(host: Host) -> None:
     """The system bus drops the connections of dynamic users."""
     host.wait_for(f"pyconsul {PASSING} | grep '\"unit\"'")
 
@@ -110,7 +110,7 @@ def test_the_service_is_not_restarted_after_a_leave(host: Host) -> None:
     assert host.property("Result") == "success"
 
 
-def test_an_update_restarts_it_unless_the_policy_forbids_that(host: Host) -> None:
+def test_package_update_restarts_the_service_unless_policy_rc_d_forbids_it(host: Host) -> None:
     process = host.property("MainPID")
     host.wait_for(f'[ "$(pidof pyconsul)" = {process} ]')  # no check is being forked
     policy = "/usr/sbin/policy-rc.d"
@@ -120,7 +120,7 @@ def test_an_update_restarts_it_unless_the_policy_forbids_that(host: Host) -> Non
     assert host.property("MainPID") not in ("0", process)
 
 
-def test_a_second_package_takes_the_place_of_consuls(booted: Host) -> None:
+def test_as_consul_package_replaces_consuls_package_and_keeps_its_config_and_user(booted: Host) -> None:
     """With its configuration, its variables and its user."""
     booted.run(f"""{CONSULS_PACKAGE}
         echo 'server = true  bootstrap = true  bind_addr = "127.0.0.1"  node_name = "kept"' >>/etc/consul.d/consul.hcl

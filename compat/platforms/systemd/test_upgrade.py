@@ -63,7 +63,7 @@ def test_the_package_is_upgraded_and_rolled_back_with_its_data(suite: str, has_a
         assert (host.run("pyconsul kv get new"), host.run(IDENTITY)) == ("2", identity)
 
 
-def test_the_user_is_added_beside_a_service_that_may_not_be_restarted() -> None:
+def test_upgrade_from_a_dynamic_user_keeps_the_service_working_if_restarts_are_forbidden() -> None:
     with booted_hosts("bookworm") as [host]:
         serve_with_a_dynamic_user(host)
         process = host.property("MainPID")
@@ -77,7 +77,7 @@ def test_the_user_is_added_beside_a_service_that_may_not_be_restarted() -> None:
 
 
 @pytest.mark.parametrize("suite", downloads.BOOTED_SUITES)
-def test_the_one_file_keeps_its_data_without_the_user_and_then_with_it(suite: str) -> None:
+def test_single_file_install_keeps_its_data_when_the_system_user_is_added_later(suite: str) -> None:
     with booted_hosts(suite) as [host]:
         host.put(built("bundle"), "/usr/bin/pyconsul")
         host.run("pyconsul systemd >/etc/systemd/system/pyconsul.service")

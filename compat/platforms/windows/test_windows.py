@@ -74,18 +74,18 @@ def run_checks(python: WindowsPython, agent: dict[str, str], *options: str) -> N
 
 
 @pytest.mark.gate
-def test_the_checks_pass_with_only_what_python_has_on_windows(agent: dict[str, str]) -> None:
+def test_windows_test_suite_passes_on_a_simulated_windows_python(agent: dict[str, str]) -> None:
     imitated = WindowsPython([sys.executable], {**os.environ, "PYTHONPATH": str(IMITATION)})
     run_checks(imitated, agent, "-m", "not slow")
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_the_checks_pass_under_wine(wine: WindowsPython, agent: dict[str, str]) -> None:
+def test_windows_test_suite_passes_under_wine(wine: WindowsPython, agent: dict[str, str]) -> None:
     run_checks(wine, {**agent, "AGENT_TLS": f"Z:{agent['AGENT_TLS']}"}, "-v")
 
 
 @pytest.mark.slow
-def test_the_imitation_has_the_names_of_the_real_python(wine: WindowsPython) -> None:
+def test_simulated_windows_python_lists_the_same_stdlib_names_as_real_windows_python(wine: WindowsPython) -> None:
     real = json.loads(output_of(wine, str(IMITATION / "print_names.py")))
     assert real == json.loads((IMITATION / "names.json").read_text())

@@ -103,7 +103,7 @@ def _masked(text: str) -> str:
     return text
 
 
-def test_recordings_of_access_control(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_acl_commands_match_consuls_recorded_output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for name, text in FILES.items():
         (tmp_path / name).write_text(text)

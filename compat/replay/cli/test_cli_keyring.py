@@ -43,7 +43,7 @@ def masked(text: str) -> str:
     return "\n\n".join("\n".join([block[0], *sorted(block[1:])]) for block in blocks)
 
 
-def test_recordings_of_gossip_encryption(stage: Stage) -> None:
+def test_commands_with_gossip_encryption_match_consuls_recorded_output(stage: Stage) -> None:
     other = stage.agent("plain1", 49, server=False)
     for recording in load():
         if recording.setup.startswith(SETUP) or recording.setup == LONELY:
@@ -76,12 +76,14 @@ def play_plain(folder: Path, monkeypatch: pytest.MonkeyPatch, slow: bool) -> Non
     stage.report("a server without encryption")
 
 
-def test_recordings_of_a_server_without_encryption(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_without_gossip_encryption_match_consuls_recorded_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     play_plain(tmp_path, monkeypatch, slow=False)
 
 
 @pytest.mark.slow
-def test_a_capture_of_metrics_and_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_debug_command_archives_metrics_and_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     play_plain(tmp_path, monkeypatch, slow=True)
     with tarfile.open("dbg2.tar.gz") as archive:
         names = {Path(name).name for name in archive.getnames()}

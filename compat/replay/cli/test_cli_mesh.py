@@ -31,7 +31,9 @@ def played() -> list[Recording]:
     ]
 
 
-def test_recordings_of_a_mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_config_connect_and_intention_commands_match_consuls_recorded_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     write_files(tmp_path)
     counts: Counter[str] = Counter()

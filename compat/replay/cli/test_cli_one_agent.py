@@ -127,7 +127,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[OneServe
 
 
 @pytest.mark.slow
-def test_recordings_of_a_real_server(server: OneServerStage) -> None:
+def test_commands_against_one_agent_process_match_consuls_recorded_output(server: OneServerStage) -> None:
     for recording in load():
         if not recording.setup.startswith(S1) or recording.group not in GROUPS:
             continue

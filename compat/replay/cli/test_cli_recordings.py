@@ -48,7 +48,9 @@ def play(recording: Recording) -> tuple[int, str, str]:
 
 
 @pytest.mark.loopback_addresses
-def test_recordings_that_need_no_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_that_need_no_agent_match_consuls_recorded_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     if not nothing_listens(DEAD_HOST, 8500) or not nothing_listens("127.0.0.1", 8500):
         pytest.skip("something listens on 127.0.0.1:8500 or 127.0.0.59:8500, where the recordings want nothing")
     monkeypatch.chdir(tmp_path)

@@ -157,7 +157,9 @@ def cluster(tmp_path: Path) -> Iterator[ThreeServerStage]:
     cluster.close()
 
 
-def test_recordings_of_three_servers(cluster: ThreeServerStage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_against_three_servers_match_consuls_recorded_output(
+    cluster: ThreeServerStage, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(cluster.folder)
     for agent in cluster.agents.values():
         agent.start(wait=False)

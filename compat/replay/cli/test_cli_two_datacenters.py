@@ -49,7 +49,9 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
     pair.close()
 
 
-def test_recordings_of_two_datacenters(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_across_two_datacenters_match_consuls_recorded_output(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(pair.folder)
     for agent in pair.agents.values():
         agent.start(wait=False)

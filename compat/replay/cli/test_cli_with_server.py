@@ -94,7 +94,9 @@ def in_words_of_dash(stderr: str) -> str:
     return re.sub(r"(?m)^/bin/sh: (?:line 1: )?(\S+): command not found$", r"/bin/sh: 1: \1: not found", stderr)
 
 
-def test_recordings_of_one_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_against_an_in_memory_server_match_consuls_recorded_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     write_files(tmp_path)
     counts: Counter[str] = Counter()

@@ -47,7 +47,7 @@ async def client() -> AsyncIterator[ConsulClient]:
 
 
 @pytest.mark.gate
-async def test_rpcs_with_invalid_arguments_are_refused_or_served(
+async def test_rpc_arguments_of_wrong_types_never_cause_an_internal_error(
     client: ConsulClient, caplog: pytest.LogCaptureFixture
 ) -> None:
     failed = []

@@ -34,7 +34,7 @@ def looks(writes: list[Exchange]) -> Iterator[Scan]:
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_only_real_damage_is_reported_in_recorded_stores(scenario: str) -> None:
+def test_docker_check_reports_only_real_corruption_in_recorded_dockerd_traces(scenario: str) -> None:
     exchanges = load(scenario).exchanges
     writes = [each for each in exchanges if each.method in ("PUT", "DELETE") and each.key and each.succeeded]
     found: set[str] = set()

@@ -59,7 +59,7 @@ def broken_reports() -> dict[str, Report]:
 
 
 @pytest.mark.parametrize("scenario", [name for name in SCENARIOS if name != "outage"])
-async def test_a_sound_store_shows_no_difference(scenario: str) -> None:
+async def test_replay_against_a_correct_fake_store_reports_no_difference(scenario: str) -> None:
     report = await replay_fake(scenario)
     assert not report.differences, str(report)
     answered = [each for each in load(scenario).exchanges if each.status]
@@ -72,7 +72,7 @@ def test_the_replay_detects_a_broken_store(defect: str) -> None:
     assert EXPECTED[defect][1] in {difference.rule for difference in report.differences}, str(report)
 
 
-def test_the_index_map_must_preserve_equality_and_order() -> None:
+def test_mapping_of_recorded_to_live_indexes_rejects_changed_equality_or_order() -> None:
     indexes = IndexMap()
     for recorded, got in ((10, 100), (20, 200)):
         assert indexes.complaint(recorded, got) is None
@@ -83,7 +83,7 @@ def test_the_index_map_must_preserve_equality_and_order() -> None:
         assert indexes.complaint(recorded, got), (recorded, got)
 
 
-def test_the_trace_tells_who_won() -> None:
+def test_every_failed_cas_in_the_trace_follows_a_successful_write_to_its_key() -> None:
     """Each check-and-set that was refused in the churn has somebody before it who changed the key."""
     exchanges = load("churn-sample").exchanges
     refused = [each for each in exchanges if each.method != "GET" and each.status == 200 and b"false" in each.answer]
@@ -97,7 +97,7 @@ def test_the_trace_tells_who_won() -> None:
         assert winners, str(loser)
 
 
-def test_an_order_of_effect_never_contradicts_the_clock() -> None:
+def test_inferred_request_order_is_consistent_with_trace_timestamps() -> None:
     for name in SCENARIOS:
         exchanges = load(name).exchanges
         for exchange in exchanges:
@@ -105,13 +105,13 @@ def test_an_order_of_effect_never_contradicts_the_clock() -> None:
                 assert exchanges[number].t < exchange.t_done, f"{exchange} after {exchanges[number]}"
 
 
-def test_session_ends_are_found_where_engines_died() -> None:
+def test_trace_loader_finds_the_expired_sessions_of_dead_docker_engines() -> None:
     ends = load("failure").session_ends
     assert [end.key.rpartition("/")[2] for end in ends] == ["192.168.10.82:2375", "192.168.10.81:2375"]
     assert all(59.5 < end.t - end.renewed < 61.0 for end in ends)
 
 
-def test_traces_are_plain_xz_and_complete() -> None:
+def test_trace_files_decompress_as_xz_and_have_the_expected_request_counts() -> None:
     counts = {name: len(load(name).exchanges) for name in SCENARIOS}
     assert counts == {
         "churn-sample": 2869,
@@ -126,7 +126,7 @@ def test_traces_are_plain_xz_and_complete() -> None:
         assert lzma.decompress(path.read_bytes()).endswith(b"\n")
 
 
-def test_a_watch_that_saw_no_change_is_recognised() -> None:
+def test_trace_loader_marks_timed_out_blocking_queries_as_expired() -> None:
     expired = [each for each in load("start").exchanges if each.expired]
     assert len(expired) == 12
     assert all(isinstance(each, Exchange) and 15.0 <= each.t_done - each.t <= 16.0 for each in expired)

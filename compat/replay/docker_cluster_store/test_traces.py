@@ -51,7 +51,7 @@ def emptied(shared_servers: Cluster) -> Cluster:
 
 @pytest.mark.gate
 @pytest.mark.parametrize("scenario", ["start", "network", "path", "tls", "churn-sample", "failure"])
-async def test_conversation_shows_no_difference(emptied: Cluster, scenario: str) -> None:
+async def test_replayed_dockerd_trace_gets_the_recorded_responses(emptied: Cluster, scenario: str) -> None:
     report = await replay(scenario, [agent.http_url for agent in emptied.agents])
     print(report)
     assert not report.differences, str(report)
@@ -60,7 +60,9 @@ async def test_conversation_shows_no_difference(emptied: Cluster, scenario: str)
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("scenario", ["start", "failure"])
-async def test_conversation_in_real_time(three_servers: Cluster, scenario: str) -> None:
+async def test_dockerd_trace_replayed_in_real_time_gets_the_recorded_responses(
+    three_servers: Cluster, scenario: str
+) -> None:
     report = await replay(scenario, [agent.http_url for agent in three_servers.agents], real_time=True)
     print(report, report.lifetimes_s)
     assert not report.differences, str(report)
@@ -69,7 +71,7 @@ async def test_conversation_in_real_time(three_servers: Cluster, scenario: str) 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-async def test_conversation_through_outages(three_servers: Cluster) -> None:
+async def test_dockerd_trace_with_server_outages_gets_the_recorded_responses(three_servers: Cluster) -> None:
     report = await replay(
         "outage", [agent.http_url for agent in three_servers.agents], ClusterController(three_servers.agents)
     )
@@ -78,7 +80,7 @@ async def test_conversation_through_outages(three_servers: Cluster) -> None:
 
 
 @pytest.mark.gate
-async def test_one_server_for_all_three_engines(tmp_path: Path) -> None:
+async def test_trace_of_three_docker_engines_gets_the_recorded_responses_from_a_single_server(tmp_path: Path) -> None:
     """The least that must work: a single server, asked by three engines. Its one name is all that may differ."""
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()

@@ -11,7 +11,7 @@ ALL_CONDITIONS_WITHOUT_AN_EVENT = 36
 
 
 @pytest.mark.slow
-def test_a_write_waits_for_the_delayed_syncs_and_packets(tmp_path):
+def test_measured_write_pause_includes_the_injected_fsync_and_network_delays(tmp_path):
     if reason := reason_against():
         pytest.skip(reason)
     plan = SeedPlan(ALL_CONDITIONS_WITHOUT_AN_EVENT, PYCONSUL, str(tmp_path), seconds=4.0)

@@ -15,22 +15,22 @@ GOOD, BAD = result(), result(failed=50, pause=30.0, lost=2, lock=60.0, missing=1
 
 
 @pytest.mark.parametrize("figure", [{"failed": 3}, {"pause": 7.1}, {"lost": 1}, {"lock": 23.1}, {"missing": 1}])
-def test_a_figure_beyond_the_tolerance_repeats_the_seed_with_the_better_baseline(figure):
+def test_result_worse_than_a_baseline_beyond_tolerance_is_rerun_with_that_baseline(figure):
     runs = {OURS: [result(**figure)], RELEASE: [BAD], CONSUL: [GOOD]}
     assert (verdict(runs), to_repeat(runs)) == ("looks worse than consul", [OURS, CONSUL])
 
 
 @pytest.mark.parametrize("ours", [[result(failed=2, pause=6.9, lock=22.9)], [BAD, GOOD, GOOD]])
-def test_neither_noise_nor_one_bad_run_of_three_is_worse(ours):
+def test_verdict_is_not_worse_for_small_differences_or_one_bad_run_of_three(ours):
     runs = {OURS: ours, RELEASE: [GOOD], CONSUL: [GOOD]}
     assert (verdict(runs), to_repeat(runs)) == ("not worse", [])
 
 
-def test_two_bad_runs_of_three_are_worse():
+def test_verdict_is_worse_than_baseline_when_two_of_three_runs_are_bad():
     *_, row = table({1: {OURS: [BAD, GOOD, BAD], RELEASE: [GOOD] * 3, CONSUL: []}})
     assert "| 3 / 3 / 0 | **50 / 0 / –** |" in row
     assert row.endswith("| **worse** than 0.3.0 |")
 
 
-def test_a_seed_without_both_baselines_has_no_good_verdict():
+def test_verdict_is_incomplete_when_a_baseline_has_no_runs():
     assert verdict({OURS: [GOOD], RELEASE: [GOOD], CONSUL: []}) == "incomplete"
