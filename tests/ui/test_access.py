@@ -90,7 +90,7 @@ def test_the_page_sends_no_request_that_acls_refuse(site: BrowserTab, secret: st
 
 
 @pytest.mark.access_control
-def test_a_refused_page_stays_and_appears_after_logging_in(site: BrowserTab) -> None:
+def test_forbidden_key_page_keeps_its_url_and_shows_the_value_after_login(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     expect(page.get_by_text("You may not see this key")).to_be_visible()
     expect(page.get_by_text("This needs the permission key:read on app/motd")).to_be_visible()
@@ -113,7 +113,7 @@ def test_a_refused_page_stays_and_appears_after_logging_in(site: BrowserTab) -> 
 
 
 @pytest.mark.access_control
-def test_a_token_that_was_revoked_is_said_to_be_unknown(site: BrowserTab) -> None:
+def test_page_opened_with_an_unknown_token_says_so_and_allows_a_new_login(site: BrowserTab) -> None:
     use(site, UNKNOWN)
     page = site.open("dc1/overview")
     expect(page.get_by_text("The agent does not know the token that this page uses")).to_be_visible()
@@ -122,7 +122,7 @@ def test_a_token_that_was_revoked_is_said_to_be_unknown(site: BrowserTab) -> Non
 
 
 @pytest.mark.access_control
-def test_an_open_page_says_that_its_token_is_gone(site: BrowserTab, guarded: AgentProcess) -> None:
+def test_open_page_reports_an_unknown_token_after_the_token_is_deleted(site: BrowserTab, guarded: AgentProcess) -> None:
     policies = [{"Name": "readers"}]
     token = ask(guarded, "PUT", "/v1/acl/token", {"Description": "short", "Policies": policies})
     use(site, token["SecretID"])
@@ -162,7 +162,7 @@ def test_concurrent_edits_of_a_policy_ask_before_overwriting(site: BrowserTab, g
 
 
 @pytest.mark.access_control
-def test_what_one_may_not_do_is_not_offered(site: BrowserTab) -> None:
+def test_kv_write_buttons_are_hidden_where_the_token_cannot_write(site: BrowserTab) -> None:
     use(site, DOCKER)
     page = site.open("dc1/kv/docker/nodes/")
     expect(page.get_by_role("button", name="Create", exact=True)).to_be_visible()
@@ -176,7 +176,7 @@ def test_what_one_may_not_do_is_not_offered(site: BrowserTab) -> None:
 
 
 @pytest.mark.access_control
-def test_a_limited_token_is_offered_what_it_may_do(site: BrowserTab, guarded: AgentProcess) -> None:
+def test_limited_token_gets_buttons_only_for_its_permitted_actions(site: BrowserTab, guarded: AgentProcess) -> None:
     rules = 'key_prefix "own/" { policy = "write" } event "deploy" { policy = "write" }'
     rules += ' session_prefix "" { policy = "read" }'
     ask(guarded, "PUT", "/v1/acl/policy", {"Name": "limited", "Rules": rules})
@@ -200,7 +200,9 @@ def test_a_limited_token_is_offered_what_it_may_do(site: BrowserTab, guarded: Ag
 
 
 @pytest.mark.access_control
-def test_a_policy_is_written_with_help_given_to_a_token_and_taken_back(site: BrowserTab, guarded: AgentProcess) -> None:
+def test_policy_can_be_created_with_syntax_hints_attached_to_a_token_and_detached(
+    site: BrowserTab, guarded: AgentProcess
+) -> None:
     use(site, MANAGEMENT)
     page = site.open("dc1/acls/policies")
     page.get_by_role("button", name="Create a policy").click()
@@ -248,7 +250,7 @@ def test_a_policy_is_written_with_help_given_to_a_token_and_taken_back(site: Bro
 
 
 @pytest.mark.access_control
-def test_a_role_gives_its_policies(site: BrowserTab, guarded: AgentProcess) -> None:
+def test_created_role_is_listed_with_its_policy(site: BrowserTab, guarded: AgentProcess) -> None:
     use(site, MANAGEMENT)
     page = site.open("dc1/acls/roles/create")
     page.get_by_label("Name", exact=True).fill("on-call")
@@ -259,7 +261,7 @@ def test_a_role_gives_its_policies(site: BrowserTab, guarded: AgentProcess) -> N
     expect(page.get_by_role("table", name="roles")).to_contain_text("readers")
 
 
-def test_changes_that_are_not_saved_are_not_lost_without_a_question(site: BrowserTab) -> None:
+def test_leaving_a_form_with_unsaved_changes_asks_for_confirmation(site: BrowserTab) -> None:
     use(site, MANAGEMENT)
     page = site.open("dc1/acls/roles/create")
     page.get_by_label("Name", exact=True).fill("half-made")
@@ -270,7 +272,9 @@ def test_changes_that_are_not_saved_are_not_lost_without_a_question(site: Browse
 
 
 @pytest.mark.access_control
-def test_what_was_taken_from_a_token_stays_away_on_a_paused_page(site: BrowserTab, guarded: AgentProcess) -> None:
+def test_saving_a_token_with_live_updates_paused_does_not_restore_a_removed_policy(
+    site: BrowserTab, guarded: AgentProcess
+) -> None:
     token = {"Description": "shrinks", "Policies": [{"Name": "readers"}, {"Name": "docker"}]}
     path = f"/v1/acl/token/{ask(guarded, 'PUT', '/v1/acl/token', token)['AccessorID']}"
     use(site, MANAGEMENT)
@@ -292,7 +296,7 @@ def test_what_was_taken_from_a_token_stays_away_on_a_paused_page(site: BrowserTa
 
 
 @pytest.mark.access_control
-def test_two_windows_with_a_token_do_not_delay_each_other(site: BrowserTab, guarded: AgentProcess) -> None:
+def test_token_page_open_in_two_windows_still_loads_and_saves(site: BrowserTab, guarded: AgentProcess) -> None:
     use(site, MANAGEMENT)
     token = ask(guarded, "PUT", "/v1/acl/token", {"Description": "in two windows"})
     page = site.open(f"dc1/acls/tokens/{token['AccessorID']}")

@@ -122,7 +122,9 @@ def gossiping(agent: AgentProcess) -> set[str]:
 
 
 @pytest.mark.parametrize("service_id", [ODD, ""], ids=["instance", "node"])
-def test_maintenance_at_the_own_agent(browser: object, cluster: Cluster, service_id: str) -> None:
+def test_maintenance_can_be_started_and_ended_on_the_agent_that_serves_the_ui(
+    browser: object, cluster: Cluster, service_id: str
+) -> None:
     server, near = cluster.agents[0], cluster.clients[0]
     rule = 'service "web"' if service_id else 'node "near"'
     token = token_with(server, READ + rule + ' { policy = "write" }')
@@ -170,7 +172,7 @@ def test_a_dead_instance_is_deregistered_at_its_own_agent(site: BrowserTab, clus
 
 
 @pytest.mark.access_control
-def test_what_is_offered_depends_on_the_token_and_the_health(site: BrowserTab, cluster: Cluster) -> None:
+def test_action_buttons_depend_on_token_permissions_and_health_status(site: BrowserTab, cluster: Cluster) -> None:
     server = cluster.agents[0]
     wait_until_lost(cluster)
     other = token_with(server, READ + 'service "db" { policy = "write" } node "near" { policy = "write" }')
@@ -192,7 +194,9 @@ def test_what_is_offered_depends_on_the_token_and_the_health(site: BrowserTab, c
         assert "Read-only" not in site.main_text()
 
 
-def test_an_external_instance_is_deregistered_only_as_it_was_confirmed(site: BrowserTab, cluster: Cluster) -> None:
+def test_external_instance_is_not_deregistered_if_it_changed_since_the_dialog_opened(
+    site: BrowserTab, cluster: Cluster
+) -> None:
     server = cluster.agents[0]
     register_external(server, "critical")
     token = token_with(server, READ + 'service "outer" { policy = "write" }')
@@ -211,7 +215,7 @@ def test_an_external_instance_is_deregistered_only_as_it_was_confirmed(site: Bro
     assert instances(server, "outer") == set()
 
 
-def test_a_refusal_is_shown_in_the_dialog(site: BrowserTab, cluster: Cluster) -> None:
+def test_rejected_maintenance_request_shows_its_error_in_the_dialog(site: BrowserTab, cluster: Cluster) -> None:
     server, near = cluster.agents[0], cluster.clients[0]
     token = token_with(server, READ + 'service "web" { policy = "write" }')
     page = open_as(site, token, instance_path("docker1", "web-1"))
@@ -231,7 +235,7 @@ def test_a_refusal_is_shown_in_the_dialog(site: BrowserTab, cluster: Cluster) ->
     assert maintenance(server) == maintenance(near) == {}
 
 
-def test_a_failed_server_is_named_and_left_alone_once_it_is_back(site: BrowserTab, cluster: Cluster) -> None:
+def test_force_leave_does_nothing_if_the_failed_server_has_recovered(site: BrowserTab, cluster: Cluster) -> None:
     failed = [{**each, "Status": FAILED} for each in call_api(cluster.agents[0], "GET", "/v1/agent/members")]
     site.page.route("**/v1/agent/members?*", lambda route: route.fulfill(body=json.dumps(failed)))  # the page's polls
     open_as(site, MANAGEMENT, "dc1/nodes/docker1")
@@ -242,7 +246,9 @@ def test_a_failed_server_is_named_and_left_alone_once_it_is_back(site: BrowserTa
     assert site.writes == []
 
 
-def test_a_failed_node_loses_an_instance_leaves_and_is_pruned(browser: object, cluster: Cluster) -> None:
+def test_failed_node_can_have_an_instance_deregistered_be_forced_to_leave_and_be_pruned(
+    browser: object, cluster: Cluster
+) -> None:
     """By the web UI of another client agent. It removes the node, so it is the last test."""
     server, near = cluster.agents[0], cluster.clients[0]
     wait_until_lost(cluster)

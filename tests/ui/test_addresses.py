@@ -146,7 +146,9 @@ def test_an_ipv4_address_stays_on_one_line_in_a_small_window(browser: Any, agent
 
 
 @pytest.mark.parametrize("service", ["few", "many"])
-def test_one_long_address_leaves_the_names_whole(browser: Any, agent: AgentProcess, service: str) -> None:
+def test_long_address_does_not_wrap_or_truncate_names_in_other_columns(
+    browser: Any, agent: AgentProcess, service: str
+) -> None:
     """A short table would wrap the names, and a long one, whose rows have a fixed height, would cut them off."""
     with BrowserTab(browser, agent.http_url, DESKTOP) as site:
         table = site.open(f"dc1/services/{service}").get_by_role("table")

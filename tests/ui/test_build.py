@@ -55,7 +55,7 @@ def test_the_sources_are_well_typed(workshop: Path) -> None:
     assert checked.returncode == 0, checked.stdout
 
 
-def test_all_of_the_page_goes_into_a_wheel() -> None:
+def test_package_data_patterns_cover_every_built_ui_file() -> None:
     patterns = ("dist/*", "dist/assets/*")
     declared = (ROOT / "pyproject.toml").read_text()
     for pattern in patterns:

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.storage]
 FOLDER = "<b>leak/"
 
 
-def test_a_quota_that_is_near_is_a_warning_with_the_largest_prefix(browser: Any, tmp_path: Path) -> None:
+def test_nearly_full_quota_shows_a_warning_that_names_the_largest_prefix(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-ui", "-hcl", "limits { quota_bytes = 1000000 }"]) as cluster:
         cluster.start()
         agent = cluster.leader()

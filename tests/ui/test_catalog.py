@@ -67,7 +67,7 @@ def test_the_overview_keeps_the_last_snapshot_of_a_stopped_snapshot_agent(site: 
         call_api(agent, "DELETE", f"/v1/kv/{key}")
 
 
-def test_a_tag_filters_the_list_and_the_address_keeps_it(site: BrowserTab) -> None:
+def test_clicking_a_tag_filters_services_and_the_filter_survives_a_reload(site: BrowserTab) -> None:
     page = site.open("dc1/services")
     page.get_by_role("button", name="blue").click()
     expect(page.get_by_text("1 of 4")).to_be_visible()
@@ -79,7 +79,7 @@ def test_a_tag_filters_the_list_and_the_address_keeps_it(site: BrowserTab) -> No
     expect(page.get_by_text("1 of 4")).to_be_visible()
 
 
-def test_statuses_and_order_of_the_address(site: BrowserTab) -> None:
+def test_node_list_takes_its_status_filter_and_sort_order_from_the_url(site: BrowserTab) -> None:
     page = site.open("dc1/nodes?status=empty,warning&sort=Node:desc")
     rows = page.get_by_role("table", name="Nodes").get_by_role("row")
     expect(rows).to_have_count(2)
@@ -120,7 +120,7 @@ def test_an_event_that_is_fired_is_listed(site: BrowserTab) -> None:
     expect(page.get_by_role("row").nth(1)).to_contain_text("<b>text</b>")
 
 
-def test_round_trip_times_to_every_other_node(site: BrowserTab) -> None:
+def test_node_page_shows_round_trip_times_to_the_other_nodes(site: BrowserTab) -> None:
     page = site.open("dc1/nodes/docker1/round-trip-time")
     table = page.get_by_role("table", name="Round-trip times")
     expect(table.get_by_role("row")).to_have_count(3, timeout=60_000)

@@ -17,7 +17,9 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = pytest.mark.slow
 
 
-def test_another_content_path_and_a_dashboard(browser: Any, tmp_path: Path) -> None:
+def test_ui_works_under_a_custom_content_path_and_links_to_the_configured_dashboard(
+    browser: Any, tmp_path: Path
+) -> None:
     template = 'https://example.com/ui/?s={{Service.Name}}&dc={{ Datacenter }}&ns={{Service.Namespace}}&q="<b>'
     dashboard = f"-hcl=ui_config {{ dashboard_url_templates {{ service = {json.dumps(template)} }} }}"
     with Cluster(tmp_path, size=1, extra=["-ui", "-ui-content-path=/a/page/", dashboard]) as cluster:
@@ -40,7 +42,7 @@ def test_another_content_path_and_a_dashboard(browser: Any, tmp_path: Path) -> N
             expect(link).to_have_attribute("href", 'https://example.com/ui/?s=a%26b&dc=dc1&ns=&q="<b>')
 
 
-def test_without_ui_there_is_no_page(tmp_path: Path) -> None:
+def test_ui_paths_return_404_when_the_ui_is_disabled(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
         agent = cluster.agents[0]
@@ -67,7 +69,7 @@ def test_a_blocked_endpoint_is_reported_until_it_is_unblocked(browser: Any, tmp_
             expect(page.get_by_text("No key begins with secret/")).to_be_visible()
 
 
-def test_the_tree_of_folders(browser: Any, tmp_path: Path) -> None:
+def test_folder_tree_opens_a_folder_and_keeps_it_selected_after_a_reload(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3, extra=["-ui"]) as cluster:
         cluster.start()
         seed_docker(cluster)
@@ -110,7 +112,7 @@ def test_a_client_agents_page_shows_the_cluster(browser: Any, tmp_path: Path) ->
             expect(page.locator("#verdict")).to_have_count(0)
 
 
-def test_docker_keys_behind_a_path_are_found(browser: Any, tmp_path: Path) -> None:
+def test_docker_page_finds_engines_and_networks_under_a_custom_key_prefix(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
         cluster.start()
         agent = cluster.agents[0]
@@ -128,7 +130,7 @@ def test_docker_keys_behind_a_path_are_found(browser: Any, tmp_path: Path) -> No
             expect(page.get_by_role("table", name="Networks")).to_contain_text("mine")
 
 
-def test_a_hidden_tab_asks_for_nothing(browser: Any, tmp_path: Path) -> None:
+def test_hidden_browser_tab_stops_polling_until_it_is_visible_again(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
         cluster.start()
         with BrowserTab(browser, cluster.agents[0].http_url, DESKTOP) as site:

@@ -26,7 +26,7 @@ OPEN_TO_READERS = {"Access-Control-Allow-Origin": "*", "Access-Control-Allow-Met
 """Without these headers, the browser itself would stop the page."""
 
 
-def test_pages_of_others_are_refused_until_they_are_allowed(browser: Any, tmp_path: Path) -> None:
+def test_requests_from_foreign_origins_get_403_until_listed_in_allow_pages_from(browser: Any, tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text(json.dumps({"http_config": {"response_headers": OPEN_TO_READERS}}))
     with Cluster(tmp_path, size=1, extra=["-ui", f"-config-file={settings}"]) as cluster:

@@ -23,7 +23,7 @@ REFUSALS = (
 )
 
 
-def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: Path) -> None:
+def test_reads_and_writes_go_to_the_selected_remote_datacenter(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path / "one", size=1, extra=["-ui"]) as first:
         first.start()
         east = first.agents[0]

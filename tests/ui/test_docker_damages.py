@@ -71,7 +71,7 @@ def test_a_repair_of_keys_that_changed_meanwhile_does_nothing(site: BrowserTab, 
 
 
 @pytest.mark.parametrize(("scheme", "size"), [("light", PHONE), ("dark", DESKTOP)])
-def test_damages_and_repairs_pass_the_accessibility_rules(
+def test_docker_repair_page_and_dialog_have_no_accessibility_violations(
     browser: Any, damaged: AgentProcess, scheme: str, size: dict[str, int]
 ) -> None:
     with BrowserTab(browser, damaged.http_url, size, scheme) as site:

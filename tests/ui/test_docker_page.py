@@ -43,7 +43,9 @@ def second_network(seeded: Cluster) -> Iterator[Cluster]:
         call_api(agent, "DELETE", f"/v1/kv/{key}")
 
 
-def test_two_networks_four_endpoints_and_what_is_wrong(site: BrowserTab, second_network: Cluster) -> None:
+def test_docker_page_lists_networks_and_endpoints_and_flags_inconsistencies(
+    site: BrowserTab, second_network: Cluster
+) -> None:
     agent = second_network.agents[0]
     page = site.open("dc1/docker")
     engines, networks = page.get_by_role("table", name="Engines"), page.get_by_role("table", name="Networks")
@@ -69,7 +71,7 @@ def test_two_networks_four_endpoints_and_what_is_wrong(site: BrowserTab, second_
     call_api(agent, "DELETE", f"/v1/kv/{DN}network/{BROKEN}/")
 
 
-def test_an_engine_that_goes_lowers_the_overviews_count(site: BrowserTab, seeded: Cluster) -> None:
+def test_overview_engine_count_drops_when_an_engines_session_is_destroyed(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     held_by = register_engine(agent, "10.9.9.8:2375")
     page = site.open("dc1/overview")
@@ -97,7 +99,7 @@ def focus_by_tab(page: Any, target: Any) -> None:
     raise AssertionError("Tab does not lead there")
 
 
-def test_the_docker_pages_by_keyboard_alone(site: BrowserTab, second_network: Cluster) -> None:
+def test_docker_pages_are_usable_with_the_keyboard_alone(site: BrowserTab, second_network: Cluster) -> None:
     page = site.open("dc1/overview")
     expect(page.locator("#verdict")).to_be_visible()
     page.keyboard.press("g")
@@ -128,7 +130,7 @@ def test_the_docker_pages_by_keyboard_alone(site: BrowserTab, second_network: Cl
     expect(page.get_by_text("Copied the command")).to_be_visible()
 
 
-def test_a_step_by_keyboard_before_the_next_frame_is_kept(site: BrowserTab) -> None:
+def test_focus_moved_by_tab_right_after_navigation_is_not_reset_by_the_next_frame(site: BrowserTab) -> None:
     page = site.open("dc1/docker")
     link = page.get_by_role("link", name=ENGINES[0], exact=True)
     expect(link).to_be_visible()
@@ -145,7 +147,7 @@ def test_a_step_by_keyboard_before_the_next_frame_is_kept(site: BrowserTab) -> N
     expect(page.get_by_role("navigation", name="Path").get_by_role("link").first).to_be_focused()
 
 
-def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: Any, tmp_path: Path) -> None:
+def test_docker_page_lists_plugin_networks_and_warns_of_unreachable_hosts(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
         cluster.start()
         agent = cluster.agents[0]

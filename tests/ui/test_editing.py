@@ -17,7 +17,9 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = pytest.mark.slow
 
 
-def test_a_draft_stays_over_a_reload_and_still_notices_others(site: BrowserTab, seeded: Cluster) -> None:
+def test_unsaved_draft_survives_a_reload_and_still_detects_a_concurrent_write(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent = seeded.agents[0]
     put(agent, "draft/key", b"first\n")
     page = site.open("dc1/kv/draft/key/edit")
@@ -48,7 +50,7 @@ def test_a_draft_stays_over_a_reload_and_still_notices_others(site: BrowserTab, 
     call_api(agent, "DELETE", "/v1/kv/draft/key")
 
 
-def test_a_change_made_elsewhere_is_told_while_a_value_is_looked_at(site: BrowserTab, seeded: Cluster) -> None:
+def test_open_key_shows_a_notice_and_a_diff_when_another_client_changes_it(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[1]
     put(agent, "seen/key", b"one\ntwo\n")
     page = site.open("dc1/kv/seen/key/edit")
@@ -70,7 +72,7 @@ def test_a_change_made_elsewhere_is_told_while_a_value_is_looked_at(site: Browse
     call_api(agent, "DELETE", "/v1/kv/seen/key")
 
 
-def test_bookmarks_and_recent_keys(site: BrowserTab) -> None:
+def test_bookmarks_and_recent_keys_are_listed_and_can_be_removed(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Bookmark").click()
     site.open("dc1/kv/odd/")
@@ -92,7 +94,7 @@ def test_bookmarks_and_recent_keys(site: BrowserTab) -> None:
     expect(recent).to_have_count(0)
 
 
-def test_an_import_shows_each_difference_first(site: BrowserTab, seeded: Cluster, tmp_path: Path) -> None:
+def test_import_previews_differences_before_writing(site: BrowserTab, seeded: Cluster, tmp_path: Path) -> None:
     agent = seeded.agents[0]
     put(agent, "in/differs", b"one\ntwo\n")
     put(agent, "in/same", b"same")
@@ -118,7 +120,9 @@ def test_an_import_shows_each_difference_first(site: BrowserTab, seeded: Cluster
     call_api(agent, "DELETE", "/v1/kv/in/?recurse")
 
 
-def test_an_export_into_an_empty_store_gives_equal_keys(site: BrowserTab, seeded: Cluster, tmp_path: Path) -> None:
+def test_export_then_import_restores_identical_values_and_flags(
+    site: BrowserTab, seeded: Cluster, tmp_path: Path
+) -> None:
     agent = seeded.agents[0]
     values = {"whole/a": bytes(range(256)), "whole/b/": b"", "whole/b/c": "ünï\r\n".encode(), "whole/d": b"<script>"}
     for key, value in values.items():
@@ -139,7 +143,7 @@ def test_an_export_into_an_empty_store_gives_equal_keys(site: BrowserTab, seeded
     call_api(agent, "DELETE", "/v1/kv/whole/?recurse")
 
 
-def test_text_is_stored_byte_for_byte_and_runs_nothing(site: BrowserTab, seeded: Cluster) -> None:
+def test_value_with_script_tags_and_unicode_is_stored_and_shown_verbatim(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     text = "a\tb\n<script>window.hacked = 1</script>\n🦀 𝒳\n"
     page = site.open("dc1/kv/bytes/create")
@@ -163,7 +167,7 @@ def test_a_folder_that_is_created_is_one_empty_key(site: BrowserTab, seeded: Clu
     call_api(agent, "DELETE", "/v1/kv/only/?recurse")
 
 
-def test_a_lock_tells_its_node_ttl_behaviour_and_other_keys(site: BrowserTab, seeded: Cluster) -> None:
+def test_locked_key_shows_its_sessions_node_ttl_behaviour_and_other_keys(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     held_by = session(agent, ttl="45m", behavior="release", name="two keys")
     for key in ("held/one", "held/two"):
@@ -181,7 +185,7 @@ def test_a_lock_tells_its_node_ttl_behaviour_and_other_keys(site: BrowserTab, se
     call_api(agent, "DELETE", "/v1/kv/held/?recurse")
 
 
-def test_a_value_too_long_for_a_transaction_is_moved_deleted_and_brought_back(
+def test_value_over_the_transaction_size_limit_can_be_renamed_deleted_and_restored(
     site: BrowserTab, seeded: Cluster
 ) -> None:
     agent, value = seeded.agents[0], b"a" * 450_000
@@ -202,7 +206,9 @@ def test_a_value_too_long_for_a_transaction_is_moved_deleted_and_brought_back(
     call_api(agent, "DELETE", "/v1/kv/long/?recurse")
 
 
-def test_an_import_goes_where_the_box_says_though_an_older_check_ends_last(site: BrowserTab, seeded: Cluster) -> None:
+def test_import_uses_the_chosen_prefix_even_if_an_outdated_preview_finishes_last(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent = seeded.agents[0]
     put(agent, "restore/x", b"1")
     page = site.open("dc1/kv/restore/")

@@ -46,7 +46,9 @@ def test_an_event_source_resumes_after_the_agent_has_restarted(browser: Any, tmp
         assert page.evaluate("seen") == expected
 
 
-def test_the_example_of_the_reference_is_reset_by_a_rebuilt_cluster(browser: Any, tmp_path: Path) -> None:
+def test_documented_event_source_example_gets_a_reset_event_after_a_cluster_rebuild(
+    browser: Any, tmp_path: Path
+) -> None:
     page = (ROOT / "docs/reference/http/stream.md").read_text()
     [example] = re.findall(r"```js\n(function follow.*?)```", page, re.S)
     with whole_cluster(tmp_path, 1) as cluster, closing(browser.new_page()) as page:

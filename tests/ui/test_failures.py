@@ -19,7 +19,9 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = pytest.mark.slow
 
 
-def test_a_killed_leader_is_followed_by_another_while_the_page_is_open(browser: Any, fresh: Cluster) -> None:
+def test_open_overview_shows_the_new_leader_and_degraded_status_after_a_leader_kill(
+    browser: Any, fresh: Cluster
+) -> None:
     watched, leader = fresh.followers()[0], fresh.leader()
     register_service(watched, "db", "passing", [])
     with BrowserTab(browser, watched.http_url, DESKTOP) as site:
@@ -37,7 +39,7 @@ def test_a_killed_leader_is_followed_by_another_while_the_page_is_open(browser: 
 
 
 @pytest.mark.explore
-def test_a_dead_server_is_named_after_its_removal_until_it_is_replaced(browser: Any, tmp_path: Path) -> None:
+def test_overview_reports_a_dead_server_removed_by_autopilot_until_it_is_replaced(browser: Any, tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 3, ["-ui"], failover=True) as cluster:
         watched, _, dead = cluster.agents
         client = cluster.start_client(9)
@@ -74,7 +76,7 @@ def test_a_server_that_has_left_is_not_named_as_dead(browser: Any, tmp_path: Pat
             expect(verdict).not_to_contain_text(leaving.name)
 
 
-def test_without_a_leader_the_page_says_so_and_writes_are_off_until_one_is_back(browser: Any, fresh: Cluster) -> None:
+def test_page_shows_a_banner_and_disables_writes_while_there_is_no_leader(browser: Any, fresh: Cluster) -> None:
     watched, second, third = fresh.agents
     with BrowserTab(browser, watched.http_url, DESKTOP) as site:
         page = site.open("dc1/kv/docker/nodes/")
@@ -108,9 +110,7 @@ def test_without_a_leader_the_page_says_so_and_writes_are_off_until_one_is_back(
         expect(page.get_by_text("Created written-again")).to_be_visible()
 
 
-def test_an_agent_that_is_gone_leaves_its_data_on_the_page_and_is_noticed_when_it_is_back(
-    browser: Any, fresh: Cluster
-) -> None:
+def test_page_keeps_its_data_while_the_agent_is_down_and_reconnects_afterwards(browser: Any, fresh: Cluster) -> None:
     watched = fresh.agents[0]
     with BrowserTab(browser, watched.http_url, DESKTOP) as site:
         page = site.open("dc1/docker")
@@ -138,7 +138,7 @@ def test_an_engine_that_stops_renewing_its_session_is_reported(browser: Any, fre
         expect(page.get_by_role("table", name="Engines")).not_to_contain_text("10.5.5.5:2375")
 
 
-def test_a_paused_page_stays_as_it_is(browser: Any, fresh: Cluster) -> None:
+def test_page_shows_no_new_keys_while_live_updates_are_paused(browser: Any, fresh: Cluster) -> None:
     with BrowserTab(browser, fresh.agents[0].http_url, DESKTOP) as site:
         page = site.open("dc1/kv/paused/")
         expect(page.get_by_text("No key begins with paused/")).to_be_visible()
@@ -183,7 +183,7 @@ def test_a_frozen_agent_is_said_to_be_out_of_reach(browser: Any, fresh: Cluster)
         expect(page.get_by_role("button", name="Live")).to_be_visible()
 
 
-def test_a_page_can_be_left_while_nothing_can_be_written(site: BrowserTab) -> None:
+def test_editor_with_unsaved_changes_can_be_left_while_offline(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     page.get_by_role("textbox", name="Value of app/motd").fill("typed")
@@ -194,7 +194,7 @@ def test_a_page_can_be_left_while_nothing_can_be_written(site: BrowserTab) -> No
     expect(page.locator("h1")).to_have_text("Nodes")
 
 
-def test_keys_of_an_agent_that_starts_anew_disappear(browser: Any, tmp_path: Path) -> None:
+def test_page_drops_old_keys_when_the_agent_restarts_with_an_empty_data_dir(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
         cluster.start()
         agent = cluster.agents[0]
@@ -209,7 +209,7 @@ def test_keys_of_an_agent_that_starts_anew_disappear(browser: Any, tmp_path: Pat
             expect(page.get_by_text("There are no keys yet")).to_be_visible()
 
 
-def test_a_deletion_that_loses_the_agent_can_be_undone(site: BrowserTab, seeded: Cluster) -> None:
+def test_folder_deletion_interrupted_by_a_lost_response_can_be_fully_undone(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     names = [f"cut/{number}" for number in range(300)]
     put_many(agent, [{"Verb": "set", "Key": name, "Value": "MQ=="} for name in names])

@@ -15,7 +15,7 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = pytest.mark.slow
 
 
-def test_the_focus_of_a_dialog_is_in_its_field_or_on_the_harmless_button(site: BrowserTab, seeded: Cluster) -> None:
+def test_delete_dialog_focuses_its_confirmation_field_or_the_cancel_button(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"typed/{number}", "Value": ""} for number in range(30)])
     put(agent, "typed-alone", b"1")
@@ -36,7 +36,9 @@ def test_the_focus_of_a_dialog_is_in_its_field_or_on_the_harmless_button(site: B
     call_api(agent, "DELETE", "/v1/kv/typed-alone")
 
 
-def test_what_was_deleted_can_be_brought_back_after_its_message_is_gone(site: BrowserTab, seeded: Cluster) -> None:
+def test_key_deletion_can_be_undone_from_the_overview_after_its_toast_is_dismissed(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent = seeded.agents[0]
     put(agent, "undone/later", b"kept")
     page = site.open("dc1/kv/undone/later/edit")
@@ -53,7 +55,7 @@ def test_what_was_deleted_can_be_brought_back_after_its_message_is_gone(site: Br
     call_api(agent, "DELETE", "/v1/kv/undone/later")
 
 
-def test_a_whole_row_leads_where_its_name_does(site: BrowserTab) -> None:
+def test_clicking_a_table_row_follows_the_link_of_its_name(site: BrowserTab) -> None:
     page = site.open("dc1/services")
     row = page.get_by_role("table", name="Services").get_by_role("row").filter(has_text="web")
     row.get_by_role("button", name="blue").click()  # which has a task of its own
@@ -65,7 +67,7 @@ def test_a_whole_row_leads_where_its_name_does(site: BrowserTab) -> None:
     expect(page).to_have_url(f"{site.base}/ui/dc1/services/web/instances")
 
 
-def test_a_search_finds_what_has_all_words(site: BrowserTab, seeded: Cluster) -> None:
+def test_search_returns_only_keys_that_match_all_terms(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "prod/billing/dsn", b"postgres://db")
     put(agent, "test/billing/dsn", b"postgres://db")
@@ -82,7 +84,7 @@ def test_a_search_finds_what_has_all_words(site: BrowserTab, seeded: Cluster) ->
         call_api(agent, "DELETE", f"/v1/kv/{name}/?recurse")
 
 
-def test_copied_commands_name_pyconsul_and_work(site: BrowserTab, seeded: Cluster) -> None:
+def test_key_can_be_copied_as_a_cli_command_and_as_working_python_code(site: BrowserTab, seeded: Cluster) -> None:
     site.context.grant_permissions(["clipboard-read", "clipboard-write"])
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Copy as command").click()
@@ -98,7 +100,7 @@ def test_copied_commands_name_pyconsul_and_work(site: BrowserTab, seeded: Cluste
     assert entry is not None and names["value"] == entry["Value"]
 
 
-def test_lines_are_numbered_where_they_begin(site: BrowserTab) -> None:
+def test_editor_line_numbers_stay_aligned_when_a_line_wraps(site: BrowserTab) -> None:
     """Also below a line that is wrapped: the numbers stand beside a copy of the text, which must be as high."""
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
@@ -119,7 +121,7 @@ def test_lines_are_numbered_where_they_begin(site: BrowserTab) -> None:
     assert heights[0] == heights[1] > 150
 
 
-def test_few_rows_have_no_filters_and_durations_are_in_words(site: BrowserTab, seeded: Cluster) -> None:
+def test_short_lists_have_no_filter_box_and_session_ttls_are_human_readable(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     held = session(agent, ttl="3600s", name="an hour")
     page = site.open("dc1/sessions")

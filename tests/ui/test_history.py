@@ -46,7 +46,7 @@ def test_a_key_shows_its_history_and_reverts_to_an_old_value(site: BrowserTab, s
     call_api(agent, "DELETE", "/v1/kv/past/key")
 
 
-def test_deleted_keys_of_a_folder_come_back(site: BrowserTab, seeded: Cluster) -> None:
+def test_deleted_keys_of_a_folder_can_be_restored_singly_or_all_at_once(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for key in ("kept", "gone", "deep/gone"):
         put(agent, f"lost/{key}", key.encode(), "?flags=7")
@@ -70,7 +70,7 @@ def test_deleted_keys_of_a_folder_come_back(site: BrowserTab, seeded: Cluster) -
     call_api(agent, "DELETE", "/v1/kv/lost/?recurse")
 
 
-def test_more_deleted_keys_than_are_listed_come_back(site: BrowserTab, seeded: Cluster) -> None:
+def test_over_1000_deleted_keys_can_be_restored_in_batches(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"many-lost/{number:04}", "Value": "eA=="} for number in range(1003)])
     call_api(agent, "DELETE", "/v1/kv/many-lost/?recurse")
@@ -83,7 +83,7 @@ def test_more_deleted_keys_than_are_listed_come_back(site: BrowserTab, seeded: C
     call_api(agent, "DELETE", "/v1/kv/many-lost/?recurse")
 
 
-def test_without_a_history_the_page_says_nothing_of_it(site: BrowserTab) -> None:
+def test_history_controls_are_hidden_when_the_server_keeps_no_history(site: BrowserTab) -> None:
     page = site.page
     page.route("**/v1/history/**", lambda route: route.fulfill(status=404, body="there is no history of keys"))
     with page.expect_response("**/v1/history/**"):
@@ -111,7 +111,7 @@ def ask_to_forget(page: Any) -> Any:
     return page.get_by_role("dialog").get_by_role("button", name="Delete and forget")
 
 
-def test_a_forgotten_key_is_neither_shown_nor_offered_again(site: BrowserTab, seeded: Cluster) -> None:
+def test_delete_and_forget_erases_a_keys_history_and_offers_no_undo(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for key in ("erased/key", "erased/key2"):
         put(agent, key, b"first secret")
@@ -136,7 +136,9 @@ def test_a_forgotten_key_is_neither_shown_nor_offered_again(site: BrowserTab, se
     call_api(agent, "DELETE", "/v1/kv/erased/key2")
 
 
-def test_a_folder_is_forgotten_only_as_it_was_confirmed(site: BrowserTab, seeded: Cluster) -> None:
+def test_delete_and_forget_is_refused_if_the_folder_changed_since_the_dialog_opened(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent = seeded.agents[0]
     for key in ("wiped/earlier", "wiped/a//b", "wiped-not"):
         put(agent, key, b"secret")
@@ -157,7 +159,7 @@ def test_a_folder_is_forgotten_only_as_it_was_confirmed(site: BrowserTab, seeded
     call_api(agent, "DELETE", "/v1/kv/wiped-not")
 
 
-def test_what_cannot_be_forgotten_is_not_deleted(site: BrowserTab, seeded: Cluster) -> None:
+def test_delete_and_forget_keeps_the_key_if_its_history_cannot_be_erased(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for key in ("stays/a//b", "stays/a/b"):
         put(agent, key, b"value")
@@ -180,7 +182,7 @@ def test_what_cannot_be_forgotten_is_not_deleted(site: BrowserTab, seeded: Clust
     call_api(agent, "DELETE", "/v1/kv/stays/?recurse")
 
 
-def test_a_name_that_is_not_utf8_is_not_reported_as_deleted(site: BrowserTab, seeded: Cluster) -> None:
+def test_deleting_a_key_with_a_non_utf8_name_is_reported_as_a_failure(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     call_api(agent, "PUT", "/v1/kv/not-utf8/%FF", b"value")
     page = site.open("dc1/kv/not-utf8/")
@@ -190,7 +192,7 @@ def test_a_name_that_is_not_utf8_is_not_reported_as_deleted(site: BrowserTab, se
     call_api(agent, "DELETE", "/v1/kv/not-utf8/?recurse")
 
 
-def test_a_write_does_not_follow_a_redirect_to_another_name(site: BrowserTab, seeded: Cluster) -> None:
+def test_event_is_not_fired_if_the_server_redirects_to_a_normalized_name(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/events")
     page.get_by_role("button", name="Fire").first.click()
     page.get_by_role("dialog").get_by_label("Name").fill("not//this")
@@ -199,7 +201,7 @@ def test_a_write_does_not_follow_a_redirect_to_another_name(site: BrowserTab, se
     assert call_api(seeded.agents[0], "GET", "/v1/event/list?name=not/this") == []
 
 
-def test_a_refused_or_busy_history_stays_on_for_the_page(site: BrowserTab) -> None:
+def test_history_feature_stays_enabled_after_a_403_or_429_response(site: BrowserTab) -> None:
     page = site.page
     refusal = "Permission denied: anonymous token lacks permission 'key:write' on \"app/motd\""
     page.route("**/v1/history/app/motd?*", lambda route: route.fulfill(status=403, body=refusal))
@@ -211,7 +213,7 @@ def test_a_refused_or_busy_history_stays_on_for_the_page(site: BrowserTab) -> No
     expect(page.get_by_role("row").filter(has_text="motd")).to_contain_text("by 127.0.0.1")
 
 
-def test_gaps_of_the_history_are_shown_as_text(site: BrowserTab) -> None:
+def test_server_warnings_about_unrecorded_history_are_shown_as_plain_text(site: BrowserTab) -> None:
     page = site.page
     warning = '"app/<b>": is not recorded'
     head = {"X-Pyconsul-Warnings": json.dumps([warning])}
@@ -223,7 +225,9 @@ def test_gaps_of_the_history_are_shown_as_text(site: BrowserTab) -> None:
     expect(page.get_by_role("dialog")).to_contain_text(f"may not be able to restore what you delete{warning}")
 
 
-def test_the_history_of_a_deleted_key_is_forgotten_unless_it_exists_again(site: BrowserTab, seeded: Cluster) -> None:
+def test_forget_history_erases_a_deleted_keys_history_unless_the_key_was_recreated(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent = seeded.agents[0]
     put(agent, "leaked/password", b"secret")
     call_api(agent, "DELETE", "/v1/kv/leaked/password")

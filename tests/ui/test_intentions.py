@@ -118,7 +118,9 @@ def test_the_list_is_ordered_by_precedence_live_and_searchable(site: BrowserTab,
     assert site.writes == []
 
 
-def test_checking_a_connection_gives_the_reason(site: BrowserTab, agent: AgentProcess) -> None:
+def test_connection_check_names_the_intention_or_default_policy_that_decides(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     page = open_as(site, MANAGEMENT, "dc1/intentions")
     for source, destination, answer in (
         ("api", "DB", "Allowed by the intention api → db"),
@@ -200,7 +202,9 @@ def test_legacy_intentions_keep_their_ids_and_metadata(site: BrowserTab, agent: 
     assert (left["ID"], left["Meta"], left["Action"]) == (made, {"ticket": "17"}, "deny")
 
 
-def test_nothing_that_others_have_written_is_overwritten_unseen(site: BrowserTab, agent: AgentProcess) -> None:
+def test_concurrent_change_to_an_intention_is_reported_instead_of_overwritten(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     page = open_as(site, MANAGEMENT, "dc1/intentions/create")
     fill(page, "api", "DB", "Deny")
     expect(page.get_by_text("This intention exists already")).to_be_visible()
@@ -235,7 +239,9 @@ def test_nothing_that_others_have_written_is_overwritten_unseen(site: BrowserTab
 
 
 @pytest.mark.parametrize("name", ["<img src=x onerror=window.hacked=1>", "a:b %41?#&ü", "default/db", ".."])
-def test_odd_names_stay_text_and_have_an_address(site: BrowserTab, agent: AgentProcess, name: str) -> None:
+def test_intention_with_special_characters_is_shown_escaped_and_has_a_working_url(
+    site: BrowserTab, agent: AgentProcess, name: str
+) -> None:
     page = open_as(site, MANAGEMENT, "dc1/intentions/create")
     fill(page, name, name, "Deny")
     button(page, "Create").click()
@@ -248,7 +254,7 @@ def test_odd_names_stay_text_and_have_an_address(site: BrowserTab, agent: AgentP
     assert stored(agent, name) == {}
 
 
-def test_what_only_its_config_entry_can_name_is_not_written(site: BrowserTab, agent: AgentProcess) -> None:
+def test_intention_whose_source_name_looks_namespaced_is_read_only(site: BrowserTab, agent: AgentProcess) -> None:
     """A query would take it for the service api in the namespace default."""
     write_entry(agent, "db", {"api": "allow", "default/api": "deny"})
     page = open_as(site, MANAGEMENT, address("default%252Fapi", "db"))
@@ -257,7 +263,9 @@ def test_what_only_its_config_entry_can_name_is_not_written(site: BrowserTab, ag
     expect(button(page, "Delete")).to_have_count(0)
 
 
-def test_the_intention_of_a_peer_is_shown_but_decides_nothing_here(site: BrowserTab, agent: AgentProcess) -> None:
+def test_intention_with_a_peer_source_is_read_only_and_ignored_by_the_connection_check(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     """Only Consul makes such intentions, so the test adds one to the list."""
     peered = {"SourceName": "web", "SourcePeer": "east", "DestinationName": "db", "Action": "allow", "Precedence": 9}
     listed = [peered, *call_api(agent, "GET", INTENTIONS)]
@@ -287,7 +295,9 @@ def test_a_token_that_may_only_read_gets_no_buttons(site: BrowserTab, agent: Age
     assert site.failed == []
 
 
-def test_the_permission_is_that_on_the_destination(site: BrowserTab, agent: AgentProcess) -> None:
+def test_editing_an_intention_requires_intention_write_on_its_destination(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     rules = (
         'service "db" { policy = "read" intentions = "write" } service "web" { policy = "read" intentions = "deny" }'
     )
@@ -338,7 +348,7 @@ def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(site: BrowserT
     expect(page.get_by_role("navigation", name="Pages").get_by_role("link").nth(1)).to_have_text("Services")
 
 
-def test_five_thousand_intentions(site: BrowserTab, agent: AgentProcess) -> None:
+def test_list_of_5000_intentions_renders_few_rows_and_is_searchable(site: BrowserTab, agent: AgentProcess) -> None:
     for destination in range(10):
         write_entry(agent, f"store-{destination}", {f"job-{source}": "allow" for source in range(500)})
     page = open_as(site, MANAGEMENT, "dc1/intentions")
@@ -348,7 +358,9 @@ def test_five_thousand_intentions(site: BrowserTab, agent: AgentProcess) -> None
     expect(links(page)).to_have_text(["job-499 to store-7"])
 
 
-def test_a_secondary_datacenter_and_one_without_connect(browser: Any, tmp_path: Path) -> None:
+def test_secondary_writes_intentions_to_the_primary_and_says_when_connect_is_disabled(
+    browser: Any, tmp_path: Path
+) -> None:
     file = tmp_path / "secondary.json"
     file.write_text(json.dumps({"datacenter": "dc2", "primary_datacenter": "dc1"}))
     with Cluster(tmp_path / "one", size=1) as first:

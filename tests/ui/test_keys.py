@@ -42,13 +42,13 @@ def test_old_and_new_urls_open_the_right_page(site: BrowserTab, typed: str, land
     expect(page.locator("h1")).not_to_have_text("Not found")
 
 
-def test_an_unknown_datacenter_names_the_known_one(site: BrowserTab) -> None:
+def test_page_of_an_unknown_datacenter_links_to_the_existing_datacenter(site: BrowserTab) -> None:
     page = site.open("dc7/nodes")
     page.get_by_role("link", name="dc1", exact=True).click()
     expect(page).to_have_url(f"{site.base}/ui/dc1/overview")
 
 
-def test_a_missing_folder_says_so_and_leads_to_the_nearest(site: BrowserTab) -> None:
+def test_missing_folder_page_links_to_the_nearest_existing_parent(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/sub/none/at/all/")
     expect(page.get_by_text("No key begins with app/sub/none/at/all/")).to_be_visible()
     page.get_by_role("link", name="app/sub/", exact=True).click()
@@ -59,7 +59,7 @@ ODD = ["odd/create", "odd/edit", "odd/a/edit", "/leading", "odd/a//b", "odd/50% 
 
 
 @pytest.mark.parametrize("key", ODD)
-def test_odd_names_are_opened_edited_and_deleted(site: BrowserTab, seeded: Cluster, key: str) -> None:
+def test_keys_with_special_names_can_be_opened_edited_and_deleted(site: BrowserTab, seeded: Cluster, key: str) -> None:
     agent = seeded.agents[0]
     page = site.open(f"dc1/kv?key={quote(key, safe='')}")
     expect(page.get_by_label("Value as text")).to_have_text(EXAMPLES[key].decode())
@@ -77,7 +77,7 @@ def test_odd_names_are_opened_edited_and_deleted(site: BrowserTab, seeded: Clust
     put(agent, key, EXAMPLES[key])
 
 
-def test_odd_names_are_found_by_clicking(site: BrowserTab) -> None:
+def test_keys_with_empty_path_segments_are_reachable_by_clicking(site: BrowserTab) -> None:
     page = site.open("dc1/kv")
     page.get_by_role("link", name="∅/").click()
     page.get_by_role("link", name="leading").click()
@@ -93,7 +93,9 @@ def test_a_folder_that_is_also_a_key_shows_its_value(site: BrowserTab) -> None:
     expect(page.get_by_label("Value as text")).to_have_text("a folder's own value")
 
 
-def test_a_networks_value_is_readable_from_its_folder(site: BrowserTab, seeded: Cluster) -> None:
+def test_docker_network_key_ending_in_a_slash_shows_its_json_on_the_folder_page(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     page = site.open(f"dc1/kv/{DN}network/{NETWORK}/")
     shown = page.get_by_label("Value as JSON")
     expect(shown).to_contain_text('"name": "prod_net"')
@@ -103,7 +105,7 @@ def test_a_networks_value_is_readable_from_its_folder(site: BrowserTab, seeded: 
     expect(page.get_by_role("dialog")).to_contain_text("This deletes the key")
 
 
-def test_creating_in_a_folder_after_a_reload(site: BrowserTab, seeded: Cluster) -> None:
+def test_create_form_keeps_its_parent_folder_after_a_reload(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/made//create")
     page.reload()
     page.get_by_label("Name").fill("x/y")
@@ -173,7 +175,7 @@ def test_binary_values_stay_unchanged(site: BrowserTab, seeded: Cluster, tmp_pat
     assert entry is not None and entry["Value"] == EXAMPLES["app/binary"]
 
 
-def test_line_ends_are_kept(site: BrowserTab, seeded: Cluster) -> None:
+def test_editing_a_crlf_value_keeps_its_crlf_line_endings(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/app/windows/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     page.get_by_role("textbox", name="Value of app/windows").fill("one\ntwo\ttab 🦀\n")
@@ -185,7 +187,9 @@ def test_line_ends_are_kept(site: BrowserTab, seeded: Cluster) -> None:
 
 
 @pytest.mark.parametrize(("stored", "file"), [(b"a\r\nb\r\n", b"1\n2\n"), (b"a\nb\n", b"1\r\n2\r\n")])
-def test_a_file_brings_its_line_ends(site: BrowserTab, seeded: Cluster, stored: bytes, file: bytes) -> None:
+def test_value_replaced_from_a_file_keeps_the_files_line_endings(
+    site: BrowserTab, seeded: Cluster, stored: bytes, file: bytes
+) -> None:
     put(seeded.agents[0], "ends/key", stored)
     page = site.open("dc1/kv/ends/key/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
@@ -202,7 +206,7 @@ def test_a_file_brings_its_line_ends(site: BrowserTab, seeded: Cluster, stored: 
     call_api(seeded.agents[0], "DELETE", "/v1/kv/ends/key")
 
 
-def test_json_is_formatted_checked_and_saved_after_a_question(site: BrowserTab, seeded: Cluster) -> None:
+def test_editor_formats_json_and_asks_before_saving_invalid_json(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/app/config.json/edit")
     shown = page.get_by_label("Value as JSON")
     expect(shown).to_contain_text('"replicas": 3')
@@ -222,7 +226,7 @@ def test_json_is_formatted_checked_and_saved_after_a_question(site: BrowserTab, 
     expect(field).to_have_value('{"a":[1,{}]}')
 
 
-def test_an_address_is_no_invalid_json(site: BrowserTab) -> None:
+def test_ip_address_value_is_not_flagged_as_invalid_json(site: BrowserTab) -> None:
     page = site.open("dc1/kv/docker/nodes/192.168.10.80:2375/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     page.get_by_role("textbox", name="Value of docker").fill("192.0.2.11:2376")
@@ -252,7 +256,9 @@ def test_leaving_an_edited_value_asks_first(site: BrowserTab) -> None:
     expect(page).to_have_url(f"{site.base}/ui/dc1/nodes")
 
 
-def test_deleting_a_folder_counts_asks_and_spares_its_sibling(site: BrowserTab, seeded: Cluster) -> None:
+def test_deleting_a_folder_needs_confirmation_and_keeps_keys_with_a_similar_prefix(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"bulk/{i:03}", "Value": "MQ==", "Flags": i} for i in range(150)])
     put(agent, "bulk.sibling", b"1")
@@ -273,7 +279,9 @@ def test_deleting_a_folder_counts_asks_and_spares_its_sibling(site: BrowserTab, 
     call_api(agent, "DELETE", "/v1/kv/bulk?recurse")
 
 
-def test_moving_a_folder_and_selected_keys(site: BrowserTab, seeded: Cluster) -> None:
+def test_folders_and_selected_keys_are_moved_without_overwriting_existing_keys(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"from/{i:03}", "Value": "MQ=="} for i in range(80)])
     put(agent, "to/001", b"in the way")
@@ -327,7 +335,7 @@ def test_export_and_import_give_equal_keys(site: BrowserTab, seeded: Cluster, tm
     call_api(agent, "DELETE", "/v1/kv/out/?recurse")
 
 
-def test_search_below_a_folder_in_names_and_values(site: BrowserTab) -> None:
+def test_recursive_folder_search_matches_key_names_and_optionally_values(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/")
     page.get_by_role("button", name="Search below").click()
     page.get_by_role("searchbox", name="Search all keys below app/").fill("NEEDLE")
@@ -355,7 +363,7 @@ def test_invalidating_a_session_updates_the_open_key(site: BrowserTab, seeded: C
     expect(page.get_by_role("region", name="Lock")).to_have_count(0)
 
 
-def test_images_are_drawn(site: BrowserTab) -> None:
+def test_png_value_is_displayed_as_an_image(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/logo.png/edit")
     expect(page.get_by_role("img", name="Image 160 × 90")).to_be_visible()
 
@@ -378,7 +386,7 @@ def test_a_thousand_keys_scroll_without_gaps(site: BrowserTab) -> None:
     expect(page.get_by_text("90 of 1000")).to_be_visible()
 
 
-def test_a_long_value_opens_fast_and_fits(site: BrowserTab, seeded: Cluster) -> None:
+def test_very_long_single_line_value_is_shown_without_horizontal_scrolling(site: BrowserTab, seeded: Cluster) -> None:
     put(seeded.agents[0], "long/line", b"x" * 480_000)
     page = site.open("dc1/kv/long/line/edit")
     expect(page.get_by_label("Value as text")).to_be_visible()

@@ -68,7 +68,7 @@ def exported(page: Any, button: str) -> list[str]:
     return [each["key"] for each in json.loads(Path(download.value.path()).read_text())]
 
 
-def test_no_page_lists_a_whole_prefix(site: BrowserTab, agent: AgentProcess) -> None:
+def test_every_kv_list_request_of_the_ui_is_paginated(site: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "prod/docker/nodes/10.0.0.1:2376", b"10.0.0.1:2376")
     page, lists, searches = site.page, list[str](), list[str]()
     page.on("request", lambda request: lists.append(request.url) if LISTS.search(request.url) else None)
@@ -97,7 +97,7 @@ def test_no_page_lists_a_whole_prefix(site: BrowserTab, agent: AgentProcess) -> 
     assert [each for each in lists if "page-size=" not in each] == []
 
 
-def test_a_large_folder_says_what_its_page_covers(site: BrowserTab) -> None:
+def test_large_folder_says_that_count_selection_and_filter_cover_only_the_current_page(site: BrowserTab) -> None:
     page = site.open("dc1/kv/huge/")
     expect(page.locator("h1")).to_contain_text("2 000 entries on this page")
     page.evaluate("window.scrollTo(0, 40 * 1777)")
@@ -112,7 +112,7 @@ def test_a_large_folder_says_what_its_page_covers(site: BrowserTab) -> None:
     expect(page.get_by_label("Select all on this page")).not_to_be_checked()
 
 
-def test_a_search_says_how_far_it_got_and_goes_on(site: BrowserTab) -> None:
+def test_search_stops_after_10000_keys_and_can_be_continued_to_all_keys(site: BrowserTab) -> None:
     page = site.open("dc1/kv/huge/?below=1&q=77777")
     expect(page.get_by_text("Only the first 10 000 keys were searched")).to_be_visible()
     expect(page.get_by_text("None of these keys matches")).to_be_visible()
@@ -127,7 +127,7 @@ def test_a_search_says_how_far_it_got_and_goes_on(site: BrowserTab) -> None:
     expect_rows(page, "103999")
 
 
-def test_a_job_of_too_many_keys_is_refused_and_an_export_can_be_cancelled(site: BrowserTab) -> None:
+def test_deleting_over_100000_keys_is_refused_and_an_export_can_be_cancelled(site: BrowserTab) -> None:
     page = site.open("dc1/kv/huge/")
     dialog, downloads = page.get_by_role("dialog"), list[Any]()
     page.on("download", lambda download: downloads.append(download))
@@ -143,7 +143,9 @@ def test_a_job_of_too_many_keys_is_refused_and_an_export_can_be_cancelled(site: 
 
 
 @pytest.mark.parametrize("folder", ["mixed/", "mixed//odd/"])
-def test_pages_reach_every_key_and_jobs_cover_them_all(site: BrowserTab, agent: AgentProcess, folder: str) -> None:
+def test_paginated_folder_can_be_browsed_and_export_and_delete_cover_all_pages(
+    site: BrowserTab, agent: AgentProcess, folder: str
+) -> None:
     keys = [folder + name for name in MIXED]
     fill(agent, [*keys, "mixed//p", "mixed0"] if "//" in folder else keys)
     rewrite_page_size(site.page, "page-size=2")
@@ -174,7 +176,7 @@ def test_pages_reach_every_key_and_jobs_cover_them_all(site: BrowserTab, agent: 
 
 
 @pytest.mark.parametrize("replacement", ["page-size=2", "ignored=1"], ids=["pages", "a server without pages"])
-def test_many_chosen_keys_are_read_without_the_folders_between(
+def test_export_of_many_selected_keys_excludes_unselected_subfolders(
     site: BrowserTab, agent: AgentProcess, replacement: str
 ) -> None:
     chosen = [f"chosen/{name}" for name in [*MIXED, *map(str, range(16))] if "/" not in name]

@@ -25,7 +25,7 @@ WATCH_LIT = """() => {
 }"""
 
 
-def test_a_status_is_chosen_shown_as_a_chip_kept_and_removed(site: BrowserTab) -> None:
+def test_status_filter_is_kept_in_the_url_and_can_be_removed_by_its_chip(site: BrowserTab) -> None:
     page = site.open("dc1/services?unknown=1")
     rows = page.get_by_role("table", name="Services").get_by_role("row")
     expect(rows).to_have_count(5)
@@ -48,7 +48,7 @@ def test_a_status_is_chosen_shown_as_a_chip_kept_and_removed(site: BrowserTab) -
     expect(rows).to_have_count(5)
 
 
-def test_the_search_looks_only_at_the_properties_that_the_address_names(site: BrowserTab) -> None:
+def test_list_search_matches_only_the_fields_in_the_searchproperty_parameter(site: BrowserTab) -> None:
     page = site.open("dc1/services?filter=blue")
     expect(page.get_by_text("1 of 4")).to_be_visible()
     page.locator("summary", has_text="Search in").click()
@@ -63,7 +63,7 @@ def test_the_search_looks_only_at_the_properties_that_the_address_names(site: Br
     expect(page.get_by_text("No nodes match")).to_be_visible()
 
 
-def test_kinds_and_types_of_checks(site: BrowserTab) -> None:
+def test_health_checks_can_be_filtered_by_status_kind_and_type(site: BrowserTab) -> None:
     page = site.open("dc1/nodes/outside/health-checks?status=critical")
     cards = page.locator(".checks .card")
     expect(cards).to_have_count(1)
@@ -80,7 +80,7 @@ def test_kinds_and_types_of_checks(site: BrowserTab) -> None:
     expect(page.get_by_role("button", name="Type: serf")).to_be_visible()
 
 
-def test_instances_by_source_and_in_maintenance(site: BrowserTab, seeded: Cluster) -> None:
+def test_instance_list_filters_by_external_source_and_shows_maintenance(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     check = {"CheckID": "_service_maintenance:batch", "Name": "Maintenance", "Status": "critical", "ServiceID": "batch"}
     service = {"Service": "batch", "ID": "batch", "Port": 81, "Meta": {"external-source": "nomad"}}
@@ -103,7 +103,7 @@ def test_names_are_sorted_in_natural_order(site: BrowserTab, seeded: Cluster) ->
     expect(rows).to_have_text(["c2/ (folder)", "c1", "c2", "c10"])
 
 
-def test_all_words_of_a_row_stand_on_one_line(site: BrowserTab) -> None:
+def test_texts_in_a_table_row_are_vertically_aligned(site: BrowserTab) -> None:
     page = site.open("dc1/services")
     expect(page.get_by_text("4 services")).to_be_visible()
     bottoms = page.locator(".table-body .table-row").evaluate_all(
@@ -118,7 +118,7 @@ def test_all_words_of_a_row_stand_on_one_line(site: BrowserTab) -> None:
         assert len(row) == 3 and max(row) - min(row) < 1, row
 
 
-def test_folders_and_keys_apart(site: BrowserTab) -> None:
+def test_kv_list_filtered_by_kind_folder_hides_plain_keys(site: BrowserTab) -> None:
     page = site.open("dc1/kv?kind=folder")
     expect(page.get_by_role("link", name="app/")).to_be_visible()
     expect(page.get_by_role("link", name="app.other")).to_have_count(0)
@@ -126,7 +126,7 @@ def test_folders_and_keys_apart(site: BrowserTab) -> None:
     expect(page.get_by_role("link", name="app.other")).to_be_visible()
 
 
-def test_rows_that_appear_or_change_light_up_and_others_do_not(site: BrowserTab, seeded: Cluster) -> None:
+def test_only_new_or_changed_rows_are_highlighted(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[1]
     put(agent, "lit/quiet", b"1")
     put(agent, "lit/value", b"1")
@@ -177,7 +177,7 @@ def test_several_windows_do_not_use_up_the_connections_of_the_browser(site: Brow
 
 
 @pytest.mark.parametrize("path", ["dc1/nodes", "dc1/services", "dc1/docker", "dc1/sessions", "dc1/kv/app/"])
-def test_nothing_lights_up_while_a_page_loads(site: BrowserTab, path: str) -> None:
+def test_no_row_is_highlighted_as_changed_while_a_page_loads(site: BrowserTab, path: str) -> None:
     site.page.add_init_script(f"document.addEventListener('DOMContentLoaded', {WATCH_LIT})")
     page = site.open(path)
     expect(page.get_by_role("row").nth(1)).to_be_visible()
@@ -186,7 +186,7 @@ def test_nothing_lights_up_while_a_page_loads(site: BrowserTab, path: str) -> No
     assert page.evaluate("window.lit") == []
 
 
-def test_nothing_lights_up_with_reduced_motion(browser: Any, seeded: Cluster) -> None:
+def test_new_rows_are_not_animated_with_reduced_motion(browser: Any, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     with BrowserTab(browser, agent.http_url, DESKTOP, reduced_motion="reduce") as site:
         page = site.open("dc1/kv/app/")
@@ -215,7 +215,7 @@ def test_back_and_forward_restore_position_and_search(site: BrowserTab) -> None:
     expect(page.get_by_role("link", name="key-0600")).to_be_in_viewport()
 
 
-def test_one_leader_when_two_nodes_share_an_address(site: BrowserTab, seeded: Cluster) -> None:
+def test_only_the_real_leader_is_marked_when_two_nodes_share_an_address(site: BrowserTab, seeded: Cluster) -> None:
     agent, leader = seeded.agents[0], seeded.leader()
     body = json.dumps({"Node": "double", "Address": leader.address}).encode()
     call_api(agent, "PUT", "/v1/catalog/register", body)
@@ -227,7 +227,7 @@ def test_one_leader_when_two_nodes_share_an_address(site: BrowserTab, seeded: Cl
     call_api(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": "double"}).encode())
 
 
-def test_addresses_of_engines_stay_whole_in_the_list_of_sessions(site: BrowserTab) -> None:
+def test_docker_engine_addresses_do_not_wrap_in_the_session_list(site: BrowserTab) -> None:
     page = site.open("dc1/sessions")
     links = page.get_by_role("table", name="Sessions").get_by_role("link", name="docker/nodes/192.168.10.")
     expect(links).to_have_count(3)
@@ -241,7 +241,7 @@ def test_addresses_of_engines_stay_whole_in_the_list_of_sessions(site: BrowserTa
     assert lines == [["192.168.10.", 1]] * 3
 
 
-def test_the_first_page_and_its_steps_can_be_chosen(site: BrowserTab, seeded: Cluster) -> None:
+def test_landing_page_can_be_changed_in_the_settings_and_reset(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("settings")
     page.get_by_label("services, as in Consul").check()
     site.open("")

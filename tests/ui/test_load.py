@@ -71,7 +71,9 @@ def first_row(page: Any, table: str) -> Any:
     return page.get_by_role("table", name=table).get_by_role("row").nth(1)
 
 
-def test_a_retry_loop_and_a_growing_prefix_are_found(site: BrowserTab, tmp_path: Path) -> None:
+def test_load_page_shows_a_client_retrying_denied_reads_and_the_fastest_growing_prefix(
+    site: BrowserTab, tmp_path: Path
+) -> None:
     page = open_as(site, MANAGEMENT, "dc1/load")
     page.get_by_role("button", name="Errors/s").click()
     row = first_row(page, "Requests")
@@ -102,7 +104,7 @@ def test_the_page_needs_operator_read_and_marks_hidden_names(site: BrowserTab, a
     expect(requests.get_by_role("link")).to_have_count(0)
 
 
-def test_a_page_that_is_paused_hidden_or_left_does_not_measure(site: BrowserTab) -> None:
+def test_load_page_aborts_its_measurement_request_when_paused_hidden_or_left(site: BrowserTab) -> None:
     page = site.page
     page.route(TOP, lambda _: None)  # measurements never end by themselves
     with page.expect_request(TOP):
@@ -119,7 +121,7 @@ def test_a_page_that_is_paused_hidden_or_left_does_not_measure(site: BrowserTab)
             resume()
 
 
-def test_the_page_says_why_there_are_no_figures(site: BrowserTab) -> None:
+def test_load_page_explains_an_unknown_unsupported_or_unreachable_server(site: BrowserTab) -> None:
     page = open_as(site, MANAGEMENT, "dc1/load?server=gone")
     expect(page.get_by_text('Unknown server "gone"')).to_be_visible()
     expect(page.get_by_role("link", name="All servers")).to_have_attribute("href", "/ui/dc1/load")

@@ -83,7 +83,7 @@ def route(logic: Any, path: str, query: str = "", fragment: str = "") -> tuple[d
         "a\\b",
     ],
 )
-def test_every_key_has_an_address_that_leads_to_it(logic: Any, key: str) -> None:
+def test_key_names_round_trip_through_their_ui_url(logic: Any, key: str) -> None:
     path = logic("paths.keyPath", "dc1", key)
     # As a browser would: through the address bar and back.
     script = "(path) => { const u = new URL('http://h/ui/' + path); return [u.pathname.slice(4), u.search]; }"
@@ -93,7 +93,7 @@ def test_every_key_has_an_address_that_leads_to_it(logic: Any, key: str) -> None
 
 
 @pytest.mark.parametrize("prefix", ["", "a/", "a/b/", "/", "a//", "50% ü?#/", "../", "create/", "edit/"])
-def test_every_folder_has_an_address_that_leads_to_it(logic: Any, prefix: str) -> None:
+def test_folder_names_round_trip_through_their_ui_url(logic: Any, prefix: str) -> None:
     script = "(path) => { const u = new URL('http://h/ui/' + path); return [u.pathname.slice(4), u.search]; }"
     pathname, query = logic.page.evaluate(script, logic("paths.folderPath", "dc1", prefix))
     assert route(logic, pathname, query)[0] == {"page": "folder", "dc": "dc1", "prefix": prefix}
@@ -127,13 +127,15 @@ def test_legacy_urls_are_mapped_to_routes(logic: Any, path: str, fragment: str, 
         ("peer:east:default:a%253Ab:default:default:*", "east"),
     ],
 )
-def test_addresses_of_intentions_in_consuls_ui(logic: Any, segment: str, peer: str | None) -> None:
+def test_intention_urls_of_consuls_ui_are_parsed_into_source_destination_and_peer(
+    logic: Any, segment: str, peer: str | None
+) -> None:
     for path in (f"dc1/intentions/{segment}", f"dc1/services/web/intentions/{segment}"):
         ends = logic("paths.parseIntentionId", route(logic, path)[0]["id"])
         assert (ends["SourceName"], ends["DestinationName"], ends.get("SourcePeer")) == ("a:b", "*", peer)
 
 
-def test_a_double_slash_before_create_is_one_folder(logic: Any) -> None:
+def test_create_url_gives_the_same_folder_with_a_single_or_double_slash(logic: Any) -> None:
     assert route(logic, "dc1/kv/folder//create")[0]["prefix"] == "folder/"
     assert route(logic, "dc1/kv/folder/create")[0]["prefix"] == "folder/"
 
@@ -147,7 +149,7 @@ def test_bytes_survive_base64(logic: Any, data: bytes) -> None:
     assert logic("kv.valueSize", text) == len(data)
 
 
-def test_an_export_is_read_as_the_command_reads_it(logic: Any) -> None:
+def test_import_parses_an_export_file_like_the_kv_import_command(logic: Any) -> None:
     text = '\ufeff[{"Key": "app//x", "Flags": 18446744073709551615, "value": "aGVs\\nbG8="}, {"key": "a/../b/"}]'
     found = logic.page.evaluate(
         "(text) => window.T.kv.readExport(text).map((e) => ({...e, value: [...e.value]}))", text
@@ -175,7 +177,9 @@ def test_an_export_is_read_as_the_command_reads_it(logic: Any) -> None:
         ({"key": "a", "value": "eA==", "namespace": "team1"}, "in a namespace"),
     ],
 )
-def test_what_is_no_export_is_refused(logic: Any, entry: dict[str, str], text: str) -> None:
+def test_import_rejects_entries_with_invalid_base64_a_leading_slash_or_a_namespace(
+    logic: Any, entry: dict[str, str], text: str
+) -> None:
     refused = "(text) => { try { window.T.kv.readExport(text); return ''; } catch (error) { return error.message; } }"
     assert text in logic.page.evaluate(refused, json.dumps([entry]))
 
@@ -190,13 +194,13 @@ def test_binary_values_are_not_taken_for_text(logic: Any, data: bytes, text: str
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
-def test_files_of_all_systems_are_texts(logic: Any, encoding: str) -> None:
+def test_utf8_and_utf16_files_are_decoded_with_or_without_a_bom(logic: Any, encoding: str) -> None:
     script = "(b) => window.T.bytes.textOf(window.T.bytes.fromBase64(b))"
     data = '[{"key": "büro"}]'.encode(encoding)
     assert logic.page.evaluate(script, base64.b64encode(data).decode()) == '[{"key": "büro"}]'
 
 
-def test_a_file_of_another_encoding_is_refused_with_its_place(logic: Any) -> None:
+def test_latin1_file_is_rejected_with_the_line_and_column_of_the_invalid_byte(logic: Any) -> None:
     read = "window.T.bytes.textOf(window.T.bytes.fromBase64(b))"
     script = f"(b) => {{ try {{ return {read}; }} catch (error) {{ return error.message; }} }}"
     data = base64.b64encode('[{\r\n"key": "büro"}]'.encode("latin-1")).decode()
@@ -233,7 +237,7 @@ def test_invalid_json_is_reported_with_its_position(logic: Any, text: str, line:
 @pytest.mark.parametrize(
     "text", ['{"b":1,"a":[],"c":{},"d":[1,{"x":"a:b,{c}\\""}],"e":12345678901234567890.50}', "null", "[[],[[]]]"]
 )
-def test_formatting_changes_only_blanks(logic: Any, text: str) -> None:
+def test_json_formatting_changes_only_whitespace(logic: Any, text: str) -> None:
     formatted = logic("json.formatJson", text)
     assert json.loads(formatted) == json.loads(text)
     assert formatted == json.dumps(json.loads(text), indent=2) or "12345678901234567890.50" in formatted
@@ -277,7 +281,7 @@ def test_search_terms_match_the_text_and_fields_of_a_row(logic: Any) -> None:
         assert logic.page.evaluate(script, [search, row]) is hit, search
 
 
-def test_chosen_durations_in_words(logic: Any) -> None:
+def test_go_durations_are_formatted_in_readable_units(logic: Any) -> None:
     shown = {"3600s": "1 h", "1m30s": "1 min 30 s", "24h0m0s": "24 h", "15s": "15 s", "1.5s": "1.5s", "": ""}
     assert {text: logic("format.formatDuration", text) for text in shown} == shown
 
@@ -290,7 +294,7 @@ def entries() -> list[dict[str, Any]]:
     return found
 
 
-def test_what_three_real_engines_stored_is_understood(logic: Any) -> None:
+def test_keys_of_real_docker_engines_decode_into_engines_networks_and_endpoints(logic: Any) -> None:
     docker = logic("docker.decodeDocker", entries(), "docker/")
     assert [engine["host"] for engine in docker["engines"]] == ["192.168.10.80", "192.168.10.81"]
     [network] = docker["networks"]
@@ -315,7 +319,7 @@ def test_what_three_real_engines_stored_is_understood(logic: Any) -> None:
         b"\xff\xfe",
     ],
 )
-def test_strange_values_are_problems_and_no_errors(logic: Any, value: bytes) -> None:
+def test_malformed_docker_values_are_reported_as_problems_instead_of_throwing(logic: Any, value: bytes) -> None:
     text = base64.b64encode(value).decode()
     strange = [{**entry, "Value": text} for entry in entries()]
     docker = logic("docker.decodeDocker", strange, "docker/")
@@ -342,7 +346,7 @@ def test_large_changes_are_packed_into_transactions(logic: Any) -> None:
         '{"key": {"a": {"policy": "read"}}, "operator": "read"}',
     ],
 )
-def test_rules_that_the_agent_takes_have_no_mistakes(logic: Any, rules: str) -> None:
+def test_acl_rule_linter_accepts_valid_rules(logic: Any, rules: str) -> None:
     assert logic("rules.mistakesIn", rules) == []
 
 
@@ -377,7 +381,7 @@ def test_rules_that_the_agent_takes_have_no_mistakes(logic: Any, rules: str) -> 
         ('{"key": }', "}", "Not valid JSON"),
     ],
 )
-def test_a_mistake_in_rules_is_named_where_it_is(logic: Any, rules: str, wrong: str, why: str) -> None:
+def test_acl_rule_linter_reports_each_mistake_with_its_position(logic: Any, rules: str, wrong: str, why: str) -> None:
     [mistake] = logic("rules.mistakesIn", rules)
     assert rules[mistake["from"] : mistake["to"]] == wrong
     assert mistake["text"].startswith(why)
@@ -406,7 +410,7 @@ OUTPUTS_BY_CAUSE = (
 )
 
 
-def test_outputs_that_differ_in_address_port_time_or_own_name_have_one_cause(logic: Any) -> None:
+def test_check_outputs_differing_only_in_address_port_time_or_name_are_grouped_together(logic: Any) -> None:
     found = [{logic("causes.essence", output, ["alpha", "beta"]) for output in alike} for alike in OUTPUTS_BY_CAUSE]
     assert [each for each in found if len(each) > 1] == []
     assert len(set().union(*found)) == len(OUTPUTS_BY_CAUSE)

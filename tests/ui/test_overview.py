@@ -101,7 +101,7 @@ def test_failing_checks_are_grouped_by_service_and_cause(site: BrowserTab, agent
     expect(page.get_by_label("Output of api")).to_contain_text("no database")
 
 
-def test_different_checks_with_one_output_are_different_causes(site: BrowserTab, agent: AgentProcess) -> None:
+def test_different_checks_with_the_same_output_are_listed_separately(site: BrowserTab, agent: AgentProcess) -> None:
     names = ("backup", "queue")
     for node, failing in zip("ab", names, strict=True):
         checks = [check(name, "critical" if name == failing else "passing", "TTL expired") for name in names]
@@ -109,7 +109,9 @@ def test_different_checks_with_one_output_are_different_causes(site: BrowserTab,
     expect(site.open("dc1/overview").locator(".alarms .cause")).to_have_text([f"{name}: TTL expired" for name in names])
 
 
-def test_maintenance_is_no_alarm_and_hides_no_failure(site: BrowserTab, agent: AgentProcess) -> None:
+def test_maintenance_is_not_shown_as_critical_and_does_not_hide_failing_checks(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     register(agent, "a", {"Service": "web"}, check("web"), maintenance("New release", "web"))
     register(agent, "b", {"Service": "web"}, check("web"))
     call_api(agent, "PUT", "/v1/agent/maintenance?enable=true")
@@ -127,7 +129,9 @@ def test_maintenance_is_no_alarm_and_hides_no_failure(site: BrowserTab, agent: A
 
 
 @pytest.mark.access_control
-def test_a_token_that_sees_a_part_is_not_told_that_all_is_well(site: BrowserTab, agent: AgentProcess) -> None:
+def test_overview_says_partial_view_instead_of_healthy_when_acls_hide_results(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     register(agent, "a", {"Service": "secret"}, check("secret", "critical"))
     rules = 'service "secret" { policy = "deny" }\nnode "docker1" { policy = "deny" }'
     policy = call_api(
@@ -146,7 +150,7 @@ def test_a_token_that_sees_a_part_is_not_told_that_all_is_well(site: BrowserTab,
     expect(verdict).to_contain_text("secret has no passing instance since ")
 
 
-def test_a_node_has_the_state_of_its_own_checks(site: BrowserTab, agent: AgentProcess) -> None:
+def test_node_list_shows_node_health_separately_from_service_health(site: BrowserTab, agent: AgentProcess) -> None:
     seed_services(agent)
     page = site.open("dc1/nodes")
     for node, own, services in (
@@ -182,7 +186,9 @@ def test_long_tags_are_readable_and_the_pages_accessible(site: BrowserTab, agent
                 assert violations(page, OF_COLOURS if "dark" in look else RULES) == [], (path, look)
 
 
-def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: BrowserTab, agent: AgentProcess) -> None:
+def test_hundreds_of_identical_check_failures_share_one_line_and_update_incrementally(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     register(agent, "host")
     web = {"Service": "web", "Tags": ["long." * 16]}
     for begin in range(0, 200, 25):
@@ -212,7 +218,7 @@ def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: BrowserTa
     expect(page.get_by_role("list", name="Tags")).to_have_text("long." * 16)
 
 
-def test_an_outage_by_a_dead_node_comes_before_lost_replicas(
+def test_service_with_no_passing_instance_is_listed_before_degraded_services(
     site: BrowserTab, agent: AgentProcess, tmp_path: Path
 ) -> None:
     for name in ("api", "cache", "mail", "queue", "search", "web", "postgres"):
@@ -285,7 +291,7 @@ def test_right_to_left_names_do_not_reorder_the_text_around_them(site: BrowserTa
     expect(page).to_have_title(re.compile(r"^abc<U\+202E>gnp\.exe"))
 
 
-def test_the_heads_of_all_columns_of_the_nodes_fit_one_line(site: BrowserTab, agent: AgentProcess) -> None:
+def test_node_table_headers_do_not_wrap(site: BrowserTab, agent: AgentProcess) -> None:
     session(agent)
     place = {"Vec": [0.001], "Adjustment": 0, "Height": 0.001}
     coordinates = [{"Node": name, "Coord": place} for name in ("docker1", agent.name)]

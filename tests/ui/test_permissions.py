@@ -29,7 +29,7 @@ def expect_no_write_action(page: Any) -> None:
         expect(page.get_by_role("button", name=name, exact=True)).to_have_count(0)
 
 
-def test_an_agent_that_takes_no_writes_from_here(browser: Any, tmp_path: Path) -> None:
+def test_ui_is_read_only_when_allow_write_http_from_excludes_the_client(browser: Any, tmp_path: Path) -> None:
     closing = tmp_path / "closing.json"
     closing.write_text("{}")
     with Cluster(tmp_path, size=1, extra=["-ui", f"-config-file={closing}"]) as cluster:
@@ -51,7 +51,7 @@ def test_an_agent_that_takes_no_writes_from_here(browser: Any, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("area", ["", "/tokens", "/policies", "/roles", "/auth-methods"])
-def test_every_page_of_access_control_says_that_it_is_off(site: BrowserTab, area: str) -> None:
+def test_acl_pages_show_a_notice_when_acls_are_disabled(site: BrowserTab, area: str) -> None:
     page = site.open(f"dc1/acls{area}")
     expect(page.get_by_text("Access control is off in this cluster")).to_be_visible()
     assert "403" not in site.main_text()
@@ -89,7 +89,7 @@ def log_in(page: Any, secret: str) -> None:
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-def test_the_first_page_is_one_that_the_token_may_see(limited: BrowserTab, guarded: AgentProcess) -> None:
+def test_landing_page_is_chosen_by_the_tokens_permissions(limited: BrowserTab, guarded: AgentProcess) -> None:
     for given, path, seen in (
         (rules('key_prefix "teams/a/app/"', level="list"), "dc1/kv/teams/a/app/", "image.svg"),
         (rules('key_prefix "not/yet/"', level="write"), "dc1/kv/not/yet/", "Create a key here"),
@@ -107,7 +107,9 @@ def test_the_first_page_is_one_that_the_token_may_see(limited: BrowserTab, guard
         assert limited.path == path, given
 
 
-def test_logging_in_leads_on_unless_the_address_was_asked_for(limited: BrowserTab, guarded: AgentProcess) -> None:
+def test_login_redirects_to_a_permitted_page_but_an_explicit_url_is_not_redirected(
+    limited: BrowserTab, guarded: AgentProcess
+) -> None:
     keys = token_with(guarded, rules('key_prefix "teams/a/app/"', level="list"))
     folder = f"{limited.base}/ui/dc1/kv/teams/a/app/"
     page = limited.open("")
@@ -128,7 +130,9 @@ def test_logging_in_leads_on_unless_the_address_was_asked_for(limited: BrowserTa
 
 
 @pytest.mark.parametrize(("key", "value"), [("page", HTML), ("image.svg", SVG)], ids=["html", "svg"])
-def test_the_raw_value_needs_no_token_in_a_url_and_stays_text(limited: BrowserTab, key: str, value: bytes) -> None:
+def test_raw_value_opens_as_plain_text_without_the_token_in_any_url(
+    limited: BrowserTab, key: str, value: bytes
+) -> None:
     urls: list[str] = []
     limited.context.on("request", lambda request: urls.append(request.url))
     page = open_as(limited, MANAGEMENT, f"dc1/kv/teams/a/app/{key}/edit")

@@ -88,7 +88,7 @@ def test_dialogs_and_the_editor_pass_the_accessibility_rules(browser: Any, seede
         assert violations(page) == []
 
 
-def test_a_walk_with_the_keyboard_alone(site: BrowserTab, seeded: Cluster) -> None:
+def test_kv_can_be_browsed_edited_and_searched_with_the_keyboard_alone(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/overview")
     keyboard = page.keyboard
     keyboard.press("Tab")
@@ -175,7 +175,7 @@ def test_nothing_moves_with_reduced_motion(browser: Any, seeded: Cluster) -> Non
         assert page.evaluate("document.getAnimations().length") == 0
 
 
-def test_the_first_frame_has_the_systems_colours(browser: Any, seeded: Cluster) -> None:
+def test_theme_follows_the_system_by_default_and_can_be_switched(browser: Any, seeded: Cluster) -> None:
     with BrowserTab(browser, seeded.agents[0].http_url, DESKTOP, "dark") as site:
         page = site.open("dc1/overview")
         assert page.evaluate("getComputedStyle(document.documentElement).backgroundColor") == "rgb(20, 23, 28)"
@@ -191,7 +191,7 @@ def test_copying_works_without_a_secure_origin(site: BrowserTab) -> None:
     expect(page.get_by_text("Copied the key")).to_be_visible()
 
 
-def test_copying_over_plain_http_to_a_name(browser: Any, seeded: Cluster) -> None:
+def test_copy_button_works_over_plain_http_without_the_clipboard_api(browser: Any, seeded: Cluster) -> None:
     """Over http:// to another name than localhost there is no clipboard interface; all else works."""
     agent = seeded.agents[0]
     rule = f"--host-resolver-rules=MAP ui.test {agent.address}"
@@ -212,7 +212,7 @@ def test_copying_over_plain_http_to_a_name(browser: Any, seeded: Cluster) -> Non
         other.close()
 
 
-def test_every_link_and_button_can_be_hovered(site: BrowserTab) -> None:
+def test_links_are_same_origin_and_hovering_sends_no_external_request(site: BrowserTab) -> None:
     """What is hovered asks nobody else for anything: the site fails on requests to another origin."""
     for route in ("dc1/overview", "dc1/docker", "dc1/kv/app/", "dc1/kv/app/motd/edit", "dc1/nodes", "settings"):
         page = site.open(route)

@@ -78,7 +78,7 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster.assert_no_tracebacks()
 
 
-def test_pictures_of_every_page(browser: Any, shown: Cluster) -> None:
+def test_screenshots_of_the_pages_are_saved_in_each_theme_and_width(browser: Any, shown: Cluster) -> None:
     folder = Path(os.environ.get("PYCONSUL_SCREENSHOTS") or ROOT / "build" / "screenshots")
     folder.mkdir(parents=True, exist_ok=True)
     with BrowserTab(browser, shown.agents[0].http_url, DESKTOP) as site:

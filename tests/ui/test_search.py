@@ -33,7 +33,7 @@ def test_the_search_has_the_focus_wherever_it_is_opened(site: BrowserTab) -> Non
         page.go_back()
 
 
-def test_services_stand_before_hundreds_of_keys(site: BrowserTab, seeded: Cluster) -> None:
+def test_search_lists_matching_services_before_hundreds_of_matching_keys(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"plenty/web-{number}", "Value": ""} for number in range(300)])
     for number in range(1, 7):
@@ -52,7 +52,7 @@ def test_services_stand_before_hundreds_of_keys(site: BrowserTab, seeded: Cluste
         call_api(agent, "PUT", "/v1/catalog/deregister", body)
 
 
-def test_instances_are_found_without_loading_the_catalog_for_each_text(site: BrowserTab, seeded: Cluster) -> None:
+def test_search_finds_instances_without_reloading_the_catalog_for_each_query(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for number in range(8):
         service = {"Service": "kiosk", "ID": f"stall-{number}", "Port": 7000 + number, "Tags": [f"aisle-{number % 2}"]}

@@ -20,7 +20,7 @@ STALLED = "this server's disk is stalled"
 
 
 @pytest.mark.storage
-def test_a_hung_disk_is_an_alarm_until_it_recovers(browser: Any, tmp_path: Path) -> None:
+def test_overview_and_doctor_report_a_server_with_a_hung_disk_until_it_recovers(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3, extra=["-ui"], failover=True) as cluster:
         for agent in cluster.agents:
             agent.command = hanging_disk_agent.command(agent.data_dir)

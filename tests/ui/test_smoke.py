@@ -19,7 +19,7 @@ BEFORE_GIVEN_UP_MS = 10_000
 """The page asks anew after 10 s more than the agent may wait."""
 
 
-def test_the_tutorials_bookmark_shows_the_registered_engines(site: BrowserTab) -> None:
+def test_docker_nodes_url_from_the_tutorial_lists_the_registered_engines(site: BrowserTab) -> None:
     page = site.open("dc1/kv/docker/nodes/")
     for address in ENGINES:
         expect(page.get_by_role("link", name=address, exact=True)).to_be_visible()
@@ -45,7 +45,7 @@ def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: BrowserTab, se
     expect(page.get_by_label("Output of db answers")).to_contain_text("connect: connection refused")
 
 
-def test_a_server_for_development_begins_with_a_first_key(browser: Any, tmp_path: Path) -> None:
+def test_overview_in_dev_mode_warns_of_data_loss_and_offers_to_create_a_key(browser: Any, tmp_path: Path) -> None:
     with AddressBlock() as block:
         address = block.address(1)
         agent = AgentProcess("dev", address, tmp_path, ["-dev", "-bind", address, "-client", address])
@@ -62,7 +62,7 @@ def test_a_server_for_development_begins_with_a_first_key(browser: Any, tmp_path
                 expect(page.get_by_label("Name")).to_be_focused()
 
 
-def test_a_server_that_waits_for_others_says_how_they_join_it(browser: Any, tmp_path: Path) -> None:
+def test_server_waiting_for_bootstrap_shows_the_join_command(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3, extra=["-ui"]) as cluster:
         first = cluster.agents[0]
         first.start()
@@ -102,7 +102,7 @@ def test_the_docker_page_shows_engines_networks_and_endpoints_and_what_is_wrong(
     expect(engines).not_to_contain_text("10.9.9.9:2375")
 
 
-def test_a_write_made_elsewhere_ends_the_read_that_waits_for_it(site: BrowserTab, seeded: Cluster) -> None:
+def test_open_folder_shows_external_writes_at_once_through_a_blocking_query(site: BrowserTab, seeded: Cluster) -> None:
     """The agent is asked to wait so long that nothing else shows the change in time."""
     site.context.route(
         re.compile("wait="), lambda route: route.continue_(url=re.sub(r"wait=\d+s", "wait=10m", route.request.url))
@@ -169,7 +169,7 @@ def test_two_editors_in_conflict_see_both_versions(site: BrowserTab, seeded: Clu
     call_api(agent, "DELETE", "/v1/kv/conflict/key")
 
 
-def test_a_write_right_after_a_save_is_not_mistaken_for_the_save(site: BrowserTab, seeded: Cluster) -> None:
+def test_another_clients_write_right_after_a_save_is_shown_as_a_conflict(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "race/key", b"first")
     page = site.open("dc1/kv/race/key/edit")
@@ -188,7 +188,7 @@ def test_a_write_right_after_a_save_is_not_mistaken_for_the_save(site: BrowserTa
     call_api(agent, "DELETE", "/v1/kv/race/key")
 
 
-def test_stored_scripts_are_text(site: BrowserTab) -> None:
+def test_script_tags_in_keys_and_values_are_shown_as_text(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/")
     page.get_by_role("link", name="<script>window.hacked").click()
     expect(page.get_by_label("Value as text")).to_contain_text("<script>window.hacked = 1</script>")
@@ -206,7 +206,9 @@ def test_a_locked_key_leads_to_its_session(site: BrowserTab, seeded: Cluster) ->
     expect(table).to_contain_text("left")
 
 
-def test_nodes_services_events_and_settings(site: BrowserTab, seeded: Cluster) -> None:
+def test_node_service_and_event_pages_show_data_and_the_theme_setting_persists(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     page = site.open("dc1/nodes")
     table = page.get_by_role("table", name="Nodes")
     expect(table.get_by_text("Leader", exact=True)).to_have_count(1)
@@ -237,7 +239,7 @@ def test_a_phone_needs_no_sideways_scrolling(phone: BrowserTab) -> None:
         assert page.evaluate("document.documentElement.scrollWidth") <= 390, path
 
 
-def test_the_whole_page_is_small(site: BrowserTab) -> None:
+def test_ui_assets_of_the_overview_transfer_less_than_100_kb(site: BrowserTab) -> None:
     page = site.open("dc1/overview")
     expect(page.locator("#verdict")).to_be_visible()
     sizes = page.evaluate(

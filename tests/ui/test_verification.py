@@ -21,7 +21,7 @@ VERIFY = "**/v1/operator/raft/verify*"
 MARKUP = "<img src=x onerror='window.hacked=1'>"
 
 
-def test_a_difference_is_an_alarm_until_it_is_repaired(browser: Any, tmp_path: Path) -> None:
+def test_overview_reports_diverged_server_state_until_it_is_repaired(browser: Any, tmp_path: Path) -> None:
     settings = tmp_path / "verification.hcl"
     settings.write_text('raft_verification { interval = "0s"  repair = false }')
     with Cluster(tmp_path, size=3, extra=["-ui", f"-config-file={settings}"]) as cluster:
@@ -60,7 +60,7 @@ def test_a_difference_is_an_alarm_until_it_is_repaired(browser: Any, tmp_path: P
 
 
 @pytest.mark.access_control
-def test_a_token_that_may_only_read_sees_the_result_as_text_and_no_button(site: BrowserTab) -> None:
+def test_read_only_token_sees_the_escaped_verification_result_but_no_verify_button(site: BrowserTab) -> None:
     server = {"ID": "", "Node": MARKUP, "Status": "differs", "Tables": [MARKUP], "Detail": MARKUP, "Copies": []}
     result = {"Status": "differs", "Time": "2020-01-01T00:00:00Z", "Servers": [server]}
 
@@ -80,7 +80,7 @@ def test_a_token_that_may_only_read_sees_the_result_as_text_and_no_button(site: 
     expect(page.get_by_role("button", name="Verify now")).to_have_count(0)
 
 
-def test_servers_without_the_endpoint_cause_no_alarm(site: BrowserTab) -> None:
+def test_overview_shows_no_alarm_when_the_raft_verify_endpoint_returns_404(site: BrowserTab) -> None:
     site.page.route(VERIFY, lambda route: route.fulfill(status=404, body="Invalid URL path"))
     with site.page.expect_response(VERIFY):
         page = site.open("dc1/overview")
