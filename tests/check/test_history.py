@@ -10,7 +10,7 @@ import pytest
 from tests.support.history import Book, Violated, judge, load
 
 
-def test_a_history_survives_saving_and_is_judged(tmp_path: Path) -> None:
+def test_a_saved_valid_history_passes_the_check_and_its_operations_are_counted(tmp_path: Path) -> None:
     book = Book()
     book.answered(book.call(1, "write", "a", "1", ""), True)
     book.answered(book.call(2, "read", "a", None, ""), "1")
@@ -37,7 +37,7 @@ def test_a_lost_acknowledged_write_is_a_violation(tmp_path: Path) -> None:
         judge(load(tmp_path / "history.jsonl"))
 
 
-def test_a_lock_held_twice(tmp_path: Path) -> None:
+def test_a_lock_held_by_two_clients_at_once_is_a_violation(tmp_path: Path) -> None:
     book = Book()
     book.held(1, 1.0, 2.0)
     book.held(2, 1.9, 3.0)

@@ -143,7 +143,7 @@ def long_history(chance: random.Random, count: int) -> list[Operation]:
 
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 10))])
-def test_long_histories_of_a_real_register_are_explained_and_broken_ones_are_not(seed: int) -> None:
+def test_a_long_register_history_is_linearizable_until_a_stale_read_is_injected(seed: int) -> None:
     history = long_history(random.Random(seed), 600)
     assert linearizable(history, None, register)
     reads = [number for number, operation in enumerate(history) if operation.kind == "read"]

@@ -53,7 +53,7 @@ RESTORED, F, G = snapshot(55, a=10, b=20, c=30, d=40), change("f", 60), change("
 REST = [RESET, RESTORED, F, G]
 
 
-def test_a_correct_stream_is_counted() -> None:
+def test_a_correct_stream_passes_the_check_and_its_events_are_counted() -> None:
     assert judge([*WRITES, ONE, A, B, TWO, C, TWO, D, E, *REST])["f"] == {
         "snapshots": 2, "changes": 6, "resumes": 2, "resumes at another server": 1, "writes without a response": 1,
         "resets by a restore": 1,

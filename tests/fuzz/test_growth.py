@@ -82,7 +82,7 @@ def test_a_parser_takes_linear_time(name: str, size: int) -> None:
     assert not _superlinear_shapes(GRAMMARS[name], min(size, GRAMMARS[name].size))
 
 
-def test_a_duration_of_a_megabyte_takes_linear_time() -> None:
+def test_parsing_a_megabyte_long_duration_string_takes_linear_time() -> None:
     assert not _superlinear_shapes(
         GRAMMARS["codec.go_numbers: duration"]._replace(valid=["«1s»"], invalid={}), MEGABYTE
     )
@@ -105,12 +105,12 @@ def test_every_regular_expression_takes_linear_time() -> None:
     assert not slow
 
 
-def test_the_measurement_notices_backtracking() -> None:
+def test_the_linear_time_check_detects_a_backtracking_regular_expression() -> None:
     pattern = re.compile(r"<[^>]*>")
     assert _backtracks(pattern, pattern.findall, 5000)
 
 
-def test_every_module_with_a_parser_has_a_grammar_or_a_reason_for_none() -> None:
+def test_every_parser_module_has_a_linear_time_test_or_a_listed_exemption() -> None:
     is_parser = re.compile(
         r"(?:def _?(?:parse|decode|unpack|decompress)(?:_\w+)?|class \w*(?:Parser|Decoder))\b"
     ).search

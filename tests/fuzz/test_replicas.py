@@ -62,6 +62,6 @@ def test_the_state_does_not_depend_on_the_hash_seed_of_python(hash_seed: int) ->
         pytest.param(scaled(400), marks=[pytest.mark.soak, pytest.mark.timeout(1800)]),
     ],
 )
-async def test_replicas_apply_what_malformed_requests_lead_to_and_stay_identical(servers: int) -> None:
+async def test_replicas_stay_identical_after_malformed_requests(servers: int) -> None:
     for number in range(servers):
         assert await send_requests(first_seed() + number, count=100, archives=10) > 50, "most requests should be logged"

@@ -38,7 +38,7 @@ def register(agent: AgentProcess) -> None:
 
 
 @pytest.mark.gate
-def test_hidden_services_are_a_note_until_dns_has_a_token_for_services_and_nodes(tmp_path: Path) -> None:
+def test_doctor_reports_services_hidden_from_dns_until_the_default_token_can_read_them(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
         (server,) = cluster.agents
         assert "DNS" not in doctor(server)[1]

@@ -20,7 +20,7 @@ from tests.support.paths import ROOT
 
 
 @pytest.mark.parametrize("kind", interfaces.KINDS)
-def test_what_releases_offered_is_still_there(kind: str) -> None:
+def test_every_public_interface_of_earlier_releases_still_exists(kind: str) -> None:
     kept = interfaces.read(kind)
     assert kept
     assert [line for line in kept if not interfaces.has(kind, line)] == []
@@ -28,7 +28,9 @@ def test_what_releases_offered_is_still_there(kind: str) -> None:
 
 @pytest.mark.gate
 @pytest.mark.parametrize("kind", interfaces.KINDS)
-def test_a_release_adds_what_is_new(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_recording_interfaces_appends_new_entries_without_duplicating_old_entries(
+    kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(interfaces, "FOLDER", tmp_path / "interfaces")
     today = list(interfaces.KINDS[kind]())
     interfaces.add(kind, today[1:3])
@@ -56,7 +58,7 @@ def test_a_release_adds_what_is_new(kind: str, tmp_path: Path, monkeypatch: pyte
         ("entry-points", "python -m pyconsul.version"),
     ],
 )
-def test_what_is_missing_is_noticed(kind: str, line: str) -> None:
+def test_the_interface_check_detects_a_missing_flag_setting_or_python_name(kind: str, line: str) -> None:
     assert not interfaces.has(kind, line)
 
 
@@ -73,7 +75,7 @@ def test_what_is_missing_is_noticed(kind: str, line: str) -> None:
         (lambda a, b=1: 0, False),
     ],
 )
-def test_whether_calls_still_fit(now: Callable[..., int], fit: bool) -> None:
+def test_a_new_signature_is_compatible_only_if_it_accepts_all_old_calls(now: Callable[..., int], fit: bool) -> None:
     assert interfaces.fits(inspect.signature(lambda a, b=1, *, c=1: 0), inspect.signature(now)) is fit
 
 
@@ -95,12 +97,16 @@ def test_whether_calls_still_fit(now: Callable[..., int], fit: bool) -> None:
         (Callable[[], None], Callable[[str], None], False),
     ],
 )
-def test_whether_a_type_takes_the_values_of_another(before: Any, now: Any, accepted: bool) -> None:
+def test_a_new_argument_type_is_compatible_only_if_it_accepts_all_old_values(
+    before: Any, now: Any, accepted: bool
+) -> None:
     assert python_types.accepts(now, before) is accepted
 
 
 @pytest.mark.parametrize("base", [OSError, pyconsul.RequestError])
-def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_new_base_class_of_a_released_exception_counts_as_a_breaking_change(
+    base: type[Exception], monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An ``except`` clause that stands earlier in a program would catch the exception now."""
     *_, line = [each for each in interfaces.read("exceptions") if each.startswith("pyconsul InUseError(")]
     monkeypatch.setattr(pyconsul, "InUseError", type("InUseError", (base, pyconsul.ClientError), {}), raising=False)
@@ -125,7 +131,7 @@ def test_a_reference_module_prints_its_page(module, page):
     assert printed and (ROOT / "docs/reference" / page).read_text().endswith(printed)
 
 
-def test_each_moved_module_has_a_stub_with_the_same_sources():
+def test_each_moved_module_has_a_type_stub_that_reexports_its_new_locations():
     for module, sources in MOVED.items():
         stub = ROOT / "pyconsul" / (module.replace(".", "/") + (".pyi" if sources else "/__init__.pyi"))
         assert tuple(re.findall(r"^from pyconsul\.(\S+) import \*", stub.read_text(), re.M)) == sources

@@ -31,7 +31,7 @@ def test_each_data_format_names_a_released_version_or_this_one() -> None:
     assert set(formats.RELEASES.values()) <= {VERSION, *(release.version for release in RELEASES)}
 
 
-def test_the_program_tells_both() -> None:
+def test_the_version_command_prints_the_version_and_the_data_format() -> None:
     said = subprocess.run([*PYCONSUL, "version"], capture_output=True, text=True, check=True).stdout
     assert f"Revision pyconsul-{VERSION}\n" in said
     assert f"pyconsul v{VERSION}, data format {formats.FORMAT}\n" in said

@@ -28,7 +28,7 @@ def instances(agent: AgentProcess, service: str) -> list[tuple[str, str]]:
     ]
 
 
-def test_services_outlive_the_process(tmp_path: Path) -> None:
+def test_registered_services_and_check_statuses_survive_an_agent_restart(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-hcl", 'check { name = "from-file" ttl = "1h" }']) as cluster:
         cluster.start()
         agent = cluster.agents[0]
@@ -57,7 +57,7 @@ def test_services_outlive_the_process(tmp_path: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
-def test_services_belong_to_their_agent(three_servers: Cluster) -> None:
+def test_services_checks_and_service_filtered_events_are_local_to_the_registering_agent(three_servers: Cluster) -> None:
     first, second, third = three_servers.agents
     register(first, Name="web", Tags=["blue"], Check={"TTL": "1h", "Status": "passing"})
     register(second, Name="web", Tags=["green"], Check={"TTL": "1h", "Status": "passing"})
@@ -161,7 +161,9 @@ SCRIPTS_ARE_OFF = (
         ('check { name = "c" args = ["true"] interval = "1s" }', SCRIPTS_ARE_OFF),
     ],
 )
-def test_a_bad_definition_is_refused_at_the_start(tmp_path: Path, refused: str, why: str) -> None:
+def test_an_invalid_service_or_check_definition_stops_the_agent_at_startup(
+    tmp_path: Path, refused: str, why: str
+) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         agent = cluster.agents[0]
         agent.arguments += ["-hcl", refused]

@@ -46,7 +46,7 @@ def test_servers_form_a_cluster_without_revealing_cloud_credentials(aws, tmp_pat
 
 
 @pytest.mark.consensus
-def test_bootstrap_finds_the_cluster_and_wan_has_its_own_port(tmp_path: Path) -> None:
+def test_exec_auto_join_works_for_lan_and_wan_but_not_through_the_join_endpoint(tmp_path: Path) -> None:
     with Cluster(tmp_path, 1) as cluster:
         cluster.start()
         [first] = cluster.agents
@@ -67,7 +67,7 @@ def test_bootstrap_finds_the_cluster_and_wan_has_its_own_port(tmp_path: Path) ->
         refused.unlink()
 
 
-def test_a_killed_agent_leaves_no_command_behind(tmp_path: Path) -> None:
+def test_killing_the_agent_ends_its_running_auto_join_command(tmp_path: Path) -> None:
     os.mkfifo(fifo := tmp_path / "held")
     with Cluster(tmp_path, 1, [f"-retry-join=exec=sh -c 'sleep 600 > {fifo}; :'"], expect=3) as cluster:
         cluster.agents[0].start()

@@ -59,7 +59,7 @@ async def _nothing_stays() -> AsyncIterator[None]:
     ("text", "status"),
     [("exit 0", PASSING), ("exit 1", WARNING), ("exit 2", CRITICAL), ("exit 255", CRITICAL), ("kill -9 $$", CRITICAL)],
 )
-async def test_the_exit_code_is_the_status(text: str, status: str) -> None:
+async def test_exit_code_0_is_passing_1_is_warning_and_any_other_is_critical(text: str, status: str) -> None:
     assert await shell(f"echo out; echo err >&2; {text}") == (status, "out\nerr\n")
 
 
@@ -121,7 +121,7 @@ async def test_a_timeout_kills_the_script_and_its_children(tmp_path: Path) -> No
 
 
 @pytest.mark.linux
-async def test_a_child_that_goes_on_with_the_output_is_waited_for(tmp_path: Path) -> None:
+async def test_a_background_child_that_keeps_the_output_open_times_out_and_is_killed(tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     [pid] = await timed_out(f"sleep 1000 & echo $! > {pids}", pids)
     await gone(pid)
@@ -235,7 +235,9 @@ async def test_a_daemon_with_the_output_open_holds_up_its_check_until_that_is_re
 @pytest.mark.parametrize("start", ["", "setsid"])
 @pytest.mark.parametrize(("code", "status"), [(0, PASSING), (2, CRITICAL)])
 @pytest.mark.linux
-async def test_a_daemon_with_its_output_redirected_is_left_alone(start: str, code: int, status: str) -> None:
+async def test_a_daemon_with_redirected_output_is_neither_waited_for_nor_killed(
+    start: str, code: int, status: str
+) -> None:
     check = shell_check(f"{start} sleep 1000 >/dev/null 2>&1 & echo $!; exit {code}")
     for found, pid in [await run_script(check, LONG_S) for _ in range(2)]:
         assert found == status and _lives(int(pid))
@@ -243,7 +245,7 @@ async def test_a_daemon_with_its_output_redirected_is_left_alone(start: str, cod
 
 
 @pytest.mark.linux
-async def test_a_zombie_that_nobody_reaps_is_no_living_member() -> None:
+async def test_a_zombie_does_not_count_as_a_living_member_of_its_process_group() -> None:
     with subprocess.Popen(["sleep", "1000"], start_new_session=True) as process:
         assert living_members(process.pid) == [process.pid]
         process.kill()
@@ -251,7 +253,7 @@ async def test_a_zombie_that_nobody_reaps_is_no_living_member() -> None:
         assert living_members(process.pid) == []
 
 
-async def test_the_runner_runs_it_at_its_interval() -> None:
+async def test_the_check_runner_runs_a_script_check_and_reports_its_result() -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 
     async def report(check_id: str, status: str, output: str, *_: object) -> None:
@@ -266,7 +268,7 @@ async def test_the_runner_runs_it_at_its_interval() -> None:
         await runner.close()
 
 
-async def test_a_check_goes_on_when_files_run_short(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_script_check_is_critical_when_file_descriptors_run_out(monkeypatch: pytest.MonkeyPatch) -> None:
     def none_left() -> tuple[int, int]:
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
@@ -274,7 +276,7 @@ async def test_a_check_goes_on_when_files_run_short(monkeypatch: pytest.MonkeyPa
     assert await program(["true"]) == (CRITICAL, "fork/exec true: too many open files")
 
 
-async def test_a_script_that_is_there_says_what_is_missing(tmp_path: Path) -> None:
+async def test_start_error_of_a_script_names_windows_line_ends_or_a_missing_interpreter(tmp_path: Path) -> None:
     script = tmp_path / "script"
     for first, hint in (
         (b"#!/bin/sh\r\nexit 0\r\n", f"the script has Windows line ends: {EDITOR} 's/\\r$//' {script}"),
@@ -286,7 +288,7 @@ async def test_a_script_that_is_there_says_what_is_missing(tmp_path: Path) -> No
         assert await program([str(script)]) == (CRITICAL, reason)
 
 
-def test_a_shell_that_cannot_start_a_script_from_windows(tmp_path: Path) -> None:
+def test_only_a_shell_failure_caused_by_crlf_gets_a_line_ending_hint(tmp_path: Path) -> None:
     script = tmp_path / "script"
     for text, mode, hint in (
         ("#!/bin/sh\r\nexit 0\r\n", 0o755, f": the script has Windows line ends: {EDITOR} 's/\\r$//' {script}"),

@@ -72,7 +72,7 @@ async def test_a_program_that_ends_just_before_it_is_killed_is_waited_for(monkey
     assert process.returncode is not None
 
 
-async def test_a_program_that_cannot_be_killed_does_not_hold_up_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_exception_propagates_without_waiting_for_an_unkillable_child(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "killpg", lambda group, number: None)
     monkeypatch.setattr(processes, "REAP_SECONDS", 0.01)
     with pytest.raises(LookupError):
@@ -87,7 +87,7 @@ async def test_a_program_that_cannot_be_killed_does_not_hold_up_an_error(monkeyp
     [("true", b""), ("head -c 3", b"xxx"), ("exec <&-; echo closed", b"closed\n"), ("cat /dev/stdin", b"x" * 300_000)],
     ids=["none of it", "some of it", "closes it", "all of it, by its path"],
 )
-def test_a_program_reads_as_much_of_its_input_as_it_likes(script: str, printed: bytes) -> None:
+def test_a_child_that_reads_none_some_or_all_of_its_stdin_causes_no_error(script: str, printed: bytes) -> None:
     errors: list[object] = []
 
     async def run() -> tuple[bytes, int]:

@@ -37,7 +37,7 @@ def test_a_command_runs_on_servers_and_clients(willing: Cluster) -> None:
     assert willing.agents[0].request("GET", "/v1/kv/_rexec?keys").status == 404, "the job is cleaned up"
 
 
-def test_nothing_runs_where_it_is_not_allowed(shared_server: Cluster) -> None:
+def test_remote_exec_runs_nothing_on_an_agent_that_has_not_enabled_it(shared_server: Cluster) -> None:
     marker = shared_server.folder / "ran"
     found = run_command("exec", "-wait=500ms", f"touch {marker}", address=shared_server.agents[0].address)
     assert (found.returncode, found.stdout) == (0, "0 / 0 node(s) completed / acknowledged\n")

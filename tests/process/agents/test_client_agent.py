@@ -217,7 +217,7 @@ def test_a_client_agent_reports_that_there_is_no_cluster_leader(tmp_path: Path) 
         assert examined.stdout.startswith(f"There is no leader. {waits} {remedy}:\n    {join}\n")
 
 
-def test_an_alias_check_looks_at_another_node(client: AgentProcess, shared_servers: Cluster) -> None:
+def test_an_alias_check_mirrors_the_health_of_another_node(client: AgentProcess, shared_servers: Cluster) -> None:
     server = shared_servers.agents[0]
 
     def put(agent: AgentProcess, target: str, **body: str) -> None:
@@ -235,7 +235,7 @@ def test_an_alias_check_looks_at_another_node(client: AgentProcess, shared_serve
     put(client, "/v1/agent/check/deregister/alias")
 
 
-def test_names_that_are_not_utf8_are_not_found(client: AgentProcess) -> None:
+def test_a_dns_query_for_a_name_that_is_not_utf8_returns_nxdomain(client: AgentProcess) -> None:
     question = dns.message.make_query(dns.name.Name([b"caf\xe9", b"service", b"consul", b""]), "A")
     answer = dns.query.udp(question, client.address, 20, port=8600)
     assert answer.rcode() == dns.rcode.NXDOMAIN

@@ -39,10 +39,10 @@ def loaded_by(code: str) -> set[str]:
         ("pyconsul.agent.server_agent", RARELY_NEEDED),
     ],
 )
-def test_only_what_is_needed_is_loaded(module: str, unwanted: set[str]) -> None:
+def test_importing_an_agent_does_not_load_rarely_needed_modules(module: str, unwanted: set[str]) -> None:
     assert not unwanted & loaded_by(f"import {module}")
 
 
-def test_without_tls_nothing_reads_certificates() -> None:
+def test_the_expiry_check_without_certificates_does_not_import_cryptography() -> None:
     code = "from pyconsul.agent.certificate_expiry import expiring_soon; expiring_soon([], 0)"
     assert "cryptography" not in loaded_by(code)

@@ -37,7 +37,7 @@ def test_all_client_agents_return_to_the_only_server_after_it_has_left(tmp_path:
         told.kv_put("a", b"1")
 
 
-def test_a_lookup_finds_the_server_that_replaces_a_failed_one(tmp_path: Path) -> None:
+def test_a_client_agent_finds_a_replacement_server_through_retry_join(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, failover=True) as cluster:
         [old], new = cluster.agents, cluster.add(cluster.new_agent(2))
         (listed := tmp_path / "servers").write_text(old.address)
@@ -68,7 +68,7 @@ def test_retry_max_ends_only_a_client_agent_that_has_never_joined(tmp_path: Path
         joined.kv_put("a", b"2")
 
 
-def test_a_leave_ends_the_attempt_in_progress(tmp_path: Path) -> None:
+def test_a_leaving_client_agent_cancels_its_running_retry_join(tmp_path: Path) -> None:
     os.mkfifo(fifo := tmp_path / "held")
     with Cluster(tmp_path, 1) as cluster:
         # With another member, a leave takes seconds.
@@ -81,7 +81,7 @@ def test_a_leave_ends_the_attempt_in_progress(tmp_path: Path) -> None:
         assert client.request("GET", "/v1/agent/self").status == 200
 
 
-def test_a_leave_ends_the_joins_of_a_server(tmp_path: Path) -> None:
+def test_a_leaving_server_cancels_its_running_retry_join(tmp_path: Path) -> None:
     """A join undid the leave: the server failed instead, and kept its vote."""
     os.mkfifo(fifo := tmp_path / "held")
     flags = [

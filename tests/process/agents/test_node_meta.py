@@ -33,7 +33,7 @@ def serf_health(agent: AgentProcess, node: str) -> str:
 
 
 @pytest.mark.slow
-def test_metadata_and_addresses_of_a_server_and_a_client(tmp_path: Path) -> None:
+def test_node_meta_and_tagged_addresses_reach_the_catalog_and_survive_a_restart(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, ["-node-meta=room:cellar"]) as cluster:
         server = cluster.agents[0]
         more = ["-node-meta=rack:1", "-hcl", 'tagged_addresses { backbone = "192.0.2.9" }', "-advertise-wan=192.0.2.8"]

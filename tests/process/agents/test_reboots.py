@@ -14,7 +14,7 @@ def passing(agent, name):
 
 
 @pytest.mark.gate
-def test_after_a_leave_only_the_services_that_run_pass_again(tmp_path):
+def test_after_an_agent_leaves_and_restarts_only_checks_of_running_services_pass(tmp_path):
     with whole_cluster(tmp_path, 1) as cluster, socket.create_server(("127.0.0.1", 0)) as alive:
         [server], client = cluster.agents, cluster.start_client(2)
         with socket.create_server(("127.0.0.1", 0)) as dying:
@@ -33,7 +33,7 @@ def test_after_a_leave_only_the_services_that_run_pass_again(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_restarted_leader_finds_hosts_that_run_and_fails_the_one_that_does_not(tmp_path):
+def test_a_restarted_leader_rejoins_live_hosts_and_releases_the_lock_of_a_dead_host(tmp_path):
     """More hosts than a rejoin asks, and none of them knows the server or another."""
     with whole_cluster(tmp_path, 1) as cluster:
         [server], (lost, *others) = cluster.agents, [cluster.start_client(number) for number in range(2, 14)]

@@ -39,7 +39,7 @@ def log_after_sigusr1(agent: AgentProcess) -> str:
     return agent.log()
 
 
-def test_agents_and_commands_survive_harmless_signals_that_children_do_not_ignore(tmp_path: Path) -> None:
+def test_agents_and_commands_survive_harmless_signals_without_making_children_ignore_them(tmp_path: Path) -> None:
     def note(name: str) -> str:
         return f"cat /proc/self/status > {tmp_path}/{name}.new; mv {tmp_path}/{name}.new {tmp_path}/{name}"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.kit.processes import AgentProcess, Cluster, wait_for, wait_for_log, whole_cluster
 
 
-def test_keys_without_effect_are_named_at_the_start(tmp_path: Path) -> None:
+def test_configuration_keys_without_effect_are_logged_at_startup(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, ["-hcl", 'telemetry { circonus_api_app = "a" }', "-grpc-port=8503"]) as cluster:
         log = wait_for_log(cluster.agents[0], "Consul agent running!")
         shown = cluster.agents[0].request("GET", "/v1/agent/self").json()["DebugConfig"]
@@ -41,7 +41,7 @@ def test_a_configuration_file_that_changes_during_the_start_is_reloaded_automati
         wait_for("it is reloaded", lambda: set(agent.request("GET", "/v1/agent/services").json()) == {"second"})
 
 
-def test_a_reload_refuses_protection_that_is_not_there_and_names_keys_without_effect(tmp_path: Path) -> None:
+def test_a_reload_refuses_unsupported_auto_config_and_logs_keys_without_effect(tmp_path: Path) -> None:
     file = tmp_path / "more.hcl"
     file.write_text("")
     with whole_cluster(tmp_path, 1, [f"-config-file={file}"]) as cluster:
@@ -57,7 +57,7 @@ def test_a_reload_refuses_protection_that_is_not_there_and_names_keys_without_ef
         assert "web" in agent.request("GET", "/v1/agent/services").json()
 
 
-def test_a_second_agent_leaves_the_pid_file_of_the_first(tmp_path: Path) -> None:
+def test_a_second_agent_that_fails_to_start_does_not_touch_the_first_agents_pid_file(tmp_path: Path) -> None:
     pid = tmp_path / "pid"
     with whole_cluster(tmp_path, 1, [f"-pid-file={pid}"]) as cluster:
         agent = cluster.agents[0]
@@ -74,7 +74,7 @@ def test_a_default_agent_logs_no_keys_without_effect(one_server: Cluster) -> Non
     assert "without effect" not in wait_for_log(one_server.agents[0], "Consul agent running!")
 
 
-def test_an_agent_does_not_start_without_the_protection_that_is_asked_for(tmp_path: Path) -> None:
+def test_an_agent_does_not_start_with_the_unsupported_auto_config_enabled(tmp_path: Path) -> None:
     asked = "auto_config { enabled = true }"
     argv = ["agent", "-server", "-bootstrap", f"-data-dir={tmp_path}", "-bind=127.0.0.1", "-http-port=0", "-hcl", asked]
     ended = subprocess.run([sys.executable, "-m", "pyconsul_cli", *argv], capture_output=True, text=True, check=False)

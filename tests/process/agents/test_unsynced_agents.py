@@ -34,7 +34,7 @@ def doctor(agent: AgentProcess) -> str:
     return command(agent, agent.token, "doctor").stdout
 
 
-def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path) -> None:
+def test_an_agent_with_a_duplicate_node_id_does_not_change_or_deregister_the_live_node(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
         server, live = cluster.agents[0], cluster.start_client(2, name="app")
@@ -51,7 +51,7 @@ def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path
     cluster.assert_no_tracebacks()
 
 
-def test_with_a_foreign_address_in_the_catalog_the_member_syncs_and_its_clone_does_not(tmp_path: Path) -> None:
+def test_an_agent_syncs_despite_a_wrong_catalog_address_but_its_duplicate_does_not(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
         server, live = cluster.agents[0], cluster.start_client(2, name="app")
@@ -71,7 +71,7 @@ def test_with_a_foreign_address_in_the_catalog_the_member_syncs_and_its_clone_do
 
 
 @pytest.mark.access_control
-def test_checks_need_their_own_tokens_and_a_failing_disk_is_reported(tmp_path: Path) -> None:
+def test_a_check_syncs_only_if_its_token_allows_it_and_doctor_reports_a_failed_disk_write(tmp_path: Path) -> None:
     checks = [
         {"id": name, "name": name, "service_id": "web", "ttl": "1h", "token": token}
         for name, token in (("allowed", MANAGEMENT), ("denied", "anonymous"), ("unknown", "no such token"))
@@ -97,7 +97,7 @@ def test_checks_need_their_own_tokens_and_a_failing_disk_is_reported(tmp_path: P
 
 
 @pytest.mark.access_control
-def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Path) -> None:
+def test_doctor_reports_a_deleted_service_token_until_the_service_is_registered_again(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
         server, client = cluster.agents[0], cluster.start_client(2, ["-hcl", PROMETHEUS])
@@ -154,7 +154,9 @@ def test_maintenance_needs_the_token_of_the_service_or_of_the_operator(tmp_path:
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("agent_token", [MANAGEMENT, ""], ids=["agent token", "no agent token"])
-def test_maintenance_that_was_refused_can_be_repeated_and_ended(tmp_path: Path, agent_token: str) -> None:
+def test_maintenance_that_failed_to_sync_can_be_enabled_and_disabled_with_a_valid_token(
+    tmp_path: Path, agent_token: str
+) -> None:
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
         server, client = cluster.agents[0], cluster.start_client(2)
@@ -175,7 +177,7 @@ def test_maintenance_that_was_refused_can_be_repeated_and_ended(tmp_path: Path, 
 
 
 @pytest.mark.access_control
-def test_a_token_for_one_service_learns_why_that_is_not_in_the_catalog(tmp_path: Path) -> None:
+def test_the_warning_about_an_unsynced_service_is_shown_only_to_a_token_for_that_service(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
         server, client = cluster.agents[0], cluster.start_client(2)

@@ -90,7 +90,7 @@ async def test_a_script_gets_each_change(runner: WatchRunner) -> None:
     assert list(changed) == ["Key", "CreateIndex", "ModifyIndex", "LockIndex", "Flags", "Value", "Session"]
 
 
-async def test_changes_wait_for_a_handler_and_come_together(runner: WatchRunner) -> None:
+async def test_changes_during_a_running_handler_are_coalesced_into_its_next_run(runner: WatchRunner) -> None:
     """However long it takes, there is never a second one."""
     wait = f"while [ -e {runner.folder}/busy ]; do sleep 0.01; done"
     (runner.folder / "busy").touch()
@@ -125,7 +125,9 @@ async def test_failures_are_logged_and_the_watch_goes_on(runner: WatchRunner, ca
     assert errors == {"exit status 3", "fork/exec /no/such/program: no such file or directory"}
 
 
-async def test_a_hook_gets_a_request(runner: WatchRunner, caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_http_handler_gets_the_configured_request_and_its_error_status_is_logged(
+    runner: WatchRunner, caplog: pytest.LogCaptureFixture
+) -> None:
     heads: list[bytes] = []
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -175,7 +177,7 @@ async def test_an_agent_service_watch_follows_the_registration(runner: WatchRunn
     assert [(index, service["Port"]) for index, service in runner.runs("got")] == [(0, 0), (0, 80)]
 
 
-async def test_a_handler_gets_port_0_for_a_service_without_one(runner: WatchRunner) -> None:
+async def test_a_handler_gets_port_0_for_a_service_without_a_port(runner: WatchRunner) -> None:
     await runner.agent.ask("PUT", "/v1/catalog/register", {"Node": "n", "Address": "a", "Service": {"Service": "web"}})
     runner.watches.configure([runner.script("got", of={"type": "service", "service": "web"})])
     await until(lambda: runner.runs("got"))
@@ -194,7 +196,7 @@ async def test_a_handler_gets_port_0_for_a_service_without_one(runner: WatchRunn
         ("anonymous", MANAGEMENT, MANAGEMENT, False),
     ],
 )
-async def test_the_token_of_a_watch_overrides_the_file_and_that_the_variable(
+async def test_token_precedence_is_the_watch_then_the_token_file_then_the_environment(
     guarded: WatchRunner, monkeypatch: pytest.MonkeyPatch, own: str, variable: str, file: str | None, allowed: bool
 ) -> None:
     (guarded.folder / "token").write_text(f"{file}\n")

@@ -57,7 +57,7 @@ def test_configured_watches_run_on_a_server_and_a_client_agent(tmp_path: Path) -
     cluster.assert_no_tracebacks()
 
 
-def test_handlers_outlast_reloads_and_the_agent(tmp_path: Path) -> None:
+def test_running_watch_handlers_survive_reloads_and_agent_shutdown(tmp_path: Path) -> None:
     """One is at work and has not read its input. The other has left a program in the background."""
     pause = f"until test -e {tmp_path}/go; do sleep 0.05; done"
     scripts = {

@@ -30,7 +30,7 @@ def test_the_region_comes_from_the_ecs_task_metadata(cloud, monkeypatch):
     assert own_region() == "eu-north-1"
 
 
-def test_the_metadata_service_may_be_disabled(cloud, monkeypatch):
+def test_the_metadata_service_is_not_queried_if_the_environment_disables_it(cloud, monkeypatch):
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     with pytest.raises(DiscoveryError, match="the entry has no region"):
         own_region()
@@ -38,7 +38,7 @@ def test_the_metadata_service_may_be_disabled(cloud, monkeypatch):
 
 
 @pytest.mark.parametrize("variable", ["AWS_REGION", "AWS_DEFAULT_REGION"])
-def test_the_region_of_the_environment_comes_last(cloud, monkeypatch, variable):
+def test_the_region_from_instance_metadata_overrides_the_environment_variable(cloud, monkeypatch, variable):
     monkeypatch.setenv(variable, "eu-north-1")
     assert own_region() == "eu-north-1"
     cloud.routes[DOCUMENT] = {"region": "eu-west-1"}
@@ -71,7 +71,7 @@ def test_ec2_instances_are_found_with_the_requested_address_type(aws, cloud):
 
 
 @pytest.mark.slow
-def test_pages_ipv6_and_the_role_of_the_machine(cloud):
+def test_an_ec2_lookup_with_the_instance_role_collects_ipv6_addresses_from_all_pages(cloud):
     pytest.importorskip("boto3")
 
     def describe(request):

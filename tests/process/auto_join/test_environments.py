@@ -119,7 +119,7 @@ def test_the_tls_settings_of_a_kubeconfig_apply(find, secure):
 
 
 @providers
-def test_the_proxy_gets_the_api_but_not_the_metadata_service(find, cloud, monkeypatch, provider):
+def test_http_proxy_is_used_for_the_cloud_api_but_not_for_the_metadata_service(find, cloud, monkeypatch, provider):
     with serving() as proxy:
         monkeypatch.setenv("HTTP_PROXY", proxy.url)
         monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")  # Go prefers capitals
@@ -157,13 +157,13 @@ def test_retries_are_bounded(find, cloud, pauses, provider, response, count):
 
 
 @pytest.mark.slow
-def test_aws_throttles_by_a_code(find, cloud):
+def test_aws_throttling_error_codes_are_retried(find, cloud):
     body = "<Response><Errors><Error><Code>{}</Code></Error></Errors></Response>"
     fail_first(cloud, "/", (400, body.format("Throttling")), (503, body.format("RequestLimitExceeded")))
     assert find("aws", cloud.url) == FOUND
 
 
-def test_a_metadata_service_is_asked_again_only_if_it_is_there(find, cloud, pauses, monkeypatch):
+def test_a_metadata_request_is_retried_after_a_503_but_not_after_a_refused_connection(find, cloud, pauses, monkeypatch):
     fail_first(cloud, next(iter(METADATA)), (503, ""))
     assert find("gce", cloud.url) == FOUND
     monkeypatch.setenv("GCE_METADATA_HOST", "127.0.0.1:1")
@@ -172,7 +172,7 @@ def test_a_metadata_service_is_asked_again_only_if_it_is_there(find, cloud, paus
     assert len(pauses) == 1
 
 
-def test_retry_after_as_a_date_or_as_nonsense(monkeypatch):
+def test_retry_after_accepts_a_date_and_falls_back_to_backoff_if_invalid(monkeypatch):
     monkeypatch.setattr(time, "time", lambda: 1e9)
     assert retries.Retries().next_pause(formatdate(1e9 + 7, usegmt=True)) == 7
     assert retries.Retries().next_pause("9" * 5000) is None
@@ -206,7 +206,7 @@ def test_aws_takes_the_first_credentials_that_work(find, cloud, tmp_path, monkey
 
 
 @pytest.mark.slow
-def test_aws_names_the_sources_that_it_has_skipped(find, cloud, tmp_path, monkeypatch):
+def test_the_aws_no_credentials_error_names_the_sources_that_failed(find, cloud, tmp_path, monkeypatch):
     (tmp_path / ".aws").mkdir()
     (tmp_path / ".aws/credentials").write_text("s3cr3t")
     monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", f"{cloud.url}/gone")
@@ -217,7 +217,7 @@ def test_aws_names_the_sources_that_it_has_skipped(find, cloud, tmp_path, monkey
 
 
 @pytest.mark.slow
-def test_a_role_is_assumed_with_the_cas_of_the_host(find, cloud, secure, tmp_path, monkeypatch):
+def test_the_aws_assume_role_request_trusts_the_cas_of_the_host(find, cloud, secure, tmp_path, monkeypatch):
     fields = {"AccessKeyId": "ASSUMED", "SecretAccessKey": "b", "SessionToken": "c", "Expiration": ROLE["Expiration"]}
     body = "".join(f"<{name}>{value}</{name}>" for name, value in fields.items())
     secure.routes["/"] = f"<R><AssumeRoleResult><Credentials>{body}</Credentials></AssumeRoleResult></R>"
@@ -232,14 +232,14 @@ def test_a_role_is_assumed_with_the_cas_of_the_host(find, cloud, secure, tmp_pat
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)
-def test_the_output_of_a_command_in_any_encoding(tmp_path, encoding):
+def test_exec_output_is_accepted_in_utf16_or_with_a_bom(tmp_path, encoding):
     (tmp_path / "servers").write_text("10.0.0.1\n", encoding, newline="\r\n")
     assert command.addresses(f"cat {tmp_path}/servers") == FOUND
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)
 @pytest.mark.parametrize("user", [{"tokenFile": "token"}, plugin('cat "$HOME/status"')])
-def test_the_files_of_kubernetes_in_any_encoding(secure, tmp_path, encoding, user):
+def test_kubeconfig_ca_and_token_files_are_accepted_in_utf16_or_with_a_bom(secure, tmp_path, encoding, user):
     yaml = pytest.importorskip("yaml")
     config = json.loads(kubeconfig({"server": secure.url, "certificate-authority": "ca"}, user))
     for name, text in {
@@ -254,7 +254,7 @@ def test_the_files_of_kubernetes_in_any_encoding(secure, tmp_path, encoding, use
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)
-def test_the_credentials_of_google_in_any_encoding(find, cloud, tmp_path, monkeypatch, encoding):
+def test_a_google_credentials_file_is_accepted_in_utf16_or_with_a_bom(find, cloud, tmp_path, monkeypatch, encoding):
     user = dict.fromkeys(["client_id", "client_secret", "refresh_token"], "a") | {"type": "authorized_user"}
     (tmp_path / "key").write_text(json.dumps(user | {"token_uri": f"{cloud.url}/token"}), encoding)
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "key"))
@@ -263,6 +263,6 @@ def test_the_credentials_of_google_in_any_encoding(find, cloud, tmp_path, monkey
     assert cloud.requests[0].headers["Content-Type"] == "application/x-www-form-urlencoded"
 
 
-def test_output_that_is_no_text_names_the_place():
+def test_exec_output_with_invalid_utf8_fails_with_its_line_and_column():
     with pytest.raises(DiscoveryError, match=r"the output of printf: At 1:7: illegal UTF-8 encoding"):
         command.addresses(r"printf 's3cr3t\377'")

@@ -106,7 +106,7 @@ def test_the_urls_default_to_those_of_google(monkeypatch):
     assert gce.compute_url() == "https://compute.googleapis.com/compute/v1"
 
 
-def test_which_requests_use_a_proxy(cloud, monkeypatch):
+def test_loopback_requests_bypass_http_proxy_but_use_an_explicit_proxy(cloud, monkeypatch):
     monkeypatch.setenv("HTTP_PROXY", cloud.url)
     monkeypatch.setenv("NO_PROXY", "example.org")
     cloud.routes |= {"/a": "directly", f"{cloud.url}/a": "by the proxy", "http://0.0.0.0:1/a": "by the proxy"}

@@ -21,7 +21,7 @@ def test_the_port_annotation_becomes_part_of_the_pod_address(port, address):
 
 
 @pytest.mark.access_control
-def test_the_default_file_and_no_token_without_tls(cloud, tmp_path):
+def test_the_default_kubeconfig_is_read_and_its_token_is_not_sent_over_plain_http(cloud, tmp_path):
     (tmp_path / ".kube").mkdir()
     (tmp_path / ".kube/config").write_text(kubeconfig({"server": cloud.url}, {"token": "s3cr3t"}))
     cloud.routes["/api/v1/namespaces/default/pods"] = {"items": [{"status": {"phase": "Running", "podIP": "10.0.0.1"}}]}

@@ -37,7 +37,7 @@ def hosts(monkeypatch):
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
 
 
-def test_a_plain_word_counts_if_it_resolves(hosts):
+def test_a_bare_host_name_in_exec_output_is_kept_only_if_it_resolves(hosts):
     assert command.addresses("echo s3cr3t app_consul_1 ::1") == ["app_consul_1", "::1"]
 
 
@@ -49,12 +49,12 @@ def test_a_command_may_be_quoted_as_a_whole(line, tmp_path, monkeypatch):
     assert command.addresses(line) == ["::1"]
 
 
-def test_a_command_keeps_its_own_templates():
+def test_docker_and_kubectl_templates_in_an_exec_entry_are_not_expanded():
     entries = ("exec=docker inspect -f '{{.Name}}' a", "exec=kubectl -o go-template='{{range .items}}{{.a}} {{end}}'")
     assert agent_config(retry_join=list(entries)).join.retry == entries
 
 
-def test_a_command_prints_addresses(hosts):
+def test_exec_output_may_hold_ips_and_host_names_with_or_without_ports(hosts):
     assert command.addresses(f"printf '%s\\n\\t' {' '.join(ADDRESSES)}") == ADDRESSES
 
 
@@ -91,14 +91,14 @@ async def test_an_invalid_entry_is_refused_before_any_lookup(entry, error):
         await look_up(entry, 60)
 
 
-def test_a_template_does_not_split_an_entry():
+def test_expanding_an_address_template_does_not_split_a_join_entry_at_spaces():
     own = '{{ GetAllInterfaces | include "network" "127.0.0.0/8" | limit 1 | attr "address" }}'
     config = agent_config(retry_join=[f"provider=aws tag_value={own} b=c", f"exec=find {own}"])
     assert config.join.retry == ("provider=aws tag_value=127.0.0.1 b=c", "exec=find 127.0.0.1")
 
 
 @pytest.mark.slow
-async def test_a_command_gets_the_environment_and_no_secret_is_in_arguments(tmp_path, monkeypatch):
+async def test_a_lookup_process_adds_no_locale_variable_and_has_no_secret_in_its_arguments(tmp_path, monkeypatch):
     for name in ("LANG", "LC_ALL", "LC_CTYPE"):
         monkeypatch.delenv(name, raising=False)
     script = f"echo noise >&2; echo $LC_CTYPE ::1 ::1; cat /proc/$PPID/cmdline > {tmp_path}/arguments"

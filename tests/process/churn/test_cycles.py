@@ -142,7 +142,7 @@ def assert_no_cycles(federation):
     assert not lines, "\n".join(lines)
 
 
-def test_http_requests_streams_downloads_and_uploads(federation):
+def test_http_requests_streams_and_uploads_leave_no_reference_cycles(federation):
     def request(target, *headers, method="GET", body="", **how):
         head = "\r\n".join([f"{method} {target} HTTP/1.1", "Host: a", *headers])
         return Opening(federation.http_port, f"{head}\r\n\r\n{body}".encode(), **how)
@@ -183,7 +183,7 @@ def test_http_requests_streams_downloads_and_uploads(federation):
     assert_no_cycles(federation)
 
 
-def test_calls_of_both_kinds_of_agents(federation):
+def test_rpc_calls_of_pyconsul_and_consul_agents_leave_no_reference_cycles(federation):
     def own(method, argument=b"", protocol=RPC_PROTOCOL, **how):
         request = msgspec.msgpack.encode(RpcRequest(1, method, argument))
         return Opening(RPC_PORT, bytes([protocol]) + frame(request), **how)
@@ -236,7 +236,7 @@ def test_calls_of_both_kinds_of_agents(federation):
     assert_no_cycles(federation)
 
 
-def test_dns_and_gossip(federation):
+def test_dns_and_gossip_traffic_leaves_no_reference_cycles(federation):
     def question(name, **how):
         return Opening(DNS_PORT, dns.message.make_query(name, "SRV").to_wire(prepend_length=True), **how)
 
@@ -259,7 +259,7 @@ def test_dns_and_gossip(federation):
     assert_no_cycles(federation)
 
 
-async def test_checks_and_joins_with_each_kind_of_target(federation):
+async def test_health_checks_and_failed_joins_leave_no_reference_cycles(federation):
     agent, tls = federation.client, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER) if federation.tls else None
     if tls:
         tls.load_cert_chain(*federation.files)
@@ -302,13 +302,13 @@ async def test_checks_and_joins_with_each_kind_of_target(federation):
     assert_no_cycles(federation)
 
 
-def test_jobs_that_complete(federation):
+def test_a_successful_workload_leaves_no_reference_cycles(federation):
     asyncio.run(Workload([*federation.cluster.agents, federation.client]).run_until(1000))
     assert_no_cycles(federation)
 
 
 @pytest.mark.parametrize("victim", ["leader", "remote"])
-def test_calls_to_a_server_that_hangs_dies_and_returns(federation, victim):
+def test_calls_to_a_server_that_hangs_dies_and_returns_leave_no_reference_cycles(federation, victim):
     server = federation.remote if victim == "remote" else federation.cluster.leader()
     others = [each for each in federation.agents if each is not server]
     dc = "dc2" if victim == "remote" else "dc1"
@@ -341,7 +341,7 @@ def test_calls_to_a_server_that_hangs_dies_and_returns(federation, victim):
     assert_no_cycles(federation)
 
 
-def test_each_endpoint_with_and_without_permission(federation):
+def test_allowed_and_denied_requests_to_each_endpoint_leave_no_reference_cycles(federation):
     """It comes last, because it changes the agents' settings."""
     reaches_out = "/join/", "/login"
     for agent in federation.client, *federation.cluster.agents:

@@ -103,7 +103,7 @@ def test_lock_commands_exclude_each_other(one_server: Cluster, crowd_of: Callabl
     assert len(crowd.ran()) == 6
 
 
-def test_a_child_does_not_outlive_its_holder(
+def test_killing_the_lock_command_ends_its_child_process(
     one_server: Cluster, crowd_of: Callable[[list[AgentProcess]], Crowd]
 ) -> None:
     crowd = crowd_of(one_server.agents)

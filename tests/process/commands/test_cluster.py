@@ -129,7 +129,7 @@ def test_cluster_up_fails_if_no_leader_is_elected_before_the_timeout(
     assert stderr.startswith("==> Timed out waiting for a leader.") and stderr.endswith("    starts\n")
 
 
-def test_a_port_in_use_is_named(run: Run, free_port: int, tmp_path: Path) -> None:
+def test_cluster_up_fails_and_names_a_port_that_is_in_use(run: Run, free_port: int, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.2", free_port)):
         code, stdout, stderr = run("cluster", "up", "-n=2", f"-dir={tmp_path}")
     assert (code, stdout) == (1, "")
@@ -145,7 +145,7 @@ def test_cluster_up_refuses_invalid_arguments_and_creates_no_file(run: Run, word
     assert not any(tmp_path.iterdir())
 
 
-def test_a_directory_that_cannot_be_made(run: Run, tmp_path: Path) -> None:
+def test_cluster_up_fails_if_its_directory_cannot_be_created(run: Run, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     code, _, stderr = run("cluster", "up", f"-dir={tmp_path}/file/x")
     assert (code, stderr) == (1, f"Error creating {tmp_path}/file/x: not a directory\n")
@@ -166,7 +166,7 @@ def urls(monkeypatch):
 
 
 @pytest.mark.access_control
-def test_a_secured_cluster_stays_secured(run, urls, tmp_path):
+def test_a_secured_cluster_stays_secured_when_restarted_without_the_secure_flag(run, urls, tmp_path):
     run("cluster", "up", "-n=1", "-secure", f"-dir={tmp_path}")
     code, stdout, _ = run("cluster", "up", "-n=2", f"-dir={tmp_path}")
     assert code == 0 and "stays secured" in stdout
@@ -176,7 +176,7 @@ def test_a_secured_cluster_stays_secured(run, urls, tmp_path):
 
 
 @pytest.mark.access_control
-def test_secured_data_without_their_secrets_are_not_served_in_the_open(run, urls, tmp_path):
+def test_cluster_up_refuses_a_secured_cluster_whose_secrets_folder_is_missing(run, urls, tmp_path):
     (tmp_path / "node2/serf").mkdir(parents=True)
     (tmp_path / "node2/serf/local.keyring").write_text("[]")
     code, _, stderr = run("cluster", "up", f"-dir={tmp_path}")
@@ -190,7 +190,7 @@ def test_an_open_cluster_can_be_secured(run, urls, tmp_path):
     assert urls == ["https://127.0.0.1:8501"]
 
 
-def test_the_secrets_of_another_cluster_are_left_alone(run, urls, tmp_path):
+def test_cluster_up_neither_uses_nor_changes_the_secrets_of_another_cluster(run, urls, tmp_path):
     assert run("secure", f"{tmp_path}/secured", "-host=node1=10.0.0.1")[0] == 0
     before = (tmp_path / "secured/cluster.json").read_text()
     assert run("cluster", "up", "-n=1", f"-dir={tmp_path}")[0] == 0

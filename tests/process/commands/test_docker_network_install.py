@@ -67,7 +67,7 @@ def test_a_token_goes_into_a_private_file_and_not_into_the_unit_or_the_output(ru
     assert not token_file.exists()
 
 
-def test_a_token_in_the_unit_of_an_earlier_version_is_noticed(root: Path) -> None:
+def test_a_token_in_a_world_readable_systemd_unit_is_detected(root: Path) -> None:
     for change in changes_to_install(root, ["pyconsul", "docker-network", "-token=secret"]):
         change.make()
     (root / UNIT).chmod(0o644)
@@ -76,7 +76,7 @@ def test_a_token_in_the_unit_of_an_earlier_version_is_noticed(root: Path) -> Non
     assert not installation.has_token_in_unit(root)
 
 
-def test_the_service_finds_files_that_were_named_from_here(
+def test_install_writes_relative_paths_into_the_unit_as_absolute_paths(
     run: Run, root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(root)
@@ -126,7 +126,7 @@ def test_uninstall_removes_only_the_dns_servers_that_install_added(run: Run, roo
         (root / DAEMON).unlink()
 
 
-def test_a_failure_leaves_everything_as_it_was(run: Run, root: Path) -> None:
+def test_install_rolls_back_its_files_if_systemctl_fails(run: Run, root: Path) -> None:
     (root.parent / "bin/systemctl").write_text("#!/bin/sh\necho no systemd >&2\nexit 1\n")
     (root / DAEMON).write_text("{}")
     before = {path: path.read_text() for path in root.rglob("*") if path.is_file()}
@@ -142,7 +142,7 @@ def test_a_failure_leaves_everything_as_it_was(run: Run, root: Path) -> None:
         (True, ["daemon-reload", "restart pyconsul-docker-network"]),
     ],
 )
-def test_a_service_that_does_not_start_is_not_left_to_systemd(
+def test_install_rolls_back_the_systemd_unit_if_the_service_does_not_start(
     run: Run, root: Path, monkeypatch: pytest.MonkeyPatch, is_there: bool, undone: list[str]
 ) -> None:
     """One that was there before goes on as it was."""
@@ -162,7 +162,7 @@ def test_a_service_that_does_not_start_is_not_left_to_systemd(
     assert {path: path.read_text() for path in root.rglob("*") if path.is_file()} == before
 
 
-def test_without_its_packages_nothing_is_installed_and_all_can_be_removed(run: Run, root: Path) -> None:
+def test_without_pyroute2_install_is_refused_but_uninstall_works(run: Run, root: Path) -> None:
     program = "import sys; sys.modules['pyroute2'] = None; from pyconsul_cli.main import main; sys.exit(main())"
 
     def without(command: str) -> subprocess.CompletedProcess[str]:
@@ -203,7 +203,9 @@ def test_nothing_is_changed_without_confirmation(run: Run, root: Path) -> None:
         ("etc/resolv.conf", "nameserver 127.0.0.1\n", "another DNS server, and /etc/resolv.conf names none that they"),
     ],
 )
-def test_unusable_files_are_refused(run: Run, root: Path, name: str, text: str, message: str) -> None:
+def test_install_refuses_an_unusable_daemon_json_or_resolv_conf(
+    run: Run, root: Path, name: str, text: str, message: str
+) -> None:
     (root / name).write_text(text)
     code, _, stderr = run("docker-network", "install", f"-root={root}", "-yes")
     assert code == 1

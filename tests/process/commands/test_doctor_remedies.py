@@ -130,7 +130,7 @@ def test_the_printed_commands_end_the_problem(shared: Cluster, remedy: Remedy) -
     wait_until_cured(client, remedy.problem)
 
 
-def test_the_named_section_removes_an_old_gossip_key(tmp_path: Path) -> None:
+def test_the_manual_section_that_doctor_cites_removes_an_old_gossip_key(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, [f"-encrypt={KEY}"]) as cluster:
         [server] = cluster.agents
         server.kv_put("kept", b"1")
@@ -142,7 +142,9 @@ def test_the_named_section_removes_an_old_gossip_key(tmp_path: Path) -> None:
         wait_until_cured(server, "has 2 keys")
 
 
-def test_the_commands_of_the_notes_do_what_they_promise(shared: Cluster, tmp_path: Path) -> None:
+def test_the_health_forget_and_snapshot_commands_in_doctors_notes_work_as_printed(
+    shared: Cluster, tmp_path: Path
+) -> None:
     [server] = shared.agents
     call_api(server, "PUT", "/v1/agent/service/register", {"Name": "down", "Check": {"TTL": "1h"}})
     assert "down" in follow(server, diagnosis(server, "with a critical check"), "health", code=2)
@@ -157,7 +159,7 @@ def test_the_commands_of_the_notes_do_what_they_promise(shared: Cluster, tmp_pat
     assert server.kv_get("kept") == b"1"
 
 
-def test_doctor_leaves_no_warning_at_a_server(tmp_path: Path) -> None:
+def test_doctor_passes_on_a_healthy_server_and_causes_no_connection_error_in_its_log(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster:
         [server] = cluster.agents
         code, said = pyconsul(server, "doctor")
@@ -166,7 +168,7 @@ def test_doctor_leaves_no_warning_at_a_server(tmp_path: Path) -> None:
         assert "connection refused" not in server.log()
 
 
-def test_top_names_what_fills_the_quota(tmp_path: Path) -> None:
+def test_doctor_points_to_top_which_shows_the_prefix_that_fills_the_quota(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, ["-hcl", "limits { quota_bytes = 4194304 }"]) as cluster:
         [server] = cluster.agents
         server.kv_put("kept", b"1")
@@ -178,7 +180,7 @@ def test_top_names_what_fills_the_quota(tmp_path: Path) -> None:
         wait_until_cured(server, "limits.quota_bytes")
 
 
-def test_the_backup_of_a_server_without_a_data_directory_has_the_data(tmp_path: Path) -> None:
+def test_doctors_snapshot_command_rescues_the_data_after_the_data_directory_is_deleted(tmp_path: Path) -> None:
     with Cluster(tmp_path, 1) as cluster:
         cluster.start()
         [server] = cluster.agents
@@ -192,7 +194,9 @@ def test_the_backup_of_a_server_without_a_data_directory_has_the_data(tmp_path: 
         wait_until_cured(server, "may be gone")
 
 
-def test_a_secondary_datacenter_gets_its_replication_token(shared: Cluster, tmp_path: Path) -> None:
+def test_doctors_command_fixes_a_missing_replication_token_in_a_secondary_datacenter(
+    shared: Cluster, tmp_path: Path
+) -> None:
     [primary] = shared.agents
     acls = 'primary_datacenter = "dc1" acl { enabled = true default_policy = "deny" }'
     flags = ["-server", "-bootstrap", "-datacenter=dc2", f"-encrypt={KEY}", f"-retry-join-wan={primary.address}"]
@@ -205,7 +209,7 @@ def test_a_secondary_datacenter_gets_its_replication_token(shared: Cluster, tmp_
         assert pyconsul(far, "leave")[0] == 0
 
 
-def test_a_removed_server_is_named_until_it_is_pruned_and_replaced(tmp_path: Path) -> None:
+def test_doctor_reports_a_removed_server_until_it_is_pruned_and_replaced(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 3, failover=True) as cluster:
         server, (dead, _) = cluster.leader(), cluster.followers()
         server.kv_put("kept", b"1")
@@ -235,7 +239,7 @@ def test_verify_shows_that_a_differing_server_was_repaired(tmp_path: Path) -> No
         wait_until_cured(server, "differs")
 
 
-def test_agents_without_a_leader_join_as_they_say(tmp_path: Path) -> None:
+def test_doctors_join_command_gives_leaderless_agents_a_leader(tmp_path: Path) -> None:
     with Cluster(tmp_path, 2) as cluster:
         first, second = cluster.agents
         first.start()
@@ -250,7 +254,7 @@ def test_agents_without_a_leader_join_as_they_say(tmp_path: Path) -> None:
             wait_until_cured(late, problem)
 
 
-def test_a_server_gets_its_former_id_from_the_printed_command(tmp_path: Path) -> None:
+def test_doctors_list_peers_command_recovers_the_lost_node_id_of_a_server(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 2, failover=True) as cluster:
         server, changed = cluster.agents
         server.kv_put("kept", b"1")
@@ -270,7 +274,9 @@ def test_a_server_gets_its_former_id_from_the_printed_command(tmp_path: Path) ->
     ("more", "finding"),
     [("", ""), ('query_prefix "" { policy = "read" }', ""), ('key "a" { policy = "read" }', "key:read")],
 )
-def test_only_a_default_token_that_allows_more_than_dns_is_a_problem(tmp_path: Path, more: str, finding: str) -> None:
+def test_doctor_reports_a_default_token_as_a_problem_only_if_it_allows_more_than_dns(
+    tmp_path: Path, more: str, finding: str
+) -> None:
     if reason := netns.reason_against():
         pytest.skip(reason)
     with netns.three_hosts() as namespaces, closing_agents([server := exposed(tmp_path, namespaces[0], *acl_flags())]):
@@ -301,7 +307,7 @@ def exposed(folder: Path, namespace: str, *flags: str) -> AgentProcess:
     return server
 
 
-def test_an_open_server_is_closed_by_the_printed_settings(tmp_path: Path) -> None:
+def test_doctors_printed_address_settings_fix_a_server_exposed_to_the_network(tmp_path: Path) -> None:
     if reason := netns.reason_against():
         pytest.skip(reason)
     with netns.three_hosts() as namespaces, closing_agents([server := exposed(tmp_path, namespaces[0])]):

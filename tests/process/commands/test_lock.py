@@ -122,7 +122,7 @@ def test_nothing_that_a_shell_has_started_outlives_the_lock(start: Start) -> Non
 
 
 @pytest.mark.linux
-def test_what_was_started_before_the_lock_goes_on(start: Start) -> None:
+def test_a_process_started_before_the_lock_command_survives_its_termination(start: Start) -> None:
     process = start("sidecar", "echo held; sleep 60", before="sleep 60 > /dev/null 2>&1 & echo $!;")
     assert process.stdout is not None
     sidecar, line = int(process.stdout.readline()), process.stdout.readline()

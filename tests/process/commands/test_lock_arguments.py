@@ -26,7 +26,7 @@ for path in ("/v1/kv/?keys", "/v1/session/list"):
     ("limit", "prefix", "key"),
     [(1, "a//b", "a/b/.lock"), (2, "a//b", "a/b/.lock"), (2, "./a/../b/", "b/.lock"), (2, ".", ".lock")],
 )
-def test_a_prefix_is_cleaned_to_the_key_that_consul_takes(
+def test_a_lock_prefix_is_normalized_to_the_same_key_as_in_consul(
     run: Run, environ: dict[str, str], limit: int, prefix: str, key: str
 ) -> None:
     """The keys are those of Consul 1.16.1."""
@@ -40,7 +40,7 @@ def test_a_semaphore_without_a_prefix_is_refused_in_the_words_of_consul(run: Run
     assert run("lock", "-n=2", "/", "true", environ=environ) == (1, "", "Lock setup failed: missing prefix\n")
 
 
-def test_a_shell_that_runs_nothing_gets_a_warning_and_the_exit_code_stays(run: Run, environ: dict[str, str]) -> None:
+def test_lock_warns_but_exits_0_if_the_shell_variable_is_bin_false(run: Run, environ: dict[str, str]) -> None:
     code, stdout, stderr = run("lock", "job", "echo ran", environ={**environ, "SHELL": FALSE})
     assert (code, stdout) == (0, "")
     assert stderr.startswith(f"Warning: SHELL is {FALSE}, which runs no commands. Set SHELL=/bin/sh\n")
@@ -53,12 +53,12 @@ def test_a_command_that_runs_gets_no_warning_about_the_shell(
     assert run("lock", flag, "job", "echo", "ran", environ={**environ, "SHELL": shell}) == (0, "ran\n", "")
 
 
-def test_watch_also_warns_of_a_shell_that_runs_nothing(run: Run, environ: dict[str, str]) -> None:
+def test_watch_warns_if_the_shell_variable_is_bin_false(run: Run, environ: dict[str, str]) -> None:
     code, _, stderr = run("watch", "-type=key", "-key=a", "cat", environ={**environ, "SHELL": FALSE})
     assert code == 1 and stderr.startswith(f"Warning: SHELL is {FALSE}, which runs no commands.")
 
 
-async def test_an_agent_warns_of_a_watch_handler_whose_shell_runs_nothing(
+async def test_an_agent_watch_handler_logs_a_warning_if_the_shell_variable_is_bin_false(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SHELL", FALSE)

@@ -28,7 +28,9 @@ from pyconsul_cli.certificates import create_ca
 @pytest.mark.linux  # the openssl of macOS is LibreSSL, which reads its options differently
 @pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not on this machine")
 @pytest.mark.parametrize("form", ["passphrase", "DER key", "DER certificate", "PKCS #12"])
-def test_openssl_makes_a_usable_file(form: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_openssl_command_in_the_error_converts_a_key_or_certificate_to_usable_pem(
+    form: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     pair = create_ca(1, "consul", "", "", [])
     key, certificate = load_pem_private_key(pair.key_pem, None), load_pem_x509_certificate(pair.certificate_pem)

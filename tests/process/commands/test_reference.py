@@ -47,7 +47,7 @@ def test_bash_completes_commands_and_flags(tmp_path: Path) -> None:
     assert complete("kv", "get", "-rec") == ["-recurse"]
 
 
-def test_starting_imports_nothing_heavy() -> None:
+def test_the_members_command_imports_no_heavy_modules() -> None:
     program = (
         "import sys; from pyconsul_cli.main import main; "
         "main(['members'], environ={'CONSUL_HTTP_ADDR': '127.0.0.1:1'}); print(*sys.modules, sep='\\n')"

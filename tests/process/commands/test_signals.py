@@ -40,7 +40,7 @@ with outlasting_the_terminal():
 """
 
 
-def test_work_goes_on_without_its_terminal_and_can_report_sigterm() -> None:
+def test_code_shielded_from_terminal_hangup_keeps_running_but_is_interrupted_by_sigterm() -> None:
     ours, theirs = os.openpty()
     with subprocess.Popen([sys.executable, "-c", WORK], stdin=subprocess.PIPE, stdout=theirs) as child:
         os.close(theirs)

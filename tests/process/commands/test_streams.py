@@ -35,7 +35,7 @@ def test_a_command_handles_a_closed_or_full_standard_stream(
     assert shell(agent, f"{PROGRAM} kv get greeting {redirected}") == expected
 
 
-def test_a_file_is_complete_or_there_is_an_error(agent: CannedAgent, tmp_path: Path) -> None:
+def test_kv_export_fails_if_its_output_file_cannot_be_written_completely(agent: CannedAgent, tmp_path: Path) -> None:
     agent.says("GET /v1/kv/", [{"Key": "big", "Value": "aGVsbG8=" * 100_000}])
     export = f"ulimit -f 64; PYTHONUNBUFFERED=1 {PROGRAM} kv export > {tmp_path}/export"
     assert shell(agent, export) == (1, b"", b"Error: file too large\n")
@@ -82,7 +82,7 @@ def test_a_watch_that_is_stopped_stops_its_handler(agent: CannedAgent, tmp_path:
 
 
 @pytest.mark.parametrize("again", [False, True], ids=["once", "and again"])
-def test_a_watch_that_is_stopped_while_it_starts_its_handler(
+def test_a_watch_that_is_stopped_while_starting_its_handler_terminates_the_handler(
     agent: CannedAgent, run: Run, monkeypatch: pytest.MonkeyPatch, again: bool
 ) -> None:
     children: list[subprocess.Popen[bytes]] = []

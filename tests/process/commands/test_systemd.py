@@ -20,7 +20,9 @@ def consuls_folder(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     return tmp_path / "consul.d"
 
 
-def test_the_unit_starts_this_installation(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_unit_runs_the_current_python_and_a_path_in_a_home_directory_gets_a_warning(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sys, "executable", "/opt/pyconsul/bin/python")
     code, unit, warning = run("systemd")
     assert (code, warning) == (0, "")
@@ -31,7 +33,7 @@ def test_the_unit_starts_this_installation(run: Run, monkeypatch: pytest.MonkeyP
     assert "for example as /usr/bin/pyconsul." in run("systemd")[2]
 
 
-def test_consuls_configuration_is_read_or_warned_of(
+def test_the_consul_flag_makes_the_unit_read_consul_d_and_omitting_it_gets_a_warning(
     run: Run, monkeypatch: pytest.MonkeyPatch, consuls_folder: Path
 ) -> None:
     monkeypatch.setitem(sys._xoptions, "pyconsul", "/usr/local/bin/consul")

@@ -175,7 +175,7 @@ def test_a_snapshot_of_a_remote_datacenter_is_saved_and_restored(
     assert far.kv_get("kept") == b"old"
 
 
-def test_a_server_that_is_gone_can_be_made_to_leave(both: tuple[Cluster, Cluster], near: AgentProcess) -> None:
+def test_force_leave_removes_a_dead_server_from_the_wan_pool(both: tuple[Cluster, Cluster], near: AgentProcess) -> None:
     other = both[1].agents[1]
     other.kill9()
     wait_for("it is missed", lambda: wan_members(near)["docker2.dc2"] != ALIVE)

@@ -78,7 +78,7 @@ def assert_own_primary(agent, primary, names):
     assert answer(agent, "GET", "/v1/acl/replication").json()["Enabled"] is False
 
 
-def test_own_data_stays_until_the_setting_is_confirmed(start, tmp_path):
+def test_an_upgraded_secondary_keeps_its_data_until_primary_datacenter_is_confirmed(start, tmp_path):
     primary = start("dc1", acl(PRIMARYS), PRIMARYS)
     first = start("dc2", acl(OWN), OWN, IGNORES.program(tmp_path / "release"))
     write_entry(primary, "theirs")
@@ -120,7 +120,7 @@ def test_own_data_stays_until_the_setting_is_confirmed(start, tmp_path):
     assert_own_primary(new, primary, {"own"})
 
 
-def test_a_secondary_without_a_history_goes_on_replicating(start, tmp_path):
+def test_a_secondary_with_key_history_disabled_keeps_replicating_after_an_upgrade(start, tmp_path):
     primary = start("dc1", "")
     secondary = start("dc2", "key_history { enabled = false }", program=OBEYS.program(tmp_path / "release"))
     write_entry(primary, "before")

@@ -38,7 +38,7 @@ def datacenters(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list
         yield agents
 
 
-def test_rights_of_the_primary_hold_in_the_secondary(datacenters: list[AgentProcess]) -> None:
+def test_acl_tokens_and_policies_of_the_primary_are_enforced_in_the_secondary(datacenters: list[AgentProcess]) -> None:
     first, second = datacenters
 
     def knows_the_token() -> bool:

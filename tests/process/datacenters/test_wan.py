@@ -70,7 +70,9 @@ def servers(
         pytest.param((1, 3, 1), marks=pytest.mark.slow, id="three"),
     ],
 )
-def test_a_datacenter_that_is_cut_off_costs_the_others_nothing(tmp_path: Path, sizes: tuple[int, ...]) -> None:
+def test_partitioning_one_datacenter_fails_no_local_request_in_the_other_datacenters(
+    tmp_path: Path, sizes: tuple[int, ...]
+) -> None:
     """dc2 is the one. Its keys are also read and written through all others."""
     chance = random.Random(1)
     with ExitStack() as stack:

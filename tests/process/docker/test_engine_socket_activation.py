@@ -33,7 +33,7 @@ def listening(tmp_path_factory):
         yield made
 
 
-def test_a_socket_is_dormant_only_while_no_process_but_systemd_holds_it(tmp_path, listening):
+def test_a_socket_counts_as_a_stopped_docker_only_while_systemd_alone_holds_it(tmp_path, listening):
     (tmp_path / "link").symlink_to(listening.getsockname())
     activated = ActivatedSocket(str(tmp_path / "link"))
     with holder(tmp_path, "systemd", listening):
@@ -46,11 +46,11 @@ def test_a_socket_is_dormant_only_while_no_process_but_systemd_holds_it(tmp_path
     assert not activated.is_dormant()
 
 
-def test_a_socket_that_its_engine_has_made_is_not_dormant(listening):
+def test_a_socket_that_docker_itself_created_does_not_count_as_a_stopped_docker(listening):
     assert not ActivatedSocket(listening.getsockname()).is_dormant()
 
 
-async def test_a_request_that_may_not_activate_the_engine_does_not_connect_to_a_dormant_socket(tmp_path, listening):
+async def test_a_request_with_activation_disabled_does_not_socket_activate_a_stopped_docker(tmp_path, listening):
     engine = EngineApi(listening.getsockname(), may_activate=False)
     starting = holder(tmp_path, "systemd", listening)
     await asyncio.to_thread(starting.__enter__)

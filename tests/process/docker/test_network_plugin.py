@@ -401,7 +401,7 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
     ],
     ids=lambda scenario: scenario.__name__,
 )
-def test_the_plugin_in_an_isolated_network_namespace(scenario: Scenario) -> None:
+def test_each_plugin_scenario_passes_in_an_isolated_network_namespace(scenario: Scenario) -> None:
     reason = netns.reason_against("vxlan id 1 dstport 4789")
     if reason:
         pytest.skip(reason)

@@ -95,20 +95,22 @@ def survive_a_restart_of_all(hosts: list[Host]) -> None:
 
 
 @pytest.mark.gate
-def test_tutorial_on_loopback(loopback_hosts: list[Host]) -> None:
+def test_the_tutorial_cluster_on_loopback_survives_leader_loss_and_a_full_restart(loopback_hosts: list[Host]) -> None:
     play_tutorial(loopback_hosts)
     survive_the_leader(loopback_hosts)
     survive_a_restart_of_all(loopback_hosts)
 
 
 @pytest.mark.slow
-def test_tutorial_in_namespaces(namespace_hosts: list[Host]) -> None:
+def test_the_tutorial_cluster_in_namespaces_survives_leader_loss_and_a_full_restart(
+    namespace_hosts: list[Host],
+) -> None:
     play_tutorial(namespace_hosts)
     survive_the_leader(namespace_hosts)
     survive_a_restart_of_all(namespace_hosts)
 
 
-def test_namespaces_are_cleaned_up() -> None:
+def test_network_namespaces_of_the_test_hosts_are_removed_after_an_exception() -> None:
     reason = netns.reason_against()
     if reason:
         pytest.skip(reason)

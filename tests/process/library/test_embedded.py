@@ -35,7 +35,9 @@ def block() -> Iterator[AddressBlock]:
         yield block
 
 
-async def test_data_survives_and_the_process_is_left_as_it_was(block: AddressBlock, tmp_path: Path) -> None:
+async def test_an_embedded_server_keeps_data_across_restarts_and_changes_no_signal_handlers(
+    block: AddressBlock, tmp_path: Path
+) -> None:
     before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
     for value in (None, b"1"):
         async with (
@@ -47,7 +49,7 @@ async def test_data_survives_and_the_process_is_left_as_it_was(block: AddressBlo
             assert {number: signal.getsignal(number) for number in before} == before
 
 
-def test_a_wrong_setting_is_named(tmp_path: Path) -> None:
+def test_an_unknown_config_key_raises_a_config_error_that_names_it(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as refused:
         pyconsul.Server(tmp_path, config={"foo": 1})
     assert str(refused.value).strip() == "config: 1 error occurred:\n\t* invalid config key foo"
@@ -165,7 +167,7 @@ async def test_a_failed_server_stops_by_itself_and_can_be_started_again(
     assert server.failure is None
 
 
-def test_a_server_in_a_thread_stops_after_a_failure_even_if_a_part_cannot(
+def test_a_failed_threaded_server_stops_even_if_a_component_hangs_or_raises_on_stop(
     block: AddressBlock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     error = InvariantError("planted")

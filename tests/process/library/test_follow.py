@@ -24,7 +24,7 @@ def _changes(event: StreamEvent) -> list[tuple[str, bytes | None]]:
 
 
 @pytest.mark.slow
-def test_followers_miss_nothing_when_their_agent_is_restarted(tmp_path: Path) -> None:
+def test_change_streams_miss_no_event_when_their_agent_is_restarted(tmp_path: Path) -> None:
     with cluster(1, tmp_path) as consul, pyconsul.Client(consul.url, retry_s=WAIT_S) as client:
         command = [sys.executable, "-m", "pyconsul_cli", "kv", "follow", f"-http-addr={consul.url}", "app/"]
         client.kv["app/a"] = "1"

@@ -71,7 +71,7 @@ def program(tmp_path):
         yield run
 
 
-def test_a_child_that_leaves_all_blocks_cleans_up_nothing_and_cuts_no_connection(program):
+def test_a_child_exiting_inherited_contexts_leaves_the_parents_locks_and_connections_intact(program):
     logged = program("""
 def lead(leadership):
     in_child()
@@ -94,7 +94,7 @@ assert not client.request("GET", "/v1/session/list").json() and not client.servi
     assert logged == []
 
 
-def test_a_child_holds_nothing_warns_once_and_can_contend_by_itself(program):
+def test_a_child_does_not_hold_inherited_locks_and_warns_once_for_each(program):
     logged = program("""
 def use():
     assert not any([lock.held, lock.held, key.held, key.held, session.alive])
@@ -119,7 +119,7 @@ election.campaign(lead)
     assert names == ["lock lock", "ephemeral key key", "own", "election leader"] and len(logged) == 4
 
 
-def test_a_view_is_current_at_the_first_read_in_a_child_and_in_its_child(program):
+def test_an_inherited_kv_view_is_current_at_the_first_read_in_a_child_and_a_grandchild(program):
     logged = program("""
 from pyconsul.client.recipes import views
 views.RELOAD_S = 60
@@ -154,7 +154,7 @@ with client.kv_view("") as view:
     assert logged == []
 
 
-def test_a_view_in_a_child_keeps_a_whole_state_and_does_not_wait_in_an_outage(program):
+def test_a_kv_view_forked_mid_update_is_consistent_and_does_not_block_in_an_outage(program):
     program("""
 from pyconsul.client.recipes import views
 views.RELOAD_S = views.RELOAD_IN_OUTAGE_S = 600
@@ -249,7 +249,7 @@ assert next(events).keys[0][0] == "a"
 """)
 
 
-def test_an_async_client_works_on_the_loop_of_a_child_where_its_views_raise(program):
+def test_an_inherited_async_client_works_in_a_child_but_its_kv_views_raise(program):
     logged = program("""
 async def use(client, lock, view):
     try:
@@ -290,7 +290,7 @@ assert not client.services.find("shop")
 
 
 @pytest.mark.parametrize("fork", ["os.fork", "fork_in_c"])
-def test_a_survivor_takes_over_the_instance_of_a_killed_process_whose_child_lives(program, fork):
+def test_a_surviving_process_reregisters_the_service_of_a_dead_process_whose_child_lives(program, fork):
     program(f"""
 reader, writer = os.pipe()
 
@@ -307,7 +307,7 @@ with client.services.registered("shop", port=80, ttl_s=3600):
 
 
 @CLEANS_UP
-def test_a_daemon_cleans_up_all_that_it_has_detached_in(program):
+def test_a_daemonized_process_releases_inherited_locks_sessions_and_services_on_exit(program):
     logged = program("""
 from pyconsul.client import inheritance
 inheritance.DETACH_S = inheritance.OWNER_EXIT_S = 60
@@ -324,7 +324,7 @@ print(left_over(), client.lock("lock").acquire(0), file=sys.stderr)
 
 @pytest.mark.parametrize(("begin", "end"), [("lock('a')", "release"), ("session()", "end")])
 @CLEANS_UP
-def test_a_daemon_that_is_done_before_its_parent_has_exited_waits_for_that(program, begin, end):
+def test_a_daemon_waits_for_its_parent_to_exit_before_releasing_a_lock_or_session(program, begin, end):
     logged = program(f"""
 from pyconsul.client import inheritance
 inheritance.DETACH_S = inheritance.OWNER_EXIT_S = 60
@@ -340,7 +340,7 @@ print(left_over(), file=sys.stderr)
     assert logged == ["[]"]
 
 
-def test_a_detached_child_of_a_living_owner_neither_waits_for_it_nor_warns(program):
+def test_a_detached_child_neither_waits_nor_warns_while_its_parent_holds_the_lock(program):
     logged = program("""
 from pyconsul.client import inheritance
 inheritance.DETACH_S = 600
@@ -353,7 +353,7 @@ with client.lock("lock"), client.services.registered("shop"):
 
 @pytest.mark.parametrize("other", ["None", "detach()"], ids=["an owner", "a daemon"])
 @CLEANS_UP
-def test_a_daemon_leaves_an_instance_to_another_process_that_uses_it(program, other):
+def test_a_daemon_does_not_deregister_a_service_that_another_process_still_uses(program, other):
     logged = program(f"""
 from pyconsul.client import inheritance
 inheritance.DETACH_S = inheritance.OWNER_EXIT_S = 60
@@ -396,7 +396,7 @@ asyncio.run(main())
     assert "after detaching" in warning
 
 
-def test_the_recipes_need_neither_forks_nor_file_locks(program):
+def test_locks_registrations_and_views_work_on_a_platform_without_fork_or_fcntl(program):
     logged = program("""
 for name in ("fork", "register_at_fork", "getsid", "geteuid", "pread", "pwrite", "O_NOFOLLOW"):
     delattr(os, name)
@@ -423,7 +423,7 @@ UNCERTAIN = {
 
 
 @pytest.mark.parametrize("how", UNCERTAIN)
-def test_a_daemon_that_cannot_tell_whether_it_is_the_last_frees_nothing_and_warns(program, how):
+def test_a_daemon_unsure_whether_other_processes_use_its_lock_keeps_it_and_warns(program, how):
     *warnings, count = program(f"""
 from pyconsul.client import inheritance
 import subprocess
@@ -449,7 +449,7 @@ os._exit(0)
     assert count == "3" and len(warnings) == 2 and all("after detaching" in line for line in warnings)
 
 
-def test_a_fork_takes_only_a_few_descriptors_however_many_blocks_are_open(program):
+def test_a_fork_opens_a_bounded_number_of_descriptors_for_many_registrations(program):
     program("""
 from contextlib import ExitStack
 from pyconsul.client import inheritance
@@ -466,7 +466,7 @@ assert not client.services.find("shop9")
 
 
 @pytest.mark.gate
-def test_embedded_servers_go_on_when_a_child_leaves_their_blocks(program, tmp_path):
+def test_embedded_servers_keep_running_when_a_forked_child_exits_their_contexts(program, tmp_path):
     with AddressBlock() as block:
         program(
             """

@@ -28,7 +28,7 @@ OLD, NEW = 80, 81
 @pytest.mark.slow
 @pytest.mark.parametrize("ends", [(OLD, NEW), (NEW, OLD)], ids=str)
 @pytest.mark.parametrize("starts", [(OLD, NEW), (NEW, OLD)], ids=str)
-def test_the_one_that_stays_has_the_instance_and_the_last_deregisters(tmp_path, starts, ends):
+def test_a_service_shared_with_an_older_release_stays_registered_until_the_last_process_exits(tmp_path, starts, ends):
     release = next(each for each in RELEASES if each.version == "0.5.0")
     sources, workers = {OLD: release.program(tmp_path / "release")[-1], NEW: ROOT}, {}
     with testing.server() as server, ExitStack() as stack:

@@ -123,7 +123,7 @@ def test_each_rule_has_a_case_that_fires_and_one_that_does_not() -> None:
 
 @pytest.mark.gate
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs Debian's package prometheus")
-def test_the_rules_fire_in_their_cases_and_in_no_others(tmp_path: Path) -> None:
+def test_each_alert_rule_fires_on_its_faulty_series_and_none_on_harmless_series(tmp_path: Path) -> None:
     """Each case is a job of its own. A test group for each would take far longer."""
     series: list[dict[str, str]] = []
     checks = []

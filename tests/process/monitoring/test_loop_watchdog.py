@@ -68,12 +68,12 @@ def test_a_blocked_event_loop_is_logged_with_the_blocking_function(before: str, 
     assert blocked_ms(output) >= 200
 
 
-def test_a_block_has_its_length_although_the_samples_of_the_profiling_timer_miss_it() -> None:
+def test_a_loop_stall_is_measured_even_if_the_profiling_timer_misses_it() -> None:
     blind = "signal.setitimer = lambda *values, real=signal.setitimer: real(*values) and (0, 0)"
     assert blocked_ms(output_after_idling(blind, "compute_in_python(0.3)", "await ticks.get()")) >= 200
 
 
-def test_short_steps_after_an_idle_time_resume_the_ticks_and_are_no_block() -> None:
+def test_short_tasks_after_idling_resume_watchdog_ticks_and_are_not_reported_as_a_stall() -> None:
     assert int(output_after_idling("await work_in_steps(150)", "print(ticks.qsize())")) > 1
 
 

@@ -71,7 +71,7 @@ def busiest(report):
     return max(report["By"]["All"], key=lambda row: row["Requests"])
 
 
-def test_a_retry_loop_behind_a_client_agent_is_the_first_row(fleet):
+def test_top_sorted_by_errors_lists_a_failing_retry_loop_behind_a_client_agent_first(fleet):
     servers, client, _ = fleet
     with repeating(lambda _: client.request("PUT", "/v1/kv/locks/db?acquire=expired", b"")):
         output = command_output(client, "top", DURATION, "-sort=errors")
@@ -80,7 +80,7 @@ def test_a_retry_loop_behind_a_client_agent_is_the_first_row(fleet):
     assert re.search(rf"\(500\) .* rpc {client.address} \(worker\) +PUT /v1/kv/{{key}} +key locks/db$", of_requests[0])
 
 
-def test_a_growing_prefix_is_shown_although_others_are_larger(fleet):
+def test_top_shows_a_growing_key_prefix_although_other_prefixes_are_larger(fleet):
     (first, second, _), *_ = fleet
     for number in range(8):
         first.kv_put(f"large{number}/a", b"x" * 400_000)
@@ -89,7 +89,7 @@ def test_a_growing_prefix_is_shown_although_others_are_larger(fleet):
     assert re.findall(r"(?m)^\S+ +\+\S+ +\S+ +(\S+)$", output) == ["jobs/queue/"], output
 
 
-def test_requests_from_another_datacenter_show_with_its_name_also_from_there(fleet):
+def test_top_attributes_requests_from_a_remote_datacenter_to_its_node_and_datacenter(fleet):
     *_, remote = fleet
     with repeating(lambda _: call_api(remote, "GET", "/v1/health/service/web?dc=dc1")):
         row = busiest(report_of(remote, "-datacenter=dc1"))
@@ -97,7 +97,7 @@ def test_requests_from_another_datacenter_show_with_its_name_also_from_there(fle
     assert row["Resource"] == {"Kind": "service", "Name": "web"}
 
 
-def test_dns_counts_at_a_server_and_through_a_client_agent(fleet):
+def test_top_counts_dns_queries_sent_to_a_server_or_through_a_client_agent(fleet):
     servers, client, _ = fleet
 
     def ask(number):
@@ -108,7 +108,7 @@ def test_dns_counts_at_a_server_and_through_a_client_agent(fleet):
     assert {(row["Client"]["Protocol"], row["Resource"]["Name"]) for row in rows} == {("dns", "db"), ("rpc", "db")}
 
 
-def test_one_server_is_measured_alone(fleet):
+def test_top_with_the_server_flag_reports_only_that_server(fleet):
     (first, second, third), *_ = fleet
     with repeating(lambda _: third.kv_get("only-there", "stale")):
         quiet, busy = (report_of(first, f"-server={server.name}") for server in (second, third))
@@ -139,7 +139,7 @@ def test_a_measurement_ends_at_all_servers_when_its_client_leaves(fleet, route):
 
 
 @pytest.mark.consensus
-def test_without_a_quorum_the_last_server_is_measured_and_the_others_are_named(three_servers):
+def test_top_without_a_quorum_measures_the_surviving_server_and_names_unreachable_servers(three_servers):
     dead, (last, frozen) = three_servers.leader(), three_servers.followers()
     frozen.pause()
     dead.kill9()

@@ -255,7 +255,9 @@ def test_the_console_script_has_the_process_name_it_was_started_by(consul: Agent
     assert said.rstrip("\0") == "consul\n" + "\0".join(command)
 
 
-def test_children_inherit_what_the_caller_has_set(installed: BareHost, consul: AgentProcess) -> None:
+def test_child_processes_inherit_the_callers_umask_ignored_signals_and_descriptors(
+    installed: BareHost, consul: AgentProcess
+) -> None:
     """As those of Consul do: umask, ignored signals and descriptors."""
     show = "grep -e ^SigIgn -e ^Umask /proc/self/status; ls /proc/self/fd"
     steps = f"""

@@ -51,7 +51,9 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> BareHost:
     ],
     ids=["version 215", "masked or absent", "forbidden", "allowed", "Debian's helper", "chroot", "no systemd"],
 )
-def test_installation_and_removal(host: BareHost, booted: bool, programs: dict[str, str], asked: list[str]) -> None:
+def test_install_restarts_and_removal_stops_the_service_where_systemd_and_policy_allow(
+    host: BareHost, booted: bool, programs: dict[str, str], asked: list[str]
+) -> None:
     done = install_and_remove(host, booted, {"getent": "true", **programs})
     assert (done.returncode, done.stderr, done.stdout.splitlines()) == (0, "", asked)
 
@@ -67,7 +69,9 @@ def test_installation_and_removal(host: BareHost, booted: bool, programs: dict[s
     ],
     ids=["new host", "only the group", "a dynamic user's data", "mapped data", "number taken"],
 )
-def test_the_user_is_added(host: BareHost, known: str, owner: int | None, options: str) -> None:
+def test_install_adds_the_system_user_reusing_an_existing_group_or_the_data_owners_uid(
+    host: BareHost, known: str, owner: int | None, options: str
+) -> None:
     data = host.root / "var/lib/private/pyconsul"
     shutil.rmtree(data, ignore_errors=True)
     if owner is not None:

@@ -26,7 +26,7 @@ def secret_in(output: str) -> str:
 @pytest.mark.slow
 @pytest.mark.explore
 @pytest.mark.timeout(900)
-def test_acls_are_enabled_and_tokens_replaced_with_only_the_named_interruptions(tmp_path: Path) -> None:
+def test_acls_are_enabled_and_tokens_replaced_with_only_the_documented_interruptions(tmp_path: Path) -> None:
     with configured_cluster(tmp_path) as cluster:
         with Procedure(PAGE, "Enabling ACLs", tmp_path) as page, cluster.bystander(page) as bystander:
             agent_token = enable_acls(cluster, page, bystander)

@@ -87,7 +87,7 @@ def replace_ca(cluster: ConfiguredCluster, page: Procedure, bystander: Bystander
 
 
 @pytest.mark.explore
-def test_gossip_is_encrypted_and_its_key_rotated_with_only_the_named_interruptions(tmp_path: Path) -> None:
+def test_gossip_is_encrypted_and_its_key_rotated_with_only_the_documented_interruptions(tmp_path: Path) -> None:
     with configured_cluster(tmp_path) as cluster:
         with Procedure(PAGE, "Gossip encryption", tmp_path) as page, cluster.bystander(page) as bystander:
             keys = {"OLD_KEY": page.run("keygen").strip(), "NEW_KEY": page.run("keygen").strip()}

@@ -44,7 +44,7 @@ def printed_command(agent: AgentProcess, cause: str) -> list[str]:
     return shlex.split(wait_for(f"{agent.name} names a command", named, 120))[1:]
 
 
-def test_servers_that_wait_for_each_other_or_belong_to_no_cluster_are_joined(tmp_path: Path) -> None:
+def test_the_suggested_join_command_brings_leaderless_servers_into_a_cluster(tmp_path: Path) -> None:
     with Cluster(tmp_path, 2) as cluster:
         first, second = cluster.agents
         late = cluster.add(agent_at("late", cluster.block.address(3), tmp_path, "-server"))
@@ -58,7 +58,7 @@ def test_servers_that_wait_for_each_other_or_belong_to_no_cluster_are_joined(tmp
         wait_for("it has the cluster's data", lambda: late.kv_get("kept", "stale") == b"1")
 
 
-def test_a_failed_server_in_bootstrap_mode_is_given_up(tmp_path: Path) -> None:
+def test_the_suggested_command_yields_a_leader_after_the_bootstrap_server_has_died(tmp_path: Path) -> None:
     """It insists on TLS, so its log reaches no other server."""
     with Cluster(tmp_path, 2) as cluster:
         first, second = cluster.agents

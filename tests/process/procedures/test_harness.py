@@ -49,7 +49,7 @@ def page(tmp_path: Path) -> Procedure:
     return Procedure(tmp_path / "page.md", "Greet", tmp_path, {"NAME": "db1"})
 
 
-def test_commands_and_configuration_are_read_with_their_steps() -> None:
+def test_commands_and_configuration_are_parsed_from_a_manual_page_with_their_step_numbers() -> None:
     assert list(code_in(section(PAGE, "Greet"))) == [
         Code("command", 1, "export WHO=NAME"),
         Code("span", 1, "a = 1"),
@@ -77,13 +77,13 @@ def test_a_command_that_the_test_has_not_run_fails_the_test(page: Procedure) -> 
 
 
 @pytest.mark.parametrize("words", ["echo", "pyconsul leave"])
-def test_words_must_match_exactly_one_command(page: Procedure, words: str) -> None:
+def test_selecting_a_page_command_fails_unless_exactly_one_command_matches(page: Procedure, words: str) -> None:
     page.step = 1
     with pytest.raises(AssertionError, match="must match one command"):
         page.run(words)
 
 
-def test_quoted_words_must_be_in_the_section(page: Procedure) -> None:
+def test_quoting_text_that_is_not_in_the_manual_section_fails_the_test(page: Procedure) -> None:
     page.says("Meanwhile, writes fail.")
     with pytest.raises(AssertionError, match="does not say"):
         page.says("root")
@@ -91,7 +91,7 @@ def test_quoted_words_must_be_in_the_section(page: Procedure) -> None:
 
 @pytest.mark.slow
 @pytest.mark.explore
-def test_the_bystander_fails_for_the_interruptions_that_the_page_does_not_name(page: Procedure, tmp_path: Path) -> None:
+def test_the_background_client_fails_the_test_on_undocumented_interruptions(page: Procedure, tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster:
         client = cluster.start_client(2)
         cluster.wait_until_whole()
@@ -122,7 +122,7 @@ def test_the_bystander_fails_for_the_interruptions_that_the_page_does_not_name(p
 
 @pytest.mark.slow
 @pytest.mark.explore
-def test_the_bystander_begins_no_step_while_its_checks_do_not_reach_the_catalog(
+def test_the_background_client_fails_a_step_if_its_check_updates_do_not_reach_the_catalog(
     page: Procedure, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A client agent remembers what the token may do, and accepts updates that the servers refuse."""

@@ -134,7 +134,9 @@ def exported_keys(server: AgentProcess, raft_folder: Path) -> list[str]:
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kept", [pytest.param("recovered", marks=pytest.mark.gate), "old"])
-def test_superseded_servers_stay_stopped_until_the_operator_keeps_either_cluster(tmp_path: Path, kept: str) -> None:
+def test_servers_left_out_of_peers_json_stay_stopped_until_the_operator_picks_a_cluster(
+    tmp_path: Path, kept: str
+) -> None:
     with (
         cluster_with_client(tmp_path, 3, "a") as cluster,
         Procedure(PAGE, "If the lost servers return", tmp_path) as page,

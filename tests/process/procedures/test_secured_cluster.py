@@ -106,7 +106,7 @@ def settings_of(agent: AgentProcess) -> Path:
     return agent.folder / "etc/pyconsul.d"
 
 
-def test_a_cluster_is_secured_and_maintained_with_only_the_named_interruptions(tmp_path: Path) -> None:
+def test_a_cluster_is_secured_and_maintained_with_only_the_documented_interruptions(tmp_path: Path) -> None:
     with AddressBlock() as block, closing_agents((site := Site(tmp_path, block)).agents):
         start_unsecured(site)
         site.client.kv_put("before", b"1")
@@ -132,7 +132,7 @@ def test_a_cluster_is_secured_and_maintained_with_only_the_named_interruptions(t
         assert site.pyconsul("kv get before") == "1\n"
 
 
-def test_a_cluster_whose_servers_were_all_replaced_is_watched_and_rebuilt(tmp_path: Path) -> None:
+def test_a_secured_cluster_keeps_its_data_through_replacing_all_servers_and_a_restore(tmp_path: Path) -> None:
     with AddressBlock() as block, closing_agents((site := Site(tmp_path, block)).agents):
         start_secured(site)
         connect(site)
@@ -157,7 +157,9 @@ def test_a_cluster_whose_servers_were_all_replaced_is_watched_and_rebuilt(tmp_pa
         site.doctor(0, "No problems found.")
 
 
-def test_doctor_and_secure_say_what_renews_a_certificate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_renew_command_that_doctor_prints_fixes_expiring_certificates(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with AddressBlock() as block, closing_agents((site := Site(tmp_path, block)).agents):
         start_secured(site)
         site.pyconsul("kv put before 1")

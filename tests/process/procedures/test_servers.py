@@ -105,7 +105,7 @@ def test_a_dead_server_is_replaced_under_its_name_and_address_without_an_interru
         wait_until_doctor_is_content(other)
 
 
-def test_a_server_gets_another_name_and_then_another_address(cluster: Cluster) -> None:
+def test_a_server_votes_again_after_changing_its_name_and_then_its_address(cluster: Cluster) -> None:
     server, (other, third) = cluster.leader(), cluster.followers()
     page = Procedure(PAGE, "Change an address or a node name", cluster.folder, {"OLD_NAME": server.name})
     with page, Bystander(cluster.clients[0], page, server=other) as bystander:
@@ -173,7 +173,7 @@ def tls_flags(folder: Path, name: str) -> list[str]:
     return ["-hcl", f"tls {{ internal_rpc {{ {files} {verify} }} }}"]
 
 
-def test_a_datacenter_with_tls_acls_and_a_mesh_is_renamed(tmp_path: Path) -> None:
+def test_renaming_a_datacenter_with_tls_and_acls_keeps_its_keys_and_ca_root(tmp_path: Path) -> None:
     create_certificates(tmp_path)
     flags = [*acl_flags(), *tls_flags(tmp_path, "dc1-server-consul-0"), "-hcl", 'primary_datacenter = "dc1"']
     with whole_cluster(tmp_path, 3, flags, MANAGEMENT) as cluster:

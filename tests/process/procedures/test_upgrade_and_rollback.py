@@ -127,7 +127,7 @@ def restart_client(program: Sequence[str], cluster: Cluster, page: Procedure, by
     wait_until_healthy(cluster, page, bystander)
 
 
-def test_an_upgrade_from_the_last_release(tmp_path: Path) -> None:
+def test_an_upgrade_from_the_last_release_keeps_data_with_only_documented_interruptions(tmp_path: Path) -> None:
     page = Procedure(PAGE, "Steps", tmp_path, {"/etc/pyconsul.d": "config"})
     with cluster_of(LAST.program(tmp_path / "release"), tmp_path) as cluster:
         [client] = cluster.clients
@@ -166,11 +166,11 @@ def test_tokens_keep_their_rights_through_an_upgrade_and_a_rollback(tmp_path: Pa
         assert client.kv_get("kept") == b"1"
 
 
-def test_a_rollback_to_the_last_release(tmp_path: Path) -> None:
+def test_a_rollback_to_the_last_release_keeps_data_with_only_documented_interruptions(tmp_path: Path) -> None:
     roll_back(tmp_path, LAST, "key_of_a_later_version")
 
 
-def test_a_rollback_to_the_oldest_release_that_reads_the_data(tmp_path: Path) -> None:
+def test_a_rollback_to_the_oldest_compatible_release_keeps_the_data(tmp_path: Path) -> None:
     roll_back(tmp_path, OLDEST_READER, "format_upgrade_delay")
 
 
@@ -194,7 +194,7 @@ def roll_back(tmp_path: Path, release: Release, unknown_key: str) -> None:
         assert client.kv_get("kept") == b"1"
 
 
-def test_a_rollback_by_snapshot_after_the_format_has_changed(tmp_path: Path) -> None:
+def test_a_rollback_by_snapshot_keeps_the_data_after_the_format_has_changed(tmp_path: Path) -> None:
     older = TOO_OLD.program(tmp_path / "release")
     page = Procedure(PAGE, "Rolling back after the format has changed", tmp_path)
     with cluster_of(PYCONSUL, tmp_path) as cluster:

@@ -79,7 +79,7 @@ def test_every_endpoint_enforces_acls_at_every_kind_of_agent(tmp_path: Path) -> 
     cluster.assert_no_tracebacks()
 
 
-def test_a_revoked_token_stops_working_everywhere_and_a_client_agent_lasts_without_servers(tmp_path: Path) -> None:
+def test_a_revoked_token_is_refused_everywhere_and_cached_tokens_work_without_servers(tmp_path: Path) -> None:
     with Cluster(tmp_path, 1, FLAGS, token=MANAGEMENT) as cluster:
         cluster.start()
         server = cluster.agents[0]

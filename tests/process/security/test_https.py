@@ -19,7 +19,9 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path / "tls"
 
 
-def test_commands_over_https_and_a_renewed_certificate(tmp_path: Path, folder: Path) -> None:
+def test_commands_work_over_https_and_a_renewed_certificate_is_reloaded_automatically(
+    tmp_path: Path, folder: Path
+) -> None:
     create_certificates(folder, "-server")
     files = f'cert_file = "{folder}/dc1-server-consul-0.pem" key_file = "{folder}/dc1-server-consul-0-key.pem"'
     settings = ["-https-port=8501", "-auto-reload-config", "-hcl", f"tls {{ https {{ {files} }} }}"]

@@ -71,7 +71,7 @@ def test_keys_are_changed_on_all_agents(cluster: Cluster) -> None:
     assert cluster.agents[0].members() == {"docker1": 1, "docker2": 1, "client9": 1}
 
 
-def test_local_keys_and_relayed_answers(cluster: Cluster) -> None:
+def test_keyring_local_only_lists_just_the_lan_pool_and_invalid_requests_return_400(cluster: Cluster) -> None:
     url = "/v1/operator/keyring"
     server = cluster.agents[0]
     local = server.request("GET", f"{url}?local-only=true&relay-factor=1")

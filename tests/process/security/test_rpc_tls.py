@@ -26,7 +26,9 @@ def folder(tmp_path: Path) -> Path:
 
 @pytest.mark.gate
 @pytest.mark.slow
-def test_servers_and_clients_over_tls(tmp_path: Path, folder: Path) -> None:
+def test_rpc_over_tls_serves_agents_with_certificates_and_refuses_a_plaintext_client(
+    tmp_path: Path, folder: Path
+) -> None:
     with Cluster(tmp_path, 3) as cluster:
         client = cluster.new_client(9)
         plain = cluster.new_client(10)

@@ -208,7 +208,7 @@ def certificates(operator: Operator) -> set[str]:
 
 
 @pytest.mark.slow
-def test_a_secured_cluster_on_one_machine_gets_a_client_agent(tmp_path: Path) -> None:
+def test_a_client_agent_joins_a_local_cluster_started_by_cluster_up_secure(tmp_path: Path) -> None:
     """In a network of its own, as it uses fixed addresses."""
     if reason := netns.reason_against():
         pytest.skip(reason)

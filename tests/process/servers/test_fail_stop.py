@@ -44,7 +44,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
         *(pytest.param(each, marks=slow) for each in ("failure", "task", "thread", "stop-raises", "stop-hangs")),
     ],
 )
-def test_a_failure_ends_the_process_without_a_leave_whatever_the_shutdown_does(start: Start, fault: str) -> None:
+def test_a_fatal_error_exits_70_without_leaving_even_if_the_shutdown_hangs_or_raises(start: Start, fault: str) -> None:
     agent = start(fault)
     agent.signal(signal.SIGUSR2)
     assert agent.wait_exit() == 70
@@ -54,7 +54,7 @@ def test_a_failure_ends_the_process_without_a_leave_whatever_the_shutdown_does(s
 
 
 @slow
-def test_the_run_after_a_fail_stop_reports_it_and_the_run_after_a_requested_stop_does_not(start: Start) -> None:
+def test_the_crash_time_metric_is_set_after_a_fail_stop_but_not_after_a_requested_stop(start: Start) -> None:
     def crash_time(agent: AgentProcess) -> float:
         def read() -> list[float]:
             gauges = agent.request("GET", "/v1/agent/metrics").json()["Gauges"]
@@ -91,14 +91,14 @@ def test_an_uncaught_exception_of_a_callback_is_only_logged(start: Start) -> Non
 
 
 @pytest.mark.parametrize("fault", ["failure-in-start", pytest.param("bug-in-start", marks=slow)])
-def test_a_failure_interrupts_the_start(start: Start, fault: str) -> None:
+def test_a_fatal_error_during_startup_exits_with_code_70(start: Start, fault: str) -> None:
     agent = start(fault)
     assert agent.wait_exit() == 70
     wait_for_log(agent, CAUSE, "Exit code: code=70")
 
 
 @pytest.mark.parametrize("by", ["signal", pytest.param("http", marks=slow)])
-def test_a_failure_interrupts_a_leave(start: Start, by: str) -> None:
+def test_a_fatal_error_during_a_leave_exits_with_code_70(start: Start, by: str) -> None:
     agent = start("failure-in-leave")
     if by == "signal":
         agent.signal(signal.SIGTERM)

@@ -201,7 +201,7 @@ class TestForeignBytes:
 
 
 class TestDisk:
-    def test_torn_last_write_is_cut_off_with_one_line(self, one_server: Cluster) -> None:
+    def test_torn_last_wal_write_is_truncated_at_startup_and_logged_once(self, one_server: Cluster) -> None:
         agent = agent_of(one_server)
         for number in range(20):
             agent.kv_put(f"k{number}", b"v" * 100)
@@ -215,7 +215,9 @@ class TestDisk:
         removed = "removed an incomplete write"
         assert wait_for_log(agent, removed).count(removed) == 1
 
-    def test_damage_in_the_middle_refuses_the_start(self, one_server: Cluster) -> None:
+    def test_corruption_in_the_middle_of_the_wal_prevents_startup_and_names_the_offset(
+        self, one_server: Cluster
+    ) -> None:
         agent = agent_of(one_server)
         for number in range(50):
             agent.kv_put(f"k{number}", b"v" * 1000)
@@ -241,7 +243,7 @@ class TestDisk:
         agent.wait_for_leader()
         assert agent.kv_get("k49") == b"v" * 1000
 
-    def test_data_directory_in_use(self, shared_server: Cluster) -> None:
+    def test_agent_exits_with_one_error_if_its_data_directory_is_in_use(self, shared_server: Cluster) -> None:
         first = agent_of(shared_server)
         second = shared_server.add(shared_server.new_agent(5))
         second.arguments[second.arguments.index("-data-dir") + 1] = str(first.data_dir)
@@ -269,7 +271,7 @@ def assert_one_complaint(agent: AgentProcess, *texts: str) -> None:
 
 
 class TestStartRefused:
-    def test_port_in_use(self, shared_server: Cluster) -> None:
+    def test_agent_exits_with_one_error_if_its_server_port_is_in_use(self, shared_server: Cluster) -> None:
         first = agent_of(shared_server)
         second = shared_server.add(shared_server.new_agent(2))
         place = second.arguments.index("-bind") + 1
@@ -278,7 +280,7 @@ class TestStartRefused:
         assert second.wait_exit() == 1
         assert_one_complaint(second, f"{first.address}:8300", "bind: address already in use")
 
-    def test_http_port_in_use(self, shared_server: Cluster) -> None:
+    def test_agent_exits_with_an_error_if_its_http_port_is_in_use(self, shared_server: Cluster) -> None:
         first = agent_of(shared_server)
         second = shared_server.add(shared_server.new_agent(3))
         second.arguments[second.arguments.index("-client") + 1] = first.address
@@ -287,7 +289,7 @@ class TestStartRefused:
         assert second.wait_exit() == 1
         wait_for_log(second, f"listen tcp {first.address}:8500: bind: address already in use")
 
-    def test_bind_address_of_another_host(self, shared_server: Cluster) -> None:
+    def test_agent_exits_with_one_error_if_its_bind_address_is_not_local(self, shared_server: Cluster) -> None:
         agent = shared_server.add(shared_server.new_agent(4))
         agent.arguments[agent.arguments.index("-bind") + 1] = "192.0.2.1"
         agent.start(wait=False)
@@ -309,7 +311,9 @@ class TestStartRefused:
             (["stray"], "Unexpected extra arguments: [stray]"),
         ],
     )
-    def test_wrong_flags(self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: list[str], text: str) -> None:
+    def test_invalid_agent_flags_exit_1_with_a_message_and_no_traceback(
+        self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: list[str], text: str
+    ) -> None:
         monkeypatch.chdir(tmp_path)
         done = run_command("agent", *flags, deadline_s=60)
         assert done.returncode == 1, done
@@ -325,7 +329,7 @@ class TestStartRefused:
         assert f"* Failed to join {nobody}:8301: dial tcp {nobody}:8301: connect: connection refused" in done.stderr
         assert "Failed to join any nodes." in done.stderr
 
-    def test_start_with_a_join_that_fails(self, shared_server: Cluster) -> None:
+    def test_agent_starts_and_announces_a_retry_if_its_initial_join_fails(self, shared_server: Cluster) -> None:
         nobody = shared_server.block.address(99)
         agent = shared_server.add(shared_server.new_agent(6, ["-join", nobody]))
         agent.start()
@@ -365,7 +369,7 @@ class TestLife:
             assert done.returncode == 0 and "no leader has removed it from Raft" in done.stderr, done
             cluster.assert_no_tracebacks()
 
-    def test_client_address_of_the_other_family(self, tmp_path: Path) -> None:
+    def test_http_is_served_on_an_ipv6_client_address_with_an_ipv4_bind_address(self, tmp_path: Path) -> None:
         try:
             with socket.socket(socket.AF_INET6) as probe:
                 probe.bind(("::1", 0))

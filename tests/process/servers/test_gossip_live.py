@@ -180,7 +180,9 @@ async def test_joins_that_fail_say_why(pools: Pools) -> None:
     ]
 
 
-async def test_another_key_is_refused_and_not_shown(pools: Pools, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_join_with_a_mismatched_gossip_key_is_refused_without_logging_the_key(
+    pools: Pools, caplog: pytest.LogCaptureFixture
+) -> None:
     one = await pools.start(1, keyring=Keyring([KEY]))
     other = await pools.start(2, keyring=Keyring([bytes(32)]))
     plain = await pools.start(3)
@@ -214,14 +216,14 @@ def as_our_server() -> dict[str, Any]:
     return {"tags": tags, "merge_check": lan_merge_check("n1", "ours", "dc1"), "keeps_apart": True, "timings": SELDOM}
 
 
-async def test_agents_of_consul_without_servers_are_joined(pools: Pools) -> None:
+async def test_a_server_can_join_a_consul_client_agent_that_has_no_servers(pools: Pools) -> None:
     server, agent = await pools.start(1, **as_our_server()), await pools.start(2, **as_consul("node", "a"))
     assert await server.join([where(agent)]) == (1, [])
     assert view(agent) == view(server) == {"n1": "alive", "n2": "alive"}
 
 
 @pytest.mark.parametrize("rejoins", [True, False])
-async def test_a_restarted_agent_of_consul_is_taken_only_if_it_finds_no_former_servers(
+async def test_a_restarted_consul_agent_may_join_only_if_it_does_not_rejoin_its_former_servers(
     pools: Pools, tmp_path: Path, caplog: pytest.LogCaptureFixture, rejoins: bool
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -343,7 +345,9 @@ async def test_a_port_in_use_is_an_error_with_the_address(pools: Pools) -> None:
         ).start()
 
 
-async def test_an_application_that_fails_does_not_stop_gossip(pools: Pools, caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_exception_in_the_event_callback_is_logged_and_does_not_stop_gossip(
+    pools: Pools, caplog: pytest.LogCaptureFixture
+) -> None:
     def fail(event: GossipEvent) -> None:
         raise RuntimeError("application fault")
 

@@ -221,7 +221,7 @@ def test_agents_send_their_coordinates_to_the_servers(cluster: Cluster, server: 
 
 @pytest.mark.gate
 @pytest.mark.consensus
-def test_the_third_of_two_expected_servers_votes_at_once(tmp_path: Path) -> None:
+def test_a_third_server_becomes_a_voter_without_waiting_for_the_stabilization_time(tmp_path: Path) -> None:
     """A newcomer waits for the stabilization time, here an hour. But two servers alone cannot lose one."""
     settings = ["-hcl", 'autopilot { server_stabilization_time = "1h" }']
     with Cluster(tmp_path, size=2, extra=settings, failover=True) as cluster:
@@ -244,7 +244,7 @@ def test_the_third_of_two_expected_servers_votes_at_once(tmp_path: Path) -> None
 
 @pytest.mark.storage
 @pytest.mark.slow
-def test_a_first_server_with_a_new_disk_comes_back_to_its_cluster(tmp_path: Path) -> None:
+def test_a_bootstrap_server_with_a_wiped_disk_rejoins_its_cluster_and_gets_the_data(tmp_path: Path) -> None:
     """It was told to start a cluster, and still is."""
     with Cluster(tmp_path, size=1) as cluster:
         first = cluster.agents[0]

@@ -332,7 +332,7 @@ def test_histories_under_faults_are_linearizable(tmp_path: Path) -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(300 + RESTORES * 60)
-def test_streams_under_faults_with_many_restores_and_a_short_log(tmp_path: Path) -> None:
+def test_streams_stay_consistent_under_faults_with_many_restores_and_a_short_log(tmp_path: Path) -> None:
     """Servers often load a Raft snapshot here. If one resumed a stream from before that snapshot, the reader's copy
     would silently differ from the state.
     """

@@ -105,7 +105,7 @@ class TestAutopilot:
 
     @pytest.mark.slow
     @pytest.mark.timeout(600)
-    def test_dead_servers_stay_where_the_configuration_says_so(self, tmp_path: Path) -> None:
+    def test_autopilot_keeps_a_dead_server_if_removal_would_go_below_min_quorum(self, tmp_path: Path) -> None:
         with Cluster(tmp_path, size=3, extra=["-hcl", "autopilot { min_quorum = 3 }"], failover=True) as cluster:
             cluster.start()
             dead, other = cluster.followers()

@@ -56,7 +56,7 @@ def test_the_command_waits_for_an_agent_that_does_not_listen_yet(tmp_path: Path)
         wait_for("it stays ready without its node", lambda: not reason(agent), 20)
 
 
-def test_servers_and_a_client_agent_from_their_start_to_a_leave(tmp_path: Path) -> None:
+def test_agents_report_ready_only_with_a_leader_and_not_while_leaving(tmp_path: Path) -> None:
     with ThreadPoolExecutor() as threads, Cluster(tmp_path, 2, ["-hcl", ACLS], token=SECRET, failover=True) as cluster:
         first, second = cluster.agents
         client = cluster.new_client(9, ["-retry-interval", "100ms"])
@@ -82,7 +82,7 @@ def test_servers_and_a_client_agent_from_their_start_to_a_leave(tmp_path: Path) 
 
 
 @pytest.mark.access_control
-def test_a_secondary_datacenter_needs_its_primary_only_until_it_has_tokens(tmp_path: Path) -> None:
+def test_a_secondary_with_replicated_tokens_is_ready_without_its_primary(tmp_path: Path) -> None:
     replicating = f'acl {{ enable_token_replication = true tokens {{ replication = "{SECRET}" }} }}'
     with Cluster(tmp_path, 1, ["-hcl", ACLS, "-hcl", 'primary_datacenter = "dc1"'], token=SECRET) as cluster:
         (primary,) = cluster.agents
@@ -104,7 +104,7 @@ def test_a_secondary_datacenter_needs_its_primary_only_until_it_has_tokens(tmp_p
         wait_for("it is ready without its primary", lambda: not reason(secondary))
 
 
-def test_a_client_agent_with_a_server_that_lacks_the_endpoint(tmp_path: Path) -> None:
+def test_a_client_agent_becomes_ready_with_an_old_server_that_lacks_the_ready_endpoint(tmp_path: Path) -> None:
     release = next(each for each in RELEASES if each.version == "0.2.0")
     with Cluster(tmp_path, 1) as cluster:
         (server,) = cluster.agents

@@ -21,7 +21,7 @@ NO_TIME = ["-hcl", 'limits { rpc_client_timeout = "5ms" }']
 verify = partial(run_command, "operator", "raft", "verify")
 
 
-def test_a_difference_is_reported_at_every_agent(tmp_path: Path) -> None:
+def test_raft_verify_and_doctor_report_a_server_whose_state_has_diverged(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text(json.dumps({"raft_verification": {"interval": "0s", "repair": False}}))
     token = f"-token={MANAGEMENT}"

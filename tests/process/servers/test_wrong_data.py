@@ -73,7 +73,7 @@ def start(agents: list[AgentProcess], *arguments: str) -> None:
 
 
 @pytest.mark.gate
-def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_name(tmp_path: Path) -> None:
+def test_a_log_entry_that_crashes_all_servers_can_be_skipped_with_raft_skip_entries(tmp_path: Path) -> None:
     with Cluster(tmp_path, extra=PATIENT) as cluster:
         agents = cluster.agents
         for agent in agents:
@@ -137,7 +137,7 @@ def test_a_follower_without_memory_stops_and_recovers_every_write(tmp_path: Path
         assert verify(follower)[0] == 0
 
 
-def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_upgrade(tmp_path: Path) -> None:
+def test_a_follower_that_diverged_under_an_older_release_is_repaired_after_the_upgrade(tmp_path: Path) -> None:
     release = next(each for each in RELEASES if each.version == "0.3.0")
     release.program(tmp_path / "release")
     snapshots = ("-hcl", 'raft_snapshot_threshold = 20 raft_snapshot_interval = "1ms"')
@@ -176,7 +176,7 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
 
 
 @pytest.mark.gate
-def test_a_quarantined_server_forwards_and_serves_its_own_state_by_no_route(tmp_path: Path) -> None:
+def test_a_quarantined_server_forwards_requests_and_never_serves_its_diverged_state(tmp_path: Path) -> None:
     settings = 'raft_verification { repair = false interval = "0s" } performance { rpc_hold_timeout = "3s" }'
     with Cluster(tmp_path, extra=(*PATIENT, "-hcl", settings)) as cluster, ThreadPoolExecutor() as pool:
         for agent in cluster.agents:
@@ -223,7 +223,7 @@ def test_a_quarantined_server_forwards_and_serves_its_own_state_by_no_route(tmp_
     cluster.assert_no_tracebacks()
 
 
-def test_a_dispute_outlasts_a_wrong_majority_and_a_downgrade_and_ends_by_the_steps_of_the_runbook(
+def test_a_diverged_majority_does_not_overwrite_the_correct_replica_during_a_dispute(
     tmp_path: Path,
 ) -> None:
     """A server that returns with the same wrong state must not help to outvote and overwrite the only right replica."""

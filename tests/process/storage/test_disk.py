@@ -91,7 +91,9 @@ def term(agent: AgentProcess) -> str:
 
 
 class TestFullDisk:
-    def test_writes_are_refused_reads_go_on_and_all_recovers(self, on_small_disk: Cluster) -> None:
+    def test_a_full_disk_refuses_writes_serves_reads_and_recovers_when_space_is_freed(
+        self, on_small_disk: Cluster
+    ) -> None:
         cluster = on_small_disk
         cluster.start()
         agent = cluster.agents[0]
@@ -272,7 +274,7 @@ class TestBrokenDisk:
         assert broken.kv_get("before") == b"1"
 
     @pytest.mark.slow
-    def test_slow_disk_costs_no_leadership(self, faulty: Cluster) -> None:
+    def test_a_slow_disk_on_the_leader_causes_no_election(self, faulty: Cluster) -> None:
         leader, *others = [faulty.leader(), *faulty.followers()]
         before = term(leader)
         (faults(leader) / "slow").write_text(str(SLOW_SECONDS))
@@ -287,7 +289,7 @@ class TestBrokenDisk:
         assert [term(agent) for agent in faulty.agents] == [before] * 3
 
     @pytest.mark.slow
-    def test_slow_follower_costs_no_leadership(self, faulty: Cluster) -> None:
+    def test_a_slow_disk_on_a_follower_causes_no_election(self, faulty: Cluster) -> None:
         leader, slow = faulty.leader(), faulty.followers()[0]
         before = term(leader)
         (faults(slow) / "slow").write_text(str(SLOW_SECONDS))
@@ -300,7 +302,7 @@ class TestBrokenDisk:
 
 
 class TestReadOnlyDisk:
-    def test_start_is_refused_in_one_line(self, one_server: Cluster) -> None:
+    def test_a_read_only_data_directory_prevents_startup_with_one_error_line(self, one_server: Cluster) -> None:
         agent = one_server.agents[0]
         agent.kill9()
         data = agent.data_dir

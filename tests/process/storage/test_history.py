@@ -36,7 +36,7 @@ def folder(agent: AgentProcess) -> dict[str, str]:
     return {entry["Key"]: entry["Value"] for entry in answer.json()} if answer.status == 200 else {}
 
 
-def test_a_folder_deleted_by_mistake_is_back_whatever_happened_to_the_servers(tmp_path: Path) -> None:
+def test_kv_undo_restores_a_deleted_prefix_after_a_restart_and_a_snapshot_install(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 2, SNAPSHOTS_SOON, failover=True) as cluster:
         first, second = cluster.agents
         wait_for("the history has begun", lambda: history_of(first) is not None)
@@ -83,7 +83,7 @@ def test_the_history_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> 
     cluster.assert_no_tracebacks()
 
 
-def test_the_history_of_the_last_release_opens_whole_and_stays_equal(tmp_path: Path) -> None:
+def test_key_history_of_an_older_release_stays_identical_through_a_rolling_upgrade(tmp_path: Path) -> None:
     older = next(each for each in RELEASES if each.format == FORMAT_3).program(tmp_path / "release")
     with Cluster(
         tmp_path, 3, extra=[*SNAPSHOTS_SOON, "-hcl", "autopilot { cleanup_dead_servers = false }"], failover=True

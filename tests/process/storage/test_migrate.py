@@ -101,7 +101,7 @@ def test_migrate_reads_a_cluster_with_https_and_access_control(tmp_path: Path) -
 
 
 @pytest.mark.slow
-def test_follow_mode_handles_an_interrupt_and_an_emptied_source() -> None:
+def test_migrate_exits_and_keeps_copied_keys_on_sigint_or_when_the_source_is_emptied() -> None:
     with server() as old, server() as new:
         # Where tests run in the background of a script, SIGINT is ignored, and programs inherit that.
         heeding = ("env", "--default-signal=INT")

@@ -56,7 +56,7 @@ def test_followers_and_client_agents_save_and_restore(tmp_path: Path) -> None:
 @pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_the_state_is_the_old_or_the_new_one_while_servers_die(tmp_path: Path) -> None:
+def test_a_snapshot_restore_is_atomic_while_servers_are_killed(tmp_path: Path) -> None:
     chance = seeded_random(7)
     with whole_cluster(tmp_path, 3, failover=True) as cluster:
         write(cluster.leader(), os.urandom(300))  # so that the log leaves the pieces on the disk

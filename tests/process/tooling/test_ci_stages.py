@@ -35,7 +35,7 @@ def test_the_namespace_of_the_tests_has_no_route_and_no_link_out():
     assert [link["linkinfo"]["info_kind"] for link in links if link and link["ifname"] != "lo"] == ["bridge"]
 
 
-def test_a_failure_in_the_namespace_is_a_failure_outside():
+def test_the_offline_wrapper_passes_on_the_exit_code_of_its_command():
     assert offline("sh", "-c", "exit 7").returncode == 7
 
 
@@ -83,7 +83,7 @@ def test_the_workflow_runs_the_unit_tests_on_every_supported_python():
     ],
     ids=["default", "path", "keyword", "gate", "slow"],
 )
-def test_only_the_default_run_leaves_out_costly_tests_that_are_not_slow(tmp_path, arguments, selected):
+def test_gate_tests_are_deselected_by_default_but_selected_by_path_keyword_or_marker(tmp_path, arguments, selected):
     shutil.copy(ROOT / "tests/support/selection.py", tmp_path / "conftest.py")
     options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]["addopts"]
     (tmp_path / "pytest.ini").write_text(

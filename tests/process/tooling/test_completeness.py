@@ -79,7 +79,7 @@ def test_e(): pytest.xfail("no peer")
     assert "test_module.py: no library\n" in done.stdout and "test_it.py::test_b: no download\n" in done.stdout
 
 
-def test_listed_tests_are_left_out_with_their_reasons_and_an_expected_failure_has_run(project):
+def test_allowed_skips_are_reported_with_their_reasons_and_an_xfail_counts_as_run(project):
     project.write(LACKS_FEATURE)
     project.write(SOAKS, "test_long.py")
     project.write(FAILS_AS_EXPECTED, "test_known.py")
@@ -87,7 +87,7 @@ def test_listed_tests_are_left_out_with_their_reasons_and_an_expected_failure_ha
     assert (done.returncode, done.stdout) == (0, "2 tests have run.\n1 left out: an old kernel\n1 left out: too long\n")
 
 
-def test_with_all_markers_a_soak_test_must_run_and_a_listed_skip_is_still_excused(project):
+def test_the_all_markers_option_requires_soak_tests_but_still_accepts_allowed_skips(project):
     project.write(LACKS_FEATURE)
     project.write(SOAKS, "test_long.py")
     done = project.whole_run("--all-markers")
@@ -104,13 +104,13 @@ def test_a_test_that_no_stage_selects_fails_the_run(project):
 @pytest.mark.parametrize(
     "tutorial", [LACKS_FEATURE, SOAKS, FAILS_AS_EXPECTED, ""], ids=["listed", "soak", "xfail", "removed"]
 )
-def test_nothing_excuses_the_tutorial_with_real_engines(project, tutorial):
+def test_ci_fails_if_the_docker_tutorial_test_is_skipped_xfailed_or_removed(project, tutorial):
     project.write(tutorial, TUTORIAL)
     done = project.whole_run()
     assert done.returncode == 1 and TUTORIAL in done.stdout
 
 
-def test_each_listed_test_exists_and_has_its_message():
+def test_each_allowed_skip_names_an_existing_test_and_skip_message():
     entries = [each for each in tomllib.loads((ROOT / ".ci/allowed-skips.toml").read_text())["skip"] if "test" in each]
     assert entries
     for entry in entries:
@@ -119,7 +119,7 @@ def test_each_listed_test_exists_and_has_its_message():
         assert f"def {name}(" in source and entry["message"] in source and path != TUTORIAL
 
 
-def test_the_message_of_a_failure_is_kept_in_short_for_the_end_of_the_run(project, tmp_path):
+def test_a_long_failure_message_is_shortened_in_the_stages_failures_file(project, tmp_path):
     project.write("def test_a(): raise ValueError('first' + '\\nmore' * 500 + '\\nlast')")
     project.stage()
     test, first, *others, last = (tmp_path / "stage.failures").read_text().splitlines()

@@ -24,7 +24,7 @@ def test_a_write(tmp_path):
 
 
 @pytest.mark.slow
-def test_an_agent_that_a_test_ends_is_measured(tmp_path: Path) -> None:
+def test_coverage_is_recorded_for_an_agent_process_that_a_test_stops(tmp_path: Path) -> None:
     test, data = tmp_path / "test_write.py", CoverageData(tmp_path / "coverage")
     test.write_text(ONE_WRITE)
     environment = {**os.environ, "COVERAGE_FILE": data.base_filename()}

@@ -52,7 +52,7 @@ def test_address():
 """
 SENSITIVE_TESTS = (
     "compat/real_consul/test_consul_release.py::test_only_the_release_is_taken_from_the_path",
-    "tests/process/agents/test_check_script.py::test_a_shell_that_cannot_start_a_script_from_windows",
+    "tests/process/agents/test_check_script.py::test_only_a_shell_failure_caused_by_crlf_gets_a_line_ending_hint",
     "tests/process/commands/test_signals.py",
     "tests/unit/cli/test_follow.py::test_it_fails_at_once_without_an_agent_that_streams",
     "tests/unit/cli/test_migrated_settings.py::test_defaults_are_not_printed",
@@ -114,11 +114,11 @@ def test_commands_write_a_key_and_save_a_snapshot(served: Served, tmp_path: Path
 @pytest.mark.parametrize(
     "path", ["/ui/", "/v1/agent/self", "/v1/agent/host", "/v1/agent/metrics", "/debug/pprof/profile?seconds=1"]
 )
-def test_an_agent_describes_itself_without_the_files_and_clocks_of_linux(served: Served, path: str) -> None:
+def test_ui_and_diagnostic_endpoints_return_200_on_macos(served: Served, path: str) -> None:
     assert served.request("GET", path).status == 200
 
 
-def test_an_agent_takes_more_connections_than_a_terminal_allows_files(served: Served) -> None:
+def test_an_agent_accepts_more_connections_than_the_default_macos_open_file_limit(served: Served) -> None:
     with ExitStack() as held:
         for _ in range(300):
             connection = held.enter_context(socket.create_connection((HOST, served.port), 60))
@@ -131,7 +131,7 @@ def test_an_embedded_server_serves_both_clients_and_a_lock(tmp_path: Path) -> No
     assert done.returncode == 0, done.stderr
 
 
-def test_kv_follow_ends_without_another_change_when_its_pipe_is_closed(served: Served) -> None:
+def test_kv_follow_exits_when_its_stdout_pipe_is_closed_even_if_no_key_changes(served: Served) -> None:
     command = [*PYCONSUL, "kv", "follow", f"-http-addr={HOST}:{served.port}", "unchanging/"]
     with subprocess.Popen(command, env=imitated_macos.environment(), stdout=subprocess.PIPE) as follower:
         try:
@@ -152,7 +152,7 @@ def test_an_agent_gives_a_hint_for_an_address_that_its_host_lacks(tmp_path: Path
     assert done.returncode == 1 and "this host has no such address" in done.stdout
 
 
-def test_the_fixture_works_and_tests_that_cannot_are_skipped(tmp_path: Path) -> None:
+def test_consul_server_fixture_works_on_macos_and_linux_only_tests_are_skipped(tmp_path: Path) -> None:
     (tmp_path / "test_own.py").write_text(OWN_TESTS)
     pytest_flags = ["-rs", "-o", f'pythonpath="{ROOT}"', "-p", "tests.support.platforms"]
     done = on_macos(tmp_path, sys.executable, "-m", "pytest", *pytest_flags)
@@ -173,14 +173,16 @@ def test_the_fixture_works_and_tests_that_cannot_are_skipped(tmp_path: Path) -> 
     ],
     ids=["cluster up", "Server", "consul_cluster"],
 )
-def test_what_needs_more_addresses_tells_how_to_add_them(tmp_path: Path, arguments: list[str], command: str) -> None:
+def test_the_error_for_a_missing_loopback_alias_shows_the_ifconfig_command(
+    tmp_path: Path, arguments: list[str], command: str
+) -> None:
     done = on_macos(tmp_path, sys.executable, *arguments)
     assert done.returncode == 1 and command in done.stderr.splitlines()[-1], done
 
 
 @pytest.mark.gate
 @pytest.mark.linux  # a real Mac runs these tests directly
-def test_the_default_tests_that_are_sensitive_to_the_system_pass(tmp_path: Path) -> None:
+def test_platform_sensitive_tests_pass_on_imitated_macos(tmp_path: Path) -> None:
     pytest_flags = ["-p", "no:cacheprovider", f"--basetemp={tmp_path}"]
     done = on_macos(ROOT, sys.executable, "-m", "pytest", *pytest_flags, *SENSITIVE_TESTS)
     assert done.returncode == 0 and "skipped" not in done.stdout, done.stdout + done.stderr
@@ -188,7 +190,7 @@ def test_the_default_tests_that_are_sensitive_to_the_system_pass(tmp_path: Path)
 
 @pytest.mark.gate
 @pytest.mark.linux
-def test_a_cluster_for_tests_runs_on_added_addresses(tmp_path: Path) -> None:
+def test_a_test_cluster_works_on_macos_once_loopback_aliases_are_added(tmp_path: Path) -> None:
     script = """
 import pyconsul.testing
 with pyconsul.testing.cluster() as consul:

@@ -115,12 +115,12 @@ def run(folder: Path, *flags: str, address: str = "", tests: str = TESTS) -> str
 
 
 @pytest.mark.slow
-def test_in_memory_and_in_parallel(tmp_path: Path) -> None:
+def test_the_default_in_memory_fixtures_work_with_parallel_xdist_workers(tmp_path: Path) -> None:
     assert "4 passed" in run(tmp_path, "-n", "2")
 
 
 @pytest.mark.slow
-def test_any_other_consul(tmp_path: Path) -> None:
+def test_consul_env_option_uses_an_external_server_but_refuses_a_non_empty_store(tmp_path: Path) -> None:
     with server() as other:
         assert "3 passed, 1 skipped" in run(tmp_path, "--consul=env", address=other.address)
         assert other.client.kv.keys() == []

@@ -31,7 +31,7 @@ def test_without_a_process():
 """
 
 
-def test_only_tests_below_the_guard_fail_for_starting_a_process(tmp_path: Path) -> None:
+def test_starting_a_process_fails_a_test_only_inside_the_unit_folder(tmp_path: Path) -> None:
     (tmp_path / "unit").mkdir()
     shutil.copy(ROOT / "tests/unit/conftest.py", tmp_path / "unit")
     for name in ("test_outside.py", "unit/test_inside.py"):

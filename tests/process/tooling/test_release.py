@@ -149,7 +149,7 @@ def test_a_step_that_fails_leaves_nothing_behind(repository: Repository, step: s
 
 
 @pytest.mark.parametrize("name", ["bare-machine", "newest-python", "explore"])
-def test_stages_that_ci_may_leave_out_are_run(repository: Repository, name: str) -> None:
+def test_a_release_runs_the_optional_ci_stages_and_fails_if_they_fail(repository: Repository, name: str) -> None:
     script = repository.folder / ".ci" / name
     script.parent.mkdir()
     script.write_text("#!/bin/sh\nexit 7\n")
@@ -162,7 +162,7 @@ def test_stages_that_ci_may_leave_out_are_run(repository: Repository, name: str)
     assert done.returncode == 1 and f"the step {name} has failed with 7" in done.stderr
 
 
-def test_a_commit_during_the_release_is_noticed(repository: Repository) -> None:
+def test_a_concurrent_commit_aborts_the_release_without_a_tag(repository: Repository) -> None:
     command = ["git", "-C", str(repository.folder), "commit", "--allow-empty", "--message=Other"]
     other = shlex.join(["-c", f"import subprocess; subprocess.run({command})"])
     done = repository.release(test=other)

@@ -82,7 +82,7 @@ def test_a_test_that_fails_twice_fails_the_run(project: Project) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", ["-n0", "-n1"])
-def test_a_marker_of_a_test_a_file_or_a_folder_prevents_the_retry(project: Project, workers: str) -> None:
+def test_a_no_retry_marker_is_honoured_on_a_test_a_file_or_a_folder(project: Project, workers: str) -> None:
     project.write("test_a.py", "@pytest.mark.access_control" + FLAKY.format(1))
     project.write("test_b.py", "pytestmark = pytest.mark.storage" + FLAKY.format(1))
     project.write("marked/conftest.py", (ROOT / "tests/trace/conftest.py").read_text())
@@ -95,7 +95,7 @@ def test_a_marker_of_a_test_a_file_or_a_folder_prevents_the_retry(project: Proje
 
 
 @pytest.mark.slow
-def test_names_of_folders_and_cases_are_not_markers(project: Project) -> None:
+def test_a_folder_or_parameter_named_like_a_no_retry_marker_is_still_retried(project: Project) -> None:
     flaky = "@pytest.mark.parametrize('name', ['consensus'])\ndef test_raft(name): assert not first_time(name)"
     project.write("storage/test_acl.py", flaky)
     assert project.run("-n1")[0] == 0
@@ -119,7 +119,9 @@ def test_the_second_try_inherits_the_environment(project: Project, monkeypatch: 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("marker", "code"), [("storage", 1), ("skip", 0)])
-def test_a_file_is_retried_only_if_all_its_tests_may_be(project: Project, marker: str, code: int) -> None:
+def test_a_module_teardown_failure_is_not_retried_if_any_test_has_a_no_retry_marker(
+    project: Project, marker: str, code: int
+) -> None:
     shared = f"""
 @pytest.fixture(scope="module", autouse=True)
 def shared():
@@ -135,7 +137,7 @@ def test_last(): pass
 
 
 @pytest.mark.slow
-def test_what_a_shared_fixture_finds_is_not_hidden_by_retrying_the_last_test(project: Project) -> None:
+def test_a_module_fixture_teardown_failure_is_not_hidden_by_retrying_the_last_test(project: Project) -> None:
     shared = """
 @pytest.fixture(scope="module")
 def log():
@@ -161,7 +163,9 @@ def test_harmless(log): pass
     ids=["collection error", "crashed worker", "internal error", "stopped early"],
 )
 @pytest.mark.slow
-def test_a_broken_run_is_not_retried(project: Project, name: str, text: str, flags: list[str]) -> None:
+def test_a_run_with_a_crash_collection_error_or_early_stop_is_not_retried(
+    project: Project, name: str, text: str, flags: list[str]
+) -> None:
     project.write("test_a.py", FLAKY.format(1))
     project.write(name, text)
     assert project.run(*flags)[0] in (pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERNAL_ERROR)
@@ -176,7 +180,7 @@ def test_a_broken_run_is_not_retried(project: Project, name: str, text: str, fla
         ("access_control", ["unit/acl"]),
     ],
 )
-def test_folders_with_one_subject_mark_all_their_tests(marker: str, folders: list[str]) -> None:
+def test_consensus_storage_and_acl_folders_add_their_marker_to_every_test(marker: str, folders: list[str]) -> None:
     for folder in folders:
         item = Mock()
         import_module(f"tests.{folder.replace('/', '.')}.conftest").pytest_itemcollected(item)
@@ -184,7 +188,7 @@ def test_folders_with_one_subject_mark_all_their_tests(marker: str, folders: lis
 
 
 @pytest.mark.slow
-def test_only_files_without_a_second_try_tolerate_a_longer_block_of_the_event_loop(project: Project) -> None:
+def test_the_event_loop_stall_limit_is_raised_only_for_test_files_that_are_never_retried(project: Project) -> None:
     test = "from pyconsul.testing import processes\ndef test_limit(): assert processes.BLOCKED_MS_MAX == {}\n"
     project.write("test_a.py", test.format(300) + "@pytest.mark.storage\ndef test_marked(): pass")
     project.write("test_b.py", test.format(100))

@@ -66,7 +66,7 @@ def test_each_runbook_section_has_a_symptom_a_check_with_a_command_and_a_remedy(
         assert re.search(r"`(pyconsul|journalctl|ss) ", check), section
 
 
-def test_sections_that_messages_name_exist(source_strings: str) -> None:
+def test_manual_sections_cited_in_program_messages_exist(source_strings: str) -> None:
     named = set(re.findall(r'"([^"\n]+)" in (docs/[\w/-]+\.md)', source_strings))
     assert named
     assert [(title, page) for title, page in named if f"# {title}\n" not in (ROOT / page).read_text("utf-8")] == []

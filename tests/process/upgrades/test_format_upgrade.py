@@ -55,7 +55,7 @@ def test_no_restart_restore_or_recovery_prevents_a_downgrade(tmp_path: Path, rel
     cluster.assert_no_tracebacks()
 
 
-def test_commands_and_the_log_show_the_way_back_at_each_step_of_an_upgrade(tmp_path: Path) -> None:
+def test_autopilot_doctor_and_the_log_show_whether_a_downgrade_is_still_possible(tmp_path: Path) -> None:
     program = LAST_WITHOUT_TIMELINE.program(tmp_path / "release")
     with Cluster(tmp_path, 2, failover=True) as cluster:
         for server in cluster.agents:
@@ -86,7 +86,7 @@ def test_commands_and_the_log_show_the_way_back_at_each_step_of_an_upgrade(tmp_p
     cluster.assert_no_tracebacks()
 
 
-def test_a_datacenter_with_an_unconfirmed_primary_keeps_its_data_in_both_formats(tmp_path: Path) -> None:
+def test_an_unconfirmed_primary_datacenter_setting_loses_no_data_across_format_upgrades(tmp_path: Path) -> None:
     program, entry = IGNORES_PRIMARY.program(tmp_path / "release"), "/v1/config/service-defaults/own"
     with Cluster(tmp_path, 1) as cluster:
         [server] = cluster.agents
@@ -107,7 +107,7 @@ def test_a_datacenter_with_an_unconfirmed_primary_keeps_its_data_in_both_formats
     cluster.assert_no_tracebacks()
 
 
-def test_a_reader_behind_an_older_client_agent_is_reset_by_a_rebuild_but_not_by_the_upgrade(tmp_path: Path) -> None:
+def test_a_stream_via_an_older_client_agent_is_reset_by_a_data_wipe_but_not_by_an_upgrade(tmp_path: Path) -> None:
     program = LAST_WITHOUT_TIMELINE.program(tmp_path / "release")
     with Cluster(tmp_path, 1) as cluster:
         [server] = cluster.agents

@@ -28,7 +28,7 @@ def agents(tmp_path_factory):
     cluster.assert_no_tracebacks()
 
 
-def test_a_client_agent_without_a_limit_has_that_of_its_server_also_after_a_reload(agents):
+def test_a_client_agent_inherits_the_servers_kv_size_limit_also_after_a_reload(agents):
     _, plain, _ = agents
     operation = {"KV": {"Verb": "set", "Key": "a", "Value": base64.b64encode(bytes(LIMIT // 2)).decode()}}
     for _ in range(2):

@@ -52,7 +52,7 @@ def test_a_client_agent_works_with_a_server_of_another_version(tmp_path: Path, r
     cluster.assert_no_tracebacks()
 
 
-def test_a_stream_at_a_client_agent_finds_the_newer_server_and_outlasts_its_absence(
+def test_a_stream_via_a_client_agent_uses_the_only_upgraded_server_and_survives_its_restart(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     without_streams = next(each for each in RELEASES if each.format == FORMAT_3).program(tmp_path / "release")

@@ -61,7 +61,7 @@ def first_uses(agent):
     ]
 
 
-def test_agents_serve_features_that_they_have_not_used_before(tmp_path, installation):
+def test_lazily_imported_agent_features_work_after_the_program_files_are_replaced(tmp_path, installation):
     (folder := tmp_path / "conf.d").mkdir()
     flags = ["-ui", "-log-level=debug", "-enable-local-script-checks", f"-config-dir={folder}", "-hcl", ACLS]
     with Cluster(tmp_path, 1, flags, token=MANAGEMENT) as cluster:
@@ -87,7 +87,7 @@ def test_agents_serve_features_that_they_have_not_used_before(tmp_path, installa
     cluster.assert_no_tracebacks()
 
 
-def test_auto_join_goes_on_with_its_lookups(tmp_path, installation, one_server):
+def test_auto_join_keeps_working_after_the_program_files_are_replaced(tmp_path, installation, one_server):
     addresses, client = tmp_path / "addresses", one_server.new_client(9, ["-retry-interval=200ms", "-log-level=debug"])
     client.command = [*installation.program, "agent"]
     client.arguments[client.arguments.index("-retry-join") + 1] = f"exec=cat {addresses}"
@@ -99,7 +99,7 @@ def test_auto_join_goes_on_with_its_lookups(tmp_path, installation, one_server):
 
 
 @pytest.mark.storage
-def test_a_standby_snapshot_agent_takes_over(tmp_path, installation, one_server):
+def test_a_standby_snapshot_agent_takes_over_after_its_program_files_are_replaced(tmp_path, installation, one_server):
     log, url = tmp_path / "snapshots.log", one_server.agents[0].http_url
     command = [*installation.program, "snapshot", "agent", f"-http-addr={url}", f"-local-path={tmp_path}"]
     with pyconsul.Client(url) as client:
@@ -115,7 +115,7 @@ def test_a_standby_snapshot_agent_takes_over(tmp_path, installation, one_server)
             assert (process.wait(), installation.late_imports(process.pid)) == (0, set())
 
 
-def test_the_docker_plugin_becomes_ready_when_its_agent_comes_later(tmp_path, installation):
+def test_a_waiting_docker_plugin_becomes_ready_after_its_program_files_are_replaced(tmp_path, installation):
     if reason := netns.reason_against():
         pytest.skip(reason)
     log = tmp_path / "plugin.log"
