@@ -164,11 +164,14 @@ class OverBudgetError(DecodeError):
 
 
 class RetryError(PyconsulError):
-    """A temporary failure: a valid request was not carried out, or its outcome is unknown. It can be retried."""
+    """A temporary failure: a valid request was not carried out, or its outcome is unknown.
+
+    A retry may succeed, but may apply a write twice if the first outcome is unknown.
+    """
 
 
 class NoLeaderError(RetryError):
-    """No leader became known within ``rpc_hold_timeout``."""
+    """No leader is available to serve the request. Most requests first wait ``rpc_hold_timeout`` for one."""
 
     def __init__(self, text: str = "No cluster leader") -> None:
         super().__init__(text)
@@ -204,7 +207,10 @@ class OverloadedError(RetryError):
 
 
 class NotYetError(RetryError):
-    """A write was rejected because a server is too old to read it. The message names that server and its version."""
+    """A request was rejected, with no effect, because a server must be upgraded first.
+
+    For a write that a server is too old to read, the message names that server and its version.
+    """
 
 
 class RpcError(RetryError):

@@ -22,7 +22,10 @@ def read_permission(kind: str) -> str:
 
 
 def write_permission(kind: str) -> str:
-    """Returns the permission needed to write a config entry of this kind. It applies to the entry's name."""
+    """Returns the permission needed to write a config entry of this kind.
+
+    Service and intention permissions apply to the entry's name, whereas ``mesh:write`` is global.
+    """
     if kind == INTENTIONS:
         return "intention:write"
     return "service:write" if kind in _SERVICE_KINDS else "mesh:write"

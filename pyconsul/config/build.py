@@ -334,7 +334,8 @@ class _Builder:
                     f'{name}: {quote(prefix)} must be the plain beginning of keys, such as "secret/": without '
                     "wildcards, and without blanks around it"
                 )
-        # CLI commands strip a key's leading slash, but transactions keep it, so both forms of a prefix are excluded.
+        # CLI commands strip a key's leading slash, but transactions keep it. So a prefix that is configured with a
+        # leading slash is also excluded without the slash.
         both = (form for prefix in prefixes for form in (prefix, prefix.lstrip("/")))
         return self._values.build(KeyHistory, exclude_prefixes=tuple(dict.fromkeys(both)))
 

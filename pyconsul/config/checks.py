@@ -182,7 +182,7 @@ def check_unique(groups: Iterable[tuple[str, Iterable[ListenAddress]]]) -> None:
 
 
 def check_descriptors(conns_per_client_max: int) -> None:
-    # Windows has no limit on file descriptors. This code runs there because pyconsul.testing reads configurations.
+    # Windows has no RLIMIT_NOFILE. This code runs there because pyconsul.testing reads configurations.
     if sys.platform == "win32":
         return
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)  # the agent raises its soft limit to the hard one

@@ -63,7 +63,10 @@ def public_ipv6(addresses: Iterable[InterfaceAddress]) -> list[InterfaceAddress]
 
 
 def lacks_ipv4(addresses: Iterable[InterfaceAddress]) -> bool:
-    """Returns whether the host is IPv6-only, judged by its routable addresses or, if it has none, by all addresses."""
+    """Returns whether the host is IPv6-only, judged by the addresses of the interfaces that are up.
+
+    Loopback and link-local addresses count only if there are no others.
+    """
     up = [each.ip for each in addresses if each.up]
     routable = [ip for ip in up if not ip.is_loopback and not ip.is_link_local]
     return {ip.version for ip in routable or up} == {6}

@@ -546,7 +546,10 @@ class TlsProtocolConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """The TLS settings of all protocols. ``internal_rpc`` is for connections to servers. ``grpc`` has no effect."""
+    """The TLS settings of all protocols.
+
+    ``internal_rpc`` is for connections to servers. ``grpc`` is validated and reported, but no connection uses it.
+    """
 
     internal_rpc: TlsProtocolConfig
     https: TlsProtocolConfig

@@ -124,7 +124,7 @@ class DnsServer(DnsListener):
     async def start_udp(self, host: str, port: int) -> None:
         """Binds a UDP port and starts answering queries on it. Raises OSError on failure."""
         sock = bind_udp(host, port, one_family=True)
-        with suppress(OSError):  # If the size exceeds the system's limit, the socket keeps its default.
+        with suppress(OSError):  # Some systems reject a size above their limit. The default size then stays.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         if host in wildcard_udp.ANY and wildcard_udp.IS_SUPPORTED:
             self._transports.append(wildcard_udp.WildcardTransport(sock, _Datagrams(self)))

@@ -24,9 +24,9 @@ def encode_reply(
 ) -> bytes:  # fmt: skip
     """Encodes a reply as a DNS message within ``limits``, the record count and size from ``limits_of``.
 
-    ``flags`` are set in the header. If the message is too large, answer records are dropped from the end, and the other
-    sections keep only the addresses of the remaining targets. ``on_addresses_dropped`` is called if some of these
-    addresses have to be dropped too.
+    ``flags`` are set in the header. If the message is too large, only the answer records and their targets' addresses
+    are kept. If that is not enough, each target keeps one address per IP version, and then answer records are dropped
+    from the end. ``on_addresses_dropped`` is called if an answer record has to stay without its target's addresses.
     """
     count, size = limits
     flags |= reply.code

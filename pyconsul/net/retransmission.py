@@ -64,8 +64,8 @@ def in_flight(connection: socket.socket) -> InFlight | None:
 def undelivered_bytes(transport: asyncio.WriteTransport) -> int:
     """Returns how many written bytes have not reached the peer's host. The number falls as the peer reads.
 
-    It includes the kernel's send queue, because the transport's own buffer does not shrink until the kernel has room
-    for a megabyte or more.
+    On Linux it includes the kernel's send queue, because the transport's own buffer does not shrink until the kernel
+    has room for a megabyte or more. On other systems, only the transport's buffer is counted.
     """
     sock = transport.get_extra_info("socket")
     return transport.get_write_buffer_size() + (0 if sock is None else _send_queue_bytes(sock))

@@ -51,7 +51,10 @@ class HistoryFiles:
         return path
 
     def read(self, path: Path, size: int) -> bytes:
-        """Reads a page's file. Raises DiskFullError if too many files are open, and StorageError for other failures."""
+        """Reads a file that holds one page of the KV history, that is, a compressed batch of changes to keys.
+
+        Raises DiskFullError if too many files are open, and StorageError for other failures.
+        """
         with Guard().change("read", path):
             return read_part(self._files, path, size)
 

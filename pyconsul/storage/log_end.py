@@ -36,7 +36,11 @@ class LogEnd(msgspec.Struct, frozen=True):
     format: int = FORMAT_5
 
     def write(self, root: Path, files: Files, guard: Guard) -> None:
-        """Replaces ``log-end`` atomically. Raises DiskFullError, which keeps the old file, or another StorageError."""
+        """Replaces ``log-end`` atomically.
+
+        Raises DiskFullError or another StorageError on failure. The old file then stays, unless the directory sync
+        after the rename has failed. In that case the new file is in place, but a power loss may bring the old one back.
+        """
         text = msgspec.json.encode(self)
         replace_file(files, guard, root / NAME, b"%b\n%08x\n" % (text, crc32(text)))
 

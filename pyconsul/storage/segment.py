@@ -177,8 +177,9 @@ def encode_batch(
 def encode_vote(hard_state: HardState) -> bytes:
     """Serializes the vote and ``HardState.forgotten`` as the payload of a HARD_STATE frame.
 
-    Older versions, which do not know ``forgotten``, read it as part of the vote. That is harmless: they grant no other
-    vote in this term, and write the next hard state without it.
+    ``forgotten`` is the log position that this server may have acknowledged before it lost its disk. Older versions,
+    which do not know that field, read it as part of the vote. That is harmless: they grant no other vote in this term,
+    and write the next hard state without the field.
     """
     vote = hard_state.vote.encode(errors="surrogateescape")
     if hard_state.forgotten == NOTHING and b"\0" not in vote:

@@ -44,7 +44,11 @@ class TextFile:
             raise CorruptionError(f"cannot read {self._path}: {error}") from error
 
     def write(self, text: str) -> None:
-        """Replaces the text atomically and durably. Raises StorageError or DiskFullError, which keep the old text."""
+        """Replaces the text atomically and durably.
+
+        Raises StorageError or DiskFullError on failure. The old text then stays, unless the directory sync after the
+        rename has failed. In that case the file has the new text, but a power loss may bring the old one back.
+        """
         replace_file(self._files, Guard(), self._path, text.encode())
 
     def move_aside(self) -> Path:

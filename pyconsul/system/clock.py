@@ -77,9 +77,10 @@ class GracePeriod(Generic[K]):
         return [key for key, since in self._due_since.items() if now - since >= self._seconds]
 
     def reset(self) -> None:
-        """Restarts the grace period of all items.
+        """Forgets since when each item has looked expired by the wall clock, so that its grace period starts over.
 
-        Call it when checks resume after a pause, because the items may not have been due throughout the pause.
+        Call it when the regular calls of ``overdue`` resume after a pause, as when a server becomes the leader again.
+        The wall clock may have been correct during the pause, so the items may not have looked expired all along.
         """
         self._due_since = {}
 

@@ -311,7 +311,7 @@ class AgentProcess:
         return {node["Node"] for node in response.json()}
 
     def healthy_nodes(self) -> set[str]:
-        """Returns the names of the nodes whose serfHealth check is passing. Only these nodes can have sessions."""
+        """Returns the names of the nodes whose serfHealth check is passing, which a session requires by default."""
         response = self.request("GET", "/v1/health/state/passing")
         assert response.status == 200, f"checks at {self.name}: {response}"
         return {check["Node"] for check in response.json() if check["CheckID"] == SERF_CHECK_ID}

@@ -89,9 +89,10 @@ class _Hop(NamedTuple):
 
 
 async def fetch(request: FetchRequest, timeout_seconds: float, tail_bytes: int) -> FetchResponse:
-    """Sends an HTTP request, and returns the response's status and the last ``tail_bytes`` of its body.
+    """Sends an HTTP request, and returns the response's status and the last ``tail_bytes`` read from its body.
 
-    Raises FetchError if no response headers arrive. Errors and timeouts while reading the body are ignored.
+    Reading stops after about ``BODY_BYTES_MAX``, or sooner if the body comes in tiny pieces. Raises FetchError if no
+    response headers arrive. Errors and timeouts while reading the body are ignored.
     """
     head, tail, bytes_left = None, bytearray(), BODY_BYTES_MAX
     try:

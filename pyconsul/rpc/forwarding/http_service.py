@@ -106,7 +106,9 @@ class _InFlight:
             handle.cancel()
         if self.fetching is not None:
             self.fetching.cancel()
-            self.fetching = None  # its traceback will refer to this request
+            # Break a reference cycle: this request holds the task, the task will hold its CancelledError, and that
+            # error's traceback refers to this request.
+            self.fetching = None
         elif self.chunks is not None:
             self.fetching = asyncio.get_running_loop().create_task(self.chunks.aclose())
 

@@ -4,7 +4,8 @@ A query is answered only by an update that arrives after the query. So each resp
 and follows the server's check of the ACL token. A query that a view cannot answer exactly as a server would is
 forwarded.
 
-A *barrier* asks the server to confirm that the view is as fresh as a read there would be. A query needs one:
+A *barrier* asks the server to confirm that the view is as fresh as a read there would be. The server confirms it
+by sending an update, even if nothing has changed. A query needs a barrier:
 
 - on arrival, if it is a default or ``consistent`` read. The barrier is usually confirmed long before the next change.
 - on arrival, if it has ``max_stale``. The query is forwarded if an update is older than that bound.
