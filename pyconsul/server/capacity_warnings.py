@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from pyconsul.model.capacity import Capacity
 from pyconsul.model.server_health import DATA_DIR, DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
-from pyconsul.server.quota import SMALL_BYTES
+from pyconsul.server.disk_limits import SMALL_BYTES
 from pyconsul.system.memory import memory_bytes, memory_limit
 
 NEAR_SHARE = 0.8

@@ -31,6 +31,7 @@ from pyconsul.server.config import ServerConfig
 from pyconsul.server.connections import Connections
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_rpc import ConsensusHandlers
+from pyconsul.server.disk_limits import DiskLimits
 from pyconsul.server.health import ServerHealth
 from pyconsul.server.leadership.autopilot_runner import server_samples
 from pyconsul.server.leadership.duties import LeaderDuties
@@ -156,9 +157,8 @@ class ConsensusServer:
             raft, self.health, peers, lambda: self._expiry.restarted_until, config.data_dir, clock, self._tasks,
             self._raft_logger,
         )  # fmt: skip
-        self._quota = Quota(
-            config, raft, self.snapshots.space, pool, consensus.format_gate.format_of, self._tasks, logger
-        )
+        disks = DiskLimits(raft, self.snapshots.space, pool, consensus.format_gate.format_of, self._tasks, logger)
+        self._quota = Quota(config, raft, disks)
         consensus.check_quota, consensus.expect_restore = self._quota.check, self._quota.expect_restore
         ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
         self._local_ca = (

@@ -28,6 +28,7 @@ TARGETS = {
     "storage/wal.py": ["tests/unit/storage"],
     "acl/authorizer.py": ["tests/unit/acl"],
     "server/quota.py": QUOTA_TESTS,
+    "server/disk_limits.py": QUOTA_TESTS,
     "state/fsm/growth.py": [
         "tests/unit/state/fsm/test_growth.py",
         "tests/unit/state/test_last_backup.py",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import math
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from pyconsul.formats import FORMAT_5
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.session import Session
-from pyconsul.server import quota
+from pyconsul.server import disk_limits, quota
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import (
     AclSet,
@@ -40,6 +41,7 @@ from pyconsul.state.fsm.commands import (
     SessionDestroy,
     Txn,
 )
+from pyconsul.state.fsm.growth import DataKind
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import KEYS
 from pyconsul.storage.files import Files, Space
@@ -60,7 +62,7 @@ def set_disks(monkeypatch: pytest.MonkeyPatch) -> SetDisks:
     """Sets what the disks of these servers report, and waits until the leader can know it."""
     spaces: dict[Path, Space] = {}
     monkeypatch.setattr(Files, "space", lambda _, path: spaces.get(path.parent, Space(1 << 39, 1 << 40)))
-    monkeypatch.setattr(quota, "SMALL_BYTES", STATE_BYTES // 2)
+    monkeypatch.setattr(disk_limits, "SMALL_BYTES", STATE_BYTES // 2)
     monkeypatch.setattr(quota, "HEADROOM_BYTES", STATE_BYTES // 4)
 
     def set_(servers: list[ConsensusServer], space: Space) -> asyncio.Future[None]:
@@ -405,3 +407,35 @@ async def test_a_restore_that_is_known_to_fit_needs_no_room_for_the_old_state(
     for id_, size, refusal in (("large", STATE_BYTES, quota.RESTORE_TOO_LARGE), ("small", 1000, "")):
         await server.consensus.announce_restore(id_, size, size)
         assert await refusal_of(server, RestorePiece(id_, 0, KEYS, rows)) == refusal
+
+
+@pytest.mark.parametrize(
+    ("quota_bytes", "disk_limit", "expected"),
+    [
+        (0, math.inf, (math.inf, quota.DISK_SHORT)),
+        (1, math.inf, (1, quota.OVER_QUOTA)),
+        (100, 100, (100, quota.OVER_QUOTA)),
+        (101, 100, (100, quota.DISK_SHORT)),
+    ],
+)
+def test_the_lower_of_quota_and_disk_limit_applies(quota_bytes, disk_limit, expected) -> None:
+    assert quota.lower_limit(quota_bytes, disk_limit) == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "size", "disk_size", "quota_bytes", "ceiling", "expected"),
+    [
+        (DataKind.KEYS, 9, 9, 320, math.inf, ""),
+        (DataKind.KEYS, 10, 10, 320, math.inf, quota.OVER_QUOTA),
+        (DataKind.KEYS, 19, 19, 0, math.inf, ""),
+        (DataKind.KEYS, 20, 20, 0, math.inf, quota.DISK_SHORT),
+        (DataKind.INSTANCES, 319, 900, 320, math.inf, ""),
+        (DataKind.INSTANCES, 320, 900, 320, 700, quota.ALONE_OVER_QUOTA.format("instances")),
+        (DataKind.INSTANCES, 100, 699, 0, 700, ""),
+        (DataKind.INSTANCES, 100, 700, 0, 700, quota.DISK_SHORT),
+        (DataKind.TOKENS, 320, 320, 320, math.inf, quota.ALONE_OVER_QUOTA.format("tokens")),
+        (DataKind.TOKENS, 700, 700, 0, 700, quota.DISK_SHORT),
+    ],
+)
+def test_growth_at_the_limit_is_judged_by_the_size_of_its_kind(kind, size, disk_size, quota_bytes, ceiling, expected):
+    assert quota.growth_refusal(kind, size, disk_size, quota_bytes, disk_limit=640, ceiling=ceiling) == expected
