@@ -53,7 +53,7 @@ async def refuse_leadership(
 
 async def step_down(raft: RaftLoop, clock: Clock) -> None:
     """Steps down without a successor, as soon as the pending writes are done."""
-    raft.proposals_max = 0
+    raft.drain()
     await poll_until(lambda: not raft.is_writing, TRANSFER_SECONDS_MAX, clock, POLL_SECONDS)
     raft.resign()
 

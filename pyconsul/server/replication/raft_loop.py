@@ -71,6 +71,9 @@ STALLED = "no majority of the servers has stored this write yet: it may still be
 PROPOSALS_MAX = 16384
 """The most pending writes; further ones are rejected."""
 
+DRAINING = "more than 0 writes are waiting"
+"""The error text for a write that arrives while the leader finishes its pending writes in order to step down."""
+
 PROGRESS_FROM = 50_000
 """Progress is logged while at least this many entries are left to apply."""
 
@@ -172,6 +175,7 @@ class RaftLoop:
         self._loop = asyncio.get_running_loop()
         self.tick_seconds = tick_seconds
         self.proposals_max = PROPOSALS_MAX
+        self._is_draining = False  # Set by ``drain``, and never cleared.
         self.times = RaftMetrics(metrics or Metrics(), clock.monotonic)
         self._proposals: list[_Proposal[Any]] = []
         self.queued_bytes = 0
@@ -226,6 +230,10 @@ class RaftLoop:
             self._fail_pending(LeadershipLostError())  # their results would come from this state
             self.reads.fail()
             self.machine.invalidate_reads()
+
+    def drain(self) -> None:
+        """Refuses all further writes, so that the pending ones can finish before ``resign``."""
+        self._is_draining = True
 
     def resign(self) -> None:
         """Steps down and stops campaigning. For the last voter of a cluster, after it has left."""
@@ -305,9 +313,11 @@ class RaftLoop:
         if self.disk_full:
             self._loop.call_soon(done, NotLeaderError() if self.core.transferring else OverloadedError(FULL_DISK))
             return
+        if self._is_draining:
+            self._loop.call_soon(done, OverloadedError(DRAINING))
+            return
         if len(self._proposals) + len(self._pending) + len(self._cascades.waiting) >= self.proposals_max:
-            if self.proposals_max:  # else this server steps down
-                limit_reached("pending_writes", self.proposals_max, "further writes are refused")
+            limit_reached("pending_writes", self.proposals_max, "further writes are refused")
             self._loop.call_soon(done, OverloadedError(f"more than {self.proposals_max} writes are waiting"))
             return
         if not (type(command) in CASCADING and self._cascades.takes((command, data, done), self.machine.store)):

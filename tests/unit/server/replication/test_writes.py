@@ -170,6 +170,17 @@ def test_writes_beyond_the_limit_of_pending_ones_are_refused(cluster: ReplicaSet
     assert pending + more[1:] == [True] * 3 and leader.value(b"4") is None
 
 
+def test_a_draining_leader_refuses_new_writes_and_finishes_pending_ones(cluster: ReplicaSet) -> None:
+    [leader] = cluster.start("a")
+    leader.disk.hold()
+    pending = leader.write(b"1")
+    leader.raft.drain()
+    assert types(leader.write(b"2")) == [OverloadedError]
+    leader.disk.release()
+    assert pending == [True] and not leader.raft.is_writing
+    assert types(leader.write(b"2")) == [OverloadedError]
+
+
 def test_a_write_beyond_the_limit_of_uncommitted_bytes_is_refused_as_overload(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     leader.disk.hold()
