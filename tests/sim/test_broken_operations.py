@@ -12,8 +12,8 @@ from pyconsul.server import admission, leaving, recovery_watch, succession
 from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.leadership.autopilot_runner import AutopilotRunner
+from pyconsul.server.replication.catch_up import CatchUp
 from pyconsul.server.replication.peers import Peers
-from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.state.changes.timeline import Timeline
 from pyconsul.state.fsm.state_stream import write_snapshot
@@ -80,8 +80,8 @@ def a_snapshot_is_of_the_state_after_the_tick_that_chose_it(patch: Patch) -> Non
 
 @bug("expect-3 power-cut", r"answers from entry \d+, and had applied")
 def a_restarted_server_answers_while_it_replays(patch: Patch) -> None:
-    state_index = RaftLoop._state_index
-    patch.setattr(RaftLoop, "_state_index", lambda self, told: 0 if self._own_log_end else state_index(self, told))
+    target_from = CatchUp._target_from
+    patch.setattr(CatchUp, "_target_from", lambda self, told: 0 if self.own_log_end else target_from(self, told))
 
 
 @bug("expect-3 down-and-up", "the dead keep their votes")

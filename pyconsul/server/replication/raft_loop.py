@@ -1,9 +1,9 @@
 """Runs the Raft core on the event loop: sends messages, syncs the log, applies entries and completes requests.
 
-All work of one event loop iteration is done as one batch. DiskWriter does the disk IO. The required order is described
-at ``Ready`` (raft/messages.py): whatever must wait for the disk is stored with the batch that is being saved.
+All work of one event loop iteration is done as one batch. DiskWriter does the disk IO. ``Ready`` (raft/messages.py)
+describes the required order: messages that must wait for the disk are sent by the callback of the save.
 
-It is fail-stop: every entry point from the event loop passes an exception to ``RaftLoop.fail``.
+The loop is fail-stop: every entry point from the event loop passes an unexpected exception to ``RaftLoop.fail``.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ from pyconsul.server.read_rounds import ReadDone, ReadRounds
 from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.cascade_queue import CascadeQueue
 from pyconsul.server.replication.cascading_deletes import CASCADING
+from pyconsul.server.replication.catch_up import CatchUp
 from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave
 from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.raft_metrics import RaftMetrics
@@ -55,9 +56,6 @@ from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 
-LOG_END_WAIT_SECONDS = 5.0
-"""A restarted leader that commits nothing for this long, as if the others' disks are full, serves what is committed."""
-
 FULL_DISK_SECONDS = 1.0
 """How long accepted writes wait on a full disk before they fail with an unknown outcome."""
 
@@ -66,10 +64,10 @@ FULL_DISK_UNKNOWN = "no space left on device: this write waits for room and may 
 
 STALLED_SECONDS = 30.0
 STALLED = "no majority of the servers has stored this write yet: it may still be carried out"
-"""The error when nothing was committed for this long: the followers' disks may be full."""
+"""The error text for pending writes after ``STALLED_SECONDS`` without a commit. The followers' disks may be full."""
 
 PROPOSALS_MAX = 16384
-"""The most pending writes; further ones are rejected."""
+"""The maximum number of pending writes. Further writes are refused."""
 
 DRAINING = "more than 0 writes are waiting"
 """The error text for a write that arrives while the leader finishes its pending writes in order to step down."""
@@ -78,21 +76,21 @@ PROGRESS_FROM = 50_000
 """Progress is logged while at least this many entries are left to apply."""
 
 APPLY_SECONDS_MAX = 0.01
-"""The longest time spent applying before yielding to the event loop. Answering those writes takes as long again."""
-
-FIRST_STATE_INDEX = 2
-"""The first entry that only a leader can write. A server that bootstraps writes the one before it by itself."""
+"""How long entries are applied before yielding to the event loop. Answering their writes takes as long again."""
 
 FAILED = "this server is stopping after an error"
 RESERVE_BYTES = 4 << 20
-"""Address space that is never touched, and is freed so that a server without memory can still report why it stops."""
+"""The size of an unused memory mapping. ``fail`` frees it, so that a server out of memory can report why it stops."""
 
 
 _decode = msgspec.msgpack.Decoder(AnyMessage).decode
 
 
 class _Proposal(msgspec.Struct, Generic[R], eq=False):
-    """A command in the log. ``outcome`` is set when its entry, or another one at its index, is applied."""
+    """A write that waits for its result.
+
+    ``outcome`` is set when the write's log entry is applied, or another leader's entry at the same index.
+    """
 
     command: Command[R]
     data: bytes
@@ -116,9 +114,10 @@ class SnapshotHandler(Protocol):
 
 
 class RaftLoop:
-    """One running Raft server. ``machine`` is replaced when a snapshot is installed.
+    """The driver of one server's Raft core and state machine.
 
-    ``on_failure(error)`` is called once if it has stopped because of an error. The owner must end the server.
+    ``machine`` is replaced when a snapshot is installed. ``on_failure(error)`` is called once if the loop stops because
+    of an error. The owner must then shut the server down.
     """
 
     def __init__(
@@ -144,29 +143,25 @@ class RaftLoop:
         """Set when the configuration has changed. ``PeerHealth`` clears it."""
         self.on_tick: Callable[[], None] = _nothing
         self.on_noop: Callable[[], None] = _nothing
-        """Called when the state is exactly at a no-op entry."""
+        """Called right after a no-op entry is applied, before any later entry."""
         self.out_of_service = ""
-        """Why the state must not be used for reads and writes; usually empty."""
+        """Why the state must not be used for reads and writes; usually empty. The value ``FAILED`` is final."""
         self.applier = applier
         self._on_failure = on_failure
         self._reserve = mmap.mmap(-1, RESERVE_BYTES, access=mmap.ACCESS_COPY)
         self.encode: Callable[[Command[Any]], bytes] = encode
-        """Encodes commands that are proposed in addition to that of a caller."""
+        """Serializes the extra commands into which a large cascading delete is split."""
         self.disk_full = False
         self._full_since = 0.0
         self._committed_index, self._committed_since = 0, math.inf
-        """The commit index last seen, and the first tick at which writes waited for it to advance."""
+        """The commit index at the last tick, and since when writes have waited for it to advance (or infinity)."""
         self.uncommitted_seconds = 0.0
         """For how long the log has had uncommitted entries, without any of them being committed."""
         self.heard_from_leader = False
-        self._has_state_from = math.inf
-        """An applied index, which it learns from its first leader."""
-        self._own_log_end = 0 if core.is_incomplete or core.last_index < FIRST_STATE_INDEX else core.last_index
-        """The last index at the start; 0 for a new server."""
-        self._log_end_waited_seconds = 0.0
+        self._catch_up = CatchUp(core)
         self.last_contact = clock.monotonic()
         self.last_large_part = 0.0
-        """When a part of a large message of the leader last arrived."""
+        """The time at which a part of a large message from the leader last arrived."""
         self.peers = Peers(core, transport)
         self.writer = writer
         self._snapshots = snapshots
@@ -177,22 +172,24 @@ class RaftLoop:
         self.proposals_max = PROPOSALS_MAX
         self._is_draining = False  # Set by ``drain``, and never cleared.
         self.times = RaftMetrics(metrics or Metrics(), clock.monotonic)
-        self._proposals: list[_Proposal[Any]] = []
+        # An accepted write is in exactly one of four places until it is answered. It passes them in this order:
+        self._cascades = CascadeQueue()  # 1. It waits for a large cascading delete. Most writes skip this.
+        self._proposals: list[_Proposal[Any]] = []  # 2. It waits for ``_pump`` to append it to the log.
+        self._pending: dict[int, _Proposal[Any]] = {}  # 3. It was appended at this index, and is not applied yet.
+        self._finished: list[_Proposal[Any]] = []  # 4. The running ``_apply`` has taken it, and answers it at the end.
         self.queued_bytes = 0
-        """Of the commands that were proposed in this turn of the event loop, and are not in the log yet."""
-        self._cascades = CascadeQueue()
-        self._pending: dict[int, _Proposal[Any]] = {}
-        self._finished: list[_Proposal[Any]] = []  # taken from ``_pending`` by ``_apply``, and not answered yet
-        self._committed: deque[Entry] = deque()
+        """The size of the commands that ``propose`` has put into ``_proposals``. They are not in the log yet."""
+        self._committed: deque[Entry] = deque()  # The committed entries that wait to be applied, in log order.
         self._apply_scheduled = False
         self._pump_scheduled = False
         self.saves_begun = self.saves_done = 0
+        """How many saves were given to the disk writer, and how many of them it has finished, in the same order."""
         self.reads = ReadRounds(core, clock.monotonic, tick_seconds)
         self._tick_handle: asyncio.TimerHandle | None = None
         self._ticks = Ticks(clock.monotonic, tick_seconds)
         self._progress_logged = 0.0
-        self._stopped = False
-        self._leader_term_applied = 0
+        self._stopped = False  # Set by ``stop`` or ``fail``, and never cleared.
+        self._leader_term_applied = 0  # Equals the current term once this leader has applied an entry of that term.
         self._configuration_index = -1
         transport.on_lost = self._lost
         snapshots.attach(self)
@@ -222,12 +219,12 @@ class RaftLoop:
         self.stop()
 
     def take_out_of_service(self, reason: str) -> None:
-        """Stops serving the state, but goes on replicating and voting. With an empty ``reason``, it serves again."""
+        """Stops serving the state, but goes on replicating and voting. An empty ``reason`` resumes service."""
         if self.has_failed:
             return
         self.out_of_service = reason
         if reason:
-            self._fail_pending(LeadershipLostError())  # their results would come from this state
+            self._fail_pending(LeadershipLostError())  # The writes' results would come from the untrusted state.
             self.reads.fail()
             self.machine.invalidate_reads()
 
@@ -236,7 +233,7 @@ class RaftLoop:
         self._is_draining = True
 
     def resign(self) -> None:
-        """Steps down and stops campaigning. For the last voter of a cluster, after it has left."""
+        """Steps down and stops campaigning. The last voter of a cluster does this when it leaves."""
         if self._tick_handle is not None:
             self._tick_handle.cancel()
         self.core.become_follower(self.core.term, "")
@@ -256,13 +253,13 @@ class RaftLoop:
     @property
     def started_empty(self) -> bool:
         """Whether this server is new, or has lost its disk."""
-        return not self._own_log_end
+        return not self._catch_up.own_log_end
 
     @property
     def has_state(self) -> bool:
-        """Whether it has applied what was committed when it first met a leader: after a restart, of its own log."""
+        """Whether this server has applied enough of the log since its start to serve its state (see ``CatchUp``)."""
         applied = self.machine.store.applied_index
-        if applied >= self._has_state_from:
+        if applied >= self._catch_up.target:
             return True
         # A single server commits nothing while its disk is full, and a backup must be possible then.
         return self.disk_full and self.is_leader and not self.started_empty and applied >= self.core.commit_index
@@ -278,8 +275,9 @@ class RaftLoop:
         return self.is_leader and self._leader_term_applied == self.core.term and not self.out_of_service
 
     def check_leads(self, caught_up: bool = False) -> None:
-        """Raises NotLeaderError; with ``caught_up`` also until a new leader has applied the entries of earlier
-        terms.
+        """Raises NotLeaderError unless this server is the leader.
+
+        With ``caught_up``, the leader must also be in service and have applied the entries of earlier terms.
         """
         if not (self.leads_and_caught_up if caught_up else self.is_leader):
             raise NotLeaderError
@@ -328,7 +326,7 @@ class RaftLoop:
             self._pump_scheduled = True
 
     def set_disk_full(self, full: bool) -> None:
-        """While the disk is full, writes are rejected.
+        """Records whether the disk is full. While it is full, new writes are refused.
 
         Other servers may still commit entries that are in the log already. If that takes too long, those writes fail
         with an unknown outcome.
@@ -337,10 +335,10 @@ class RaftLoop:
         self._full_since = self._clock.monotonic()
 
     def read_index(self, done: ReadDone, lease: bool) -> None:
-        """Waits until the store contains everything that was committed before this call.
+        """Calls ``done(True)`` once the store contains everything that was committed before this call.
 
-        Then calls ``done(True)``, or ``done(False)`` if that could not be confirmed; retry then. With ``lease``, the
-        leader's lease is enough; otherwise a quorum must confirm it.
+        If that cannot be confirmed, ``done`` gets False, and the caller should retry. With ``lease``, the leader's
+        lease is enough; otherwise a quorum must confirm the leader.
         """
         if self._stopped:
             self._loop.call_soon(done, False)
@@ -356,7 +354,10 @@ class RaftLoop:
             self.read_index(lambda confirmed: done(confirmed and self.leads_and_caught_up), lease=True)
 
     def receive(self, payloads: list[bytes]) -> None:
-        """Handles messages from peers; none: a large one is arriving. Raises DecodeError."""
+        """Passes serialized messages from peers to the core. Raises DecodeError for an invalid message.
+
+        An empty list means that a part of a large message has arrived.
+        """
         if self._stopped:
             return
         try:
@@ -378,7 +379,7 @@ class RaftLoop:
             except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
                 raise DecodeError(f"unreadable Raft message: {error}") from error
             if message.to != core.id:
-                continue  # an address that now belongs to another server; its own peers will learn that
+                continue  # The message is for a former owner of this address. Its sender will learn of the change.
             if not self.peers.may_send(message.sender):
                 continue
             try:
@@ -388,22 +389,12 @@ class RaftLoop:
             if isinstance(message, AppendRequest | SnapshotChunk) and message.sender == core.leader_id:
                 self.heard_from_leader = self.heard_from_leader or not core.is_unconfirmed
                 self.last_contact = self._clock.monotonic()
-                if self.machine.store.applied_index < self._has_state_from:
-                    self._has_state_from = min(self._has_state_from, self._state_index(message))
+                if self.machine.store.applied_index < self._catch_up.target:
+                    self._catch_up.heard_leader(message)
         self.wake()
 
-    def _state_index(self, message: AppendRequest | SnapshotChunk) -> float:
-        """The index from which this server has a state to serve; infinite if the leader's message does not tell."""
-        core, own_end = self.core, self._own_log_end
-        if isinstance(message, SnapshotChunk):  # no leader will confirm the rest of its log
-            return max(core.commit_index, FIRST_STATE_INDEX) if own_end else math.inf
-        if not own_end:
-            return max(message.commit, FIRST_STATE_INDEX) if self._has_state_from == math.inf else math.inf
-        # A new leader's commit index is outdated until it is of its own term: after a restart, it is the stored one.
-        return message.commit if core.log.term(message.commit) == message.term and message.commit < own_end else own_end
-
     def wake(self) -> None:
-        """Processes the core's output at the end of this event loop iteration."""
+        """Schedules the processing of the core's output for the end of this event loop iteration."""
         if not self._pump_scheduled:
             self._loop.call_soon(self._run, self._pump)
             self._pump_scheduled = True
@@ -418,30 +409,39 @@ class RaftLoop:
                 self.fail(error)
 
     def _tick(self) -> None:
-        if self.writer.failure is not None:  # its thread may have been unable to report it
+        if self.writer.failure is not None:  # The writer's thread may have been unable to report its failure.
             raise self.writer.failure
         now = self._clock.monotonic()
         ticks = self._ticks.count()
         self._tick_handle = self._loop.call_later(self.tick_seconds, self._run, self._tick)
         core = self.core
         if ticks > 1 and self.is_leader:
-            # A busy loop is a little late each time, a paused process a lot at once. The lease counts all of it: the
-            # followers' clocks have gone on. (A follower waits longer instead: it has not been receiving.)
+            # Ticks were missed because the event loop was busy or the process was paused. They count against the lease,
+            # because the followers' clocks have gone on. A follower ignores missed ticks instead, because it could not
+            # receive heartbeats meanwhile.
             core.paused_for(ticks - 1)
         role = core.role
         core.tick()
         self.times.ticked(core, role, self.tick_seconds)
         if core.is_confirmed():
-            self.last_contact = now  # once deposed, it reports the age of its data from here
+            self.last_contact = now  # If this leader is deposed, it reports the age of its data from this time.
         self.reads.expire(now)
+        self._watch_commits(now)
+        self.peers.tick()
+        self._snapshots.tick(now)
+        self.machine.tidy()
+        self.on_tick()
+        self.wake()
+
+    def _watch_commits(self, now: float) -> None:
+        """Measures for how long nothing was committed, and fails the pending writes if they have waited too long."""
+        core = self.core
         if self.disk_full and self._pending and now - self._full_since >= FULL_DISK_SECONDS:
             self._fail_pending(LeadershipLostError(FULL_DISK_UNKNOWN))
         is_stuck = self._committed_index == core.log.commit < core.last_index
         self.uncommitted_seconds = self.uncommitted_seconds + self.tick_seconds if is_stuck else 0.0
-        if is_stuck and self.is_leader and core.commit_index < self._own_log_end:
-            self._log_end_waited_seconds += self.tick_seconds
-            if self._log_end_waited_seconds >= LOG_END_WAIT_SECONDS:
-                self._has_state_from = min(self._has_state_from, max(core.commit_index, FIRST_STATE_INDEX))
+        if is_stuck and self.is_leader:
+            self._catch_up.stalled_as_leader(self.tick_seconds)
         if not self._pending or core.log.commit != self._committed_index:
             self._committed_index, self._committed_since = core.log.commit, math.inf
         elif now - self._committed_since >= STALLED_SECONDS:
@@ -449,13 +449,9 @@ class RaftLoop:
             self._committed_since = math.inf
         else:
             self._committed_since = min(self._committed_since, now)
-        self.peers.tick()
-        self._snapshots.tick(now)
-        self.machine.tidy()
-        self.on_tick()
-        self.wake()
 
     def _pump(self) -> None:
+        """Gives the queued writes and reads to the core, and carries out the work that the core returns."""
         self._pump_scheduled = False
         core = self.core
         if self._cascades.waiting:
@@ -467,7 +463,7 @@ class RaftLoop:
         if core.reads.leased and self._clock.monotonic() < self._ticks.late_from:
             core.answer_leased_reads()
         if core.configuration_index != self._configuration_index:
-            # Before anything is sent: removed servers must stay reachable until they learn of their removal.
+            # Update the peers before sending: removed servers must stay reachable until they learn of their removal.
             self._configuration_index = core.configuration_index
             self.peers.configuration_changed()
             self.on_configuration()
@@ -476,8 +472,8 @@ class RaftLoop:
         while (ready := core.ready()) is not None:
             self._handle(ready)
             if not ready.committed and ready.soft is None and ready.snapshot_chunk is None and not ready.chunk_requests:
-                break  # sending, saving and answering reads leave the core as it is
-            if self._clock.monotonic() > deadline:  # after a restart, the whole log may be committed
+                break  # Sending, saving and answering reads give the core no new work.
+            if self._clock.monotonic() > deadline:  # After a restart, the whole log may wait to be applied.
                 self.wake()
                 break
 
@@ -503,6 +499,7 @@ class RaftLoop:
         self.times.proposed(index - 1, len(proposals))
 
     def _handle(self, ready: Ready) -> None:
+        """Carries out the work of one ``Ready``: sends messages, starts the save, applies entries and answers reads."""
         if ready.soft is not None:
             self._role_changed(ready.soft)
         for message in ready.messages:
@@ -510,7 +507,7 @@ class RaftLoop:
         for request in ready.chunk_requests:
             self._snapshots.send_chunk(request)
         if ready.snapshot_chunk is not None:
-            # Stored before what is saved below, so that its acknowledgement does not go out earlier.
+            # The chunk is queued before the save below, so that it is stored before its acknowledgement is sent.
             self._snapshots.receive(ready.snapshot_chunk)
         behind = self.saves_done < self.saves_begun or ready.snapshot_chunk is not None
         if ready.hard_state is not None or ready.entries or (ready.messages_after_sync and behind):
@@ -521,7 +518,7 @@ class RaftLoop:
         if ready.committed:
             self.times.committed(ready.committed[-1].index, len(ready.committed))
             self._committed.extend(ready.committed)
-            if not self._apply_scheduled:  # else one loop iteration could apply for several time limits
+            if not self._apply_scheduled:  # Otherwise one iteration could spend ``APPLY_SECONDS_MAX`` several times.
                 self._apply()
         for state in ready.read_states:
             if self.reads.confirmed(state):
@@ -544,13 +541,13 @@ class RaftLoop:
             if last is not None and not self._stopped:
                 self.core.persisted(last.index, last.term)
                 if self.is_leader:
-                    # Now, not at the end of the iteration: the writes that this commits complete at once.
+                    # Pump without waiting for the event loop, so that the writes that this save commits finish at once.
                     self._pump()
 
         self.writer.save(PendingSave(ready.hard_state, ready.entries, saved))
 
     def _lost(self, address: str) -> None:
-        """The connection to a peer broke: the core probes the peer's log before it sends more."""
+        """Tells the core that the connection to a peer broke, so that it probes the peer's log before sending more."""
 
         def probe_again() -> None:
             for peer in self.peers.at(address):
@@ -564,12 +561,13 @@ class RaftLoop:
         if soft.role is LEADER:
             self._leader_term_applied = 0
             self.heard_from_leader = True
-            self._has_state_from = min(self._has_state_from, self._own_log_end or math.inf, self.core.noop_index)
+            self._catch_up.became_leader()
         else:
             self._fail_pending(LeadershipLostError())
         self.on_soft_state(soft)
 
     def _fail_pending(self, error: PyconsulError) -> None:
+        """Fails all unanswered writes. Those that never reached the log get NotLeaderError, which is safe to retry."""
         pending, self._pending = self._pending, {}
         finished, self._finished = self._finished, []
         for proposal in (*finished, *pending.values()):
@@ -580,6 +578,7 @@ class RaftLoop:
             call_back(proposal.done, NotLeaderError())
 
     def _apply(self) -> None:
+        """Applies committed entries for about ``APPLY_SECONDS_MAX`` at most, and answers the waiting requests."""
         is_outside_pump, self._apply_scheduled = self._apply_scheduled, False
         if not self._committed or self._snapshots.installing:
             return
@@ -595,7 +594,7 @@ class RaftLoop:
         while committed:
             entry = committed.popleft()
             if entry.index <= applied:
-                continue  # covered by a snapshot that was installed meanwhile
+                continue  # A snapshot that was installed meanwhile covers this entry.
             proposal = pending.pop(entry.index, None)
             if proposal is not None:
                 finished.append(proposal)
@@ -624,7 +623,7 @@ class RaftLoop:
             self.resume_applying()
 
     def resume_applying(self) -> None:
-        """Completes the reads that have waited for the state, and goes on with the committed entries."""
+        """Completes the reads whose index is applied, and schedules the remaining committed entries to be applied."""
         self.reads.applied()
         if self._committed and not self._apply_scheduled:
             self._loop.call_soon(self._run, self._apply)
@@ -640,14 +639,14 @@ class RaftLoop:
             self._logger.info("applying the log", extra=pairs(index=index, of=self.core.commit_index))
 
     def snapshot_restored(self, machine: StateMachine) -> None:
-        """Another server's snapshot replaced the state. Continues with the entries after it."""
+        """Switches to the state from another server's snapshot, and goes on to apply the entries after it."""
         self.machine = machine
         self.resume_applying()
 
 
 def _ignore(soft: SoftState) -> None:
-    """Placeholder until the server sets its callback."""
+    """Does nothing. This is the default for callbacks with one argument."""
 
 
 def _nothing() -> None:
-    """Placeholder until the server sets its callback."""
+    """Does nothing. This is the default for callbacks without arguments."""
