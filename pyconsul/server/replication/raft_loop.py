@@ -100,15 +100,13 @@ class _Proposal(msgspec.Struct, Generic[R], eq=False):
 
 
 class SnapshotHandler(Protocol):
-    """Takes, sends and installs snapshots for the loop (snapshotter.py)."""
+    """The interface through which ``RaftLoop`` has snapshots taken and installed (snapshotter.py)."""
 
     installing: bool
 
     def attach(self, raft: RaftLoop) -> None: ...
 
     def tick(self, now: float) -> None: ...
-
-    def send_chunk(self, request: ChunkRequest) -> None: ...
 
     def receive(self, chunk: SnapshotChunk) -> None: ...
 
@@ -137,6 +135,8 @@ class RaftLoop:
         self.core = core
         self.machine = machine
         self.on_soft_state: Callable[[SoftState], None] = _ignore
+        self.on_chunk_request: Callable[[ChunkRequest], None] = _ignore
+        """Called to send a chunk of a snapshot to a follower. ``Snapshotter.attach`` sets it."""
         self.on_applied: Callable[[], None] = _nothing
         self.on_configuration: Callable[[], None] = _nothing
         self.reconfigured = asyncio.Event()
@@ -505,7 +505,7 @@ class RaftLoop:
         for message in ready.messages:
             self.peers.send(message)
         for request in ready.chunk_requests:
-            self._snapshots.send_chunk(request)
+            self.on_chunk_request(request)
         if ready.snapshot_chunk is not None:
             # The chunk is queued before the save below, so that it is stored before its acknowledgement is sent.
             self._snapshots.receive(ready.snapshot_chunk)
@@ -644,7 +644,7 @@ class RaftLoop:
         self.resume_applying()
 
 
-def _ignore(soft: SoftState) -> None:
+def _ignore(argument: object) -> None:
     """Does nothing. This is the default for callbacks with one argument."""
 
 

@@ -1,4 +1,4 @@
-"""Decides when a server takes a snapshot. No IO."""
+"""The thresholds at which a snapshot is due, as pure functions. snapshot_schedule.py applies them."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Takes, sends and receives snapshots without blocking the event loop or the log.
+"""Takes and installs snapshots, and deletes the files they replace, without blocking the event loop or the log.
 
-A snapshot is a consistent view of one index. It is encoded in small steps between other work, and written by a thread.
-A received snapshot is restored into a new store, which then replaces the old one.
+A snapshot is a consistent view of the state at one index. It is serialized in small steps between other work, and
+written by a thread. A received snapshot is restored into a new store, which then replaces the old one.
 """
 
 from __future__ import annotations
@@ -16,10 +16,12 @@ from functools import partial
 
 from pyconsul.config.sections import RaftTiming
 from pyconsul.errors import DecodeError, DiskFullError, RetryError, StorageError
-from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
+from pyconsul.raft.messages import SnapshotChunk, SnapshotMeta
 from pyconsul.server.replication import snapshot_policy as policy
+from pyconsul.server.replication import snapshot_sender
 from pyconsul.server.replication.disk_space import DiskSpace, Level
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.snapshot_schedule import SnapshotSchedule
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
@@ -28,52 +30,44 @@ from pyconsul.system.gil import next_step
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 
-CHUNK_BYTES = 256 * 1024
-"""The size of a chunk on the network: small enough not to delay heartbeats."""
-
 GROUP_PIECES_MAX = 8
 
 REST_SHARE = 3
 REST_SECONDS_MAX = 0.05
-"""Throttling in favour of requests: after each step, a snapshot pauses for this many times as long as the step took."""
-
-RETAIN_SECONDS = 30.0
-"""For this long after a follower's last request, its snapshot and the log after it are retained."""
+"""To leave time for requests, a snapshot pauses after each step: ``REST_SHARE`` times as long, up to this limit."""
 
 
 class Snapshotter:
-    """Belongs to the RaftLoop passed to ``attach``. Every unexpected exception stops that.
+    """The owner of a server's snapshots, which coordinates taking them, installing them and reclaiming disk space.
 
-    ``installing``: the state is being replaced, so no entries are applied.
-    ``error``: why the last snapshot failed; empty if it did not.
+    It works for the RaftLoop that is passed to ``attach``. Any unexpected exception stops that loop.
     """
 
     def __init__(self, storage: RaftStorage, logger: logging.Logger, timing: RaftTiming, clock: Clock) -> None:
         self.installing = False
+        """Whether the state is being replaced. Meanwhile no entry is applied, and ``_taking`` is not started."""
         self.error = ""
-        self.space: DiskSpace
+        """Why the last snapshot failed; empty if it did not."""
         self.timing = timing
         self._storage = storage
         self._logger = logger
         self._clock = clock
-        self._sending: dict[str, tuple[int, float]] = {}  # receiver -> index, and the time of its last request
-        self._sent: dict[str, int] = {}  # receiver -> index of the snapshot that it got completely
-        self._raft: RaftLoop | None = None
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
-        self._taking: asyncio.Task[None] | None = None
         self._tasks = Tasks(lambda error: self.raft.fail(error))
-        self._wanted = 0  # a snapshot is due when this index is applied
-        self._dropped_to = 0  # ``EntryApplier.dropped_to`` at the last tick
-        self._last_taken = 0.0
-        self._receiving_since = 0.0
-        self._log_end_then = 0  # the last index of the log when the last chunk came
-        self._checked_index = 0  # the applied index at the last tick
-        self._log_bytes_then = 0  # ``Log.bytes_added`` when the last snapshot was begun
-        self._has_shrunk = False  # at the snapshot that is being taken
-        self._reclaim_wanted = False  # however much is free
-        self._reclaimed_index = 0
+        # ``attach`` sets the next four fields.
+        self._raft: RaftLoop | None = None
+        self.space: DiskSpace
+        self.sender: snapshot_sender.SnapshotSender
+        self._schedule: SnapshotSchedule
+        # At most one task takes a snapshot or reclaims disk space. While it runs, ``_is_reclaiming`` says which.
+        self._taking: asyncio.Task[None] | None = None
         self._is_reclaiming = False
-        self._failed_at = self._unreadable_at = -math.inf
+        self._has_shrunk = False  # Whether the state had shrunk much when a still unfinished snapshot began.
+        self._reclaim_wanted = False  # Whether to reclaim disk space even if much of it seems to be free.
+        self._reclaimed_index = 0  # The snapshot for which space was last reclaimed. That is done once per snapshot.
+        self._unreadable_at = -math.inf  # The time at which reclaiming last failed to read the newest snapshot.
+        self._receiving_since = 0.0  # The time at which the first chunk of the leader's snapshot arrived.
+        self._log_end_then = 0  # The last index of the log when the latest chunk arrived.
         newest = storage.recovered.snapshot
         self.last_index = newest.index if newest is not None else 0
         self.last_term = newest.term if newest is not None else 0
@@ -81,6 +75,11 @@ class Snapshotter:
     def attach(self, raft: RaftLoop) -> None:
         self._raft = raft
         self.space = DiskSpace(self._storage, raft, self._logger)
+        self._schedule = SnapshotSchedule(raft, self._storage.snapshots, self.space)
+        self.sender = snapshot_sender.SnapshotSender(
+            raft, self._storage.snapshots, self._executor, self._clock, self._tasks, self._logger
+        )
+        raft.on_chunk_request = self.sender.send_chunk
 
     @property
     def raft(self) -> RaftLoop:
@@ -91,57 +90,26 @@ class Snapshotter:
     # Taking
 
     def tick(self, now: float) -> None:
-        """Starts a snapshot if one is due (snapshot_policy.py)."""
-        before, self._checked_index = self._checked_index, self.raft.core.applied_index
-        if self.raft.applier.dropped_to > self._dropped_to:
-            self._wanted = self._dropped_to = self.raft.applier.dropped_to
+        """Starts to reclaim disk space or to take a snapshot, if either is due."""
+        raft = self.raft
+        self._schedule.tick(raft.core.applied_index, raft.applier.dropped_to)
         self.space.estimate()
         if self._taking is None and not self.installing:
-            self._start_work(now, before)
+            self._start_work(now)
         self.space.tick(now, self._taking is not None, self._is_reclaiming)
 
-    def _start_work(self, now: float, before: int) -> None:
+    def _start_work(self, now: float) -> None:
         if self._storage.snapshots.is_receiving and self.space.is_below(Level.SHORT):
             self._drop_abandoned_transfer()
         self._is_reclaiming = self._should_reclaim(now)
         if self._is_reclaiming:
             self._taking = self._tasks.start(self._reclaim())
-        elif self._is_due(now, before):
-            self._wanted = 0
-            self._last_taken = now
-            self._log_bytes_then = self.raft.core.log.bytes_added
+        elif self._schedule.is_due(now, self.last_index, self.timing, last_failed=bool(self.error)):
+            self._schedule.snapshot_began(now)
             self._has_shrunk |= self.space.count_anew()
-            # Frozen here: before the task runs, more entries may be applied, and begin a restore.
+            # Freeze the state here: before the task runs, more entries may be applied, and one may begin a restore.
             meta = self.raft.core.snapshot_meta(self.raft.core.applied_index)
             self._taking = self._tasks.start(self._take(meta, self.raft.machine.snapshot()))
-
-    def _is_due(self, now: float, before: int) -> bool:
-        core = self.raft.core
-        if self.raft.machine.store.restoring is not None:
-            return False  # the new state is in the log only
-        if self.last_index < self._wanted <= core.applied_index:
-            return True
-        fits = not self.space.is_below(Level.NO_SNAPSHOT)
-        if self.error:
-            has_garbage = core.log.bytes_added - self._log_bytes_then >= policy.GARBAGE_BYTES
-            if fits and has_garbage and self.space.is_below(Level.CRITICAL):
-                return True  # in a pause, the log would take its room for good
-            return now - self._failed_at >= (policy.RETRY_SECONDS if fits else policy.HOPELESS_RETRY_SECONDS)
-        if fits and core.applied_index > self.last_index and self.space.snapshot_frees_much:
-            return True
-        ids = [server.id for server in core.configuration.servers]
-        stagger = ids.index(core.id) / len(ids) if core.id in ids else 0.0
-        newest = self._storage.snapshots.newest()
-        if (newest[0].index if newest is not None else 0) < self.last_index:
-            return True  # the last one turned out to be damaged
-        if policy.is_due_by_bytes(
-            core.log.bytes_added - self._log_bytes_then, newest[1] if newest is not None else 0, stagger
-        ):
-            return True
-        keys = len(self.raft.machine.store.kv)
-        rested = now - self._last_taken >= self.timing.snapshot_interval_seconds
-        threshold = self.timing.snapshot_threshold
-        return policy.is_due_by_entries(before, core.applied_index, self.last_index, keys, threshold, rested, stagger)
 
     async def _take(self, meta: SnapshotMeta, chunks: Iterator[bytes]) -> None:
         try:
@@ -149,7 +117,8 @@ class Snapshotter:
                 await self._write_snapshot(meta, chunks)
         except DiskFullError as error:
             self._logger.error("failed to take snapshot, disk is full", extra=pairs(error=error))
-            self.error, self._failed_at = str(error), self._clock.monotonic()
+            self.error = str(error)
+            self._schedule.snapshot_failed(self._clock.monotonic())
             self._lacked_space()
         finally:
             self._taking = None
@@ -162,7 +131,7 @@ class Snapshotter:
         writer = await loop.run_in_executor(self._executor, self._storage.snapshots.create, meta)
         try:
             begun = self._clock.monotonic()
-            for group in _grouped(chunks, CHUNK_BYTES):
+            for group in _grouped(chunks, snapshot_sender.CHUNK_BYTES):
                 await loop.run_in_executor(self._executor, writer.write, group)
                 begun = await self._throttle(begun)
             steps = writer.commit_in_steps()
@@ -177,19 +146,23 @@ class Snapshotter:
         self._logger.info("snapshot complete up to", extra=pairs(index=meta.index))
 
     async def _throttle(self, begun: float) -> float:
-        """Throttles after work that began at this time. Returns the start time of the next step."""
+        """Sleeps in proportion to the step that started at ``begun``, unless disk space is critically low.
+
+        Returns the start time of the next step.
+        """
         worked = 0.0 if self.space.is_below(Level.CRITICAL) else self._clock.monotonic() - begun
         await asyncio.sleep(min(REST_SHARE * worked, REST_SECONDS_MAX))
         return self._clock.monotonic()
 
     def _saved(self, meta: SnapshotMeta) -> None:
+        """Records that a snapshot is on disk, and compacts the log behind it."""
         raft = self.raft
-        if meta.index >= self.last_index:  # else the leader's was installed meanwhile
+        if meta.index >= self.last_index:  # A newer snapshot from the leader may have been installed meanwhile.
             self.last_index, self.last_term, self.error = meta.index, meta.term, ""
         up_to = raft.core.snapshot_saved(meta)
-        retained = self._retain()
+        retained = self.sender.retain()
         if retained is not None:
-            # The follower that receives that snapshot needs the log after it.
+            # A follower that is receiving an older snapshot will need the log after that snapshot.
             up_to = min(up_to, retained)
         if raft.applier.dropped_to <= meta.index:
             up_to = max(up_to, raft.applier.dropped_to)
@@ -199,13 +172,16 @@ class Snapshotter:
         raft.wake()
 
     def _compact(self, steps: Iterator[int], done: asyncio.Event | None = None) -> None:
-        """Compacts the log. Each step queues behind the writes that came meanwhile: deleting a large file is slow."""
+        """Compacts the log on disk, one step at a time, and then sets ``done``.
+
+        Each step queues behind the log writes that arrived meanwhile, because deleting a large file is slow.
+        """
 
         def step() -> None:
             if next(steps, None) is not None:
-                self._compact(steps, done)  # if ``step`` named itself, it would be a reference cycle
+                self._compact(steps, done)  # Queuing ``step`` itself again would create a reference cycle.
             elif done is not None:
-                self.space.measure()  # whether the next snapshot fits must be known before the log goes on
+                self.space.measure()  # Before the log grows again, it must be known whether a snapshot fits.
                 self.raft.writer.report(done.set)
 
         self.raft.writer.free(step)
@@ -213,18 +189,24 @@ class Snapshotter:
     # Reclaiming space
 
     def _lacked_space(self) -> None:
-        """A write has failed. With a quota of the file system, that happens although much seems to be free."""
+        """Asks for disk space to be reclaimed after a write has failed for lack of it.
+
+        Under a file system quota, writes fail although much space seems to be free.
+        """
         self._reclaim_wanted |= self.space.free_bytes is not None and not self.raft.writer.lacks_descriptors
 
     def _drop_abandoned_transfer(self) -> None:
         core = self.raft.core
         if core.incoming is not None and not core.incoming.complete and core.last_index != self._log_end_then:
-            self._failed(core.incoming.meta)  # a new leader sends entries instead
+            self._failed(core.incoming.meta)  # The log has changed, so a new leader sends entries instead.
         if core.incoming is None:
             self.raft.writer.free(self._storage.snapshots.forget)
 
     def _should_reclaim(self, now: float) -> bool:
-        """A follower that receives an older snapshot may finish, unless the next snapshot needs the space."""
+        """Returns whether to delete the older snapshots, and the log that the newest snapshot covers.
+
+        A follower that is receiving an older snapshot may finish first, unless the next snapshot needs the space.
+        """
         if self.raft.disk_full:
             self._lacked_space()
         space = self.space
@@ -232,12 +214,15 @@ class Snapshotter:
             return False
         if now - self._unreadable_at < policy.RETRY_SECONDS or self._storage.snapshots.info(self.last_index) is None:
             return False
-        oldest = self._retain()
+        oldest = self.sender.retain()
         is_needed = self.raft.disk_full or space.is_below(Level.CRITICAL, taken=space.uncounted_bytes)
         return oldest is None or oldest >= self.last_index or is_needed
 
     async def _reclaim(self) -> None:
-        """Deletes the older snapshots and the log that the newest one covers. They are its only substitute."""
+        """Deletes the older snapshots, and the log that the newest snapshot covers.
+
+        The newest snapshot is verified first, because those files are the only fallback if it is damaged.
+        """
         snapshots, index, loop = self._storage.snapshots, self.last_index, asyncio.get_running_loop()
         try:
             await loop.run_in_executor(self._executor, snapshots.verify, index)
@@ -254,53 +239,6 @@ class Snapshotter:
         finally:
             self._taking = None
 
-    # Sending
-
-    def send_chunk(self, request: ChunkRequest) -> None:
-        if not self.raft.out_of_service:  # else its snapshots may be wrong, too
-            self._tasks.start(self._send_chunk(request))
-
-    async def _send_chunk(self, request: ChunkRequest) -> None:
-        raft = self.raft
-        loop = asyncio.get_running_loop()
-        snapshots = self._storage.snapshots
-        # A newer snapshot does not abort the transfer of an older one: under steady writes none would finish.
-        found = snapshots.info(request.index)
-        offset = request.offset
-        if found is None:
-            found, offset = snapshots.newest(), 0
-        if found is None:
-            self._logger.error("a follower needs a snapshot and there is none", extra=pairs(peer=request.to))
-            return
-        meta, size, _ = found
-        self._sending[request.to] = (meta.index, self._clock.monotonic())
-        self._retain()
-        try:
-            if offset == 0 and self._sent.pop(request.to, None) == meta.index:
-                # The follower starts over: its disk was full, or the snapshot is corrupt.
-                await loop.run_in_executor(self._executor, snapshots.verify, meta.index)
-            data = await loop.run_in_executor(self._executor, snapshots.read, meta.index, offset, CHUNK_BYTES)
-        except (StorageError, RetryError) as error:
-            self._logger.error("failed to read snapshot", extra=pairs(index=meta.index, error=error))
-            return
-        if not raft.is_leader or raft.core.term != request.term:
-            return
-        done = offset + len(data) >= size
-        if done:
-            self._sent[request.to] = meta.index
-        raft.peers.send(SnapshotChunk(raft.core.id, request.to, request.term, meta, offset, data, size, done))
-
-    def _retain(self) -> int | None:
-        """Protects snapshots that are being sent from deletion. Returns the index of the oldest.
-
-        A snapshot is released when its receiver has not requested a chunk for a while.
-        """
-        oldest_request = self._clock.monotonic() - RETAIN_SECONDS
-        self._sending = {to: (index, at) for to, (index, at) in self._sending.items() if at >= oldest_request}
-        indexes = {index for index, _ in self._sending.values()}
-        self._storage.snapshots.hold(indexes)
-        return min(indexes, default=None)
-
     # Receiving
 
     def receive(self, chunk: SnapshotChunk) -> None:
@@ -308,7 +246,7 @@ class Snapshotter:
 
         If a chunk cannot be stored, the core must learn that the snapshot failed.
         """
-        if self.installing:  # by a repair, which uses the same file
+        if self.installing:  # A repair is installing a snapshot, and uses the same file.
             self._failed(chunk.meta)
             return
         if chunk.offset == 0:
@@ -333,7 +271,7 @@ class Snapshotter:
         self._failed(meta)
 
     def _failed(self, meta: SnapshotMeta) -> None:
-        """The snapshot will be fetched again from the beginning, after a pause."""
+        """Abandons the snapshot that is being received. It is fetched again from the beginning, after a backoff."""
         self.raft.core.snapshot_failed(meta)
         self.raft.wake()
 
@@ -346,12 +284,13 @@ class Snapshotter:
             self._tasks.start(self._install(chunk))
 
     async def _install(self, chunk: SnapshotChunk) -> None:
+        """Verifies the leader's snapshot after its last chunk, and replaces the state with it."""
         raft = self.raft
         meta = chunk.meta
         try:
             self._logger.info("Installing remote snapshot", extra=pairs(index=meta.index))
             await raft.writer.finish(lambda: self._storage.snapshots.finish(meta))
-            await raft.writer.finish(self.space.measure)  # the entries after it must not count on its room
+            await raft.writer.finish(self.space.measure)  # The new file's space must no longer count as free.
             machine = await self._restore()
         except DiskFullError:
             self.installing = False
@@ -372,28 +311,22 @@ class Snapshotter:
     # Repairing (server/verification/repair.py)
 
     def covering(self, index: int) -> int:
-        """The index of a snapshot with this entry; 0 if there is none yet. Then one is taken as soon as possible."""
+        """Returns the index of a snapshot that includes the entry at ``index``.
+
+        If there is none yet, returns 0 and has one taken as soon as possible.
+        """
         newest = self._storage.snapshots.newest()
         if newest is not None and newest[0].index >= index:
             return newest[0].index
-        self._wanted = index
+        self._schedule.request(index)
         return 0
-
-    async def read_part(self, to: str, index: int, offset: int) -> tuple[SnapshotMeta, bytes, int]:
-        """The snapshot's metadata, a chunk of its file, and the file's size. Raises RetryError or StorageError."""
-        snapshots = self._storage.snapshots
-        found = snapshots.info(index)
-        if found is None:
-            raise RetryError(f"there is no snapshot at index {index}")
-        self._sending[to] = (index, self._clock.monotonic())
-        self._retain()
-        loop = asyncio.get_running_loop()
-        data = await loop.run_in_executor(self._executor, snapshots.read, index, offset, CHUNK_BYTES)
-        return found[0], data, found[1]
 
     @asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:
-        """Meanwhile no entry is applied, and no snapshot is taken, or accepted from the leader. Raises RetryError."""
+        """Suspends applying entries, taking snapshots and accepting the leader's snapshots inside the ``with`` block.
+
+        Raises RetryError if a snapshot is being installed already.
+        """
         incoming = self.raft.core.incoming
         if self.installing or (incoming is not None and incoming.complete):
             raise RetryError("a snapshot from the leader is being installed")
@@ -407,13 +340,14 @@ class Snapshotter:
             self.raft.resume_applying()
 
     async def store_part(self, meta: SnapshotMeta, offset: int, data: bytes) -> None:
-        """While ``paused``: stores a chunk of another server's snapshot. Raises DiskFullError."""
+        """Stores a chunk of another server's snapshot. Call it inside ``paused``. Raises DiskFullError."""
         await self.raft.writer.finish(partial(self._storage.snapshots.receive, meta, offset, data))
 
     async def replace_state(self, meta: SnapshotMeta) -> None:
-        """While ``paused``: continues from the stored snapshot, whose last entry must be committed and in the log.
+        """Replaces the state with the snapshot that ``store_part`` has stored. Call it inside ``paused``.
 
-        Raises DiskFullError or DecodeError, with nothing changed.
+        The snapshot's last entry must be committed and in the log. Raises DiskFullError or DecodeError, with nothing
+        changed.
         """
         raft = self.raft
         await raft.writer.finish(partial(self._storage.snapshots.finish, meta))
@@ -422,11 +356,11 @@ class Snapshotter:
             raft.core.applied(meta.index)
             self._replace(machine)
             self._saved(meta)
-        except Exception as error:  # the disk has the new state, and the next start loads it
+        except Exception as error:  # Stop the server: the disk has the new state, and the next start loads it.
             raft.fail(error)
             raise
 
-    # Both
+    # Replacing the state, after receiving or repairing
 
     async def _restore(self) -> StateMachine:
         loop, began = asyncio.get_running_loop(), self._clock.monotonic()
@@ -437,7 +371,7 @@ class Snapshotter:
     def _replace(self, machine: StateMachine) -> None:
         raft = self.raft
         old = raft.machine.store
-        self._log_bytes_then = raft.core.log.bytes_added
+        self._schedule.snapshot_installed()
         raft.snapshot_restored(machine)
         self._reclaim_wanted |= self.space.count_anew()
         old.watches.fire_all()
@@ -445,7 +379,7 @@ class Snapshotter:
 
     async def dismantle(self, store: Store) -> None:
         """Frees the memory of a replaced state, in small steps."""
-        if self._taking is not None:  # it may be reading this state
+        if self._taking is not None:  # A snapshot in progress may still be reading the old state.
             await asyncio.gather(self._taking, return_exceptions=True)
         store.history.clear()
         for _ in store.kv.dismantle():
@@ -457,9 +391,10 @@ class Snapshotter:
 
 
 def restore_newest(storage: RaftStorage, logger: logging.Logger) -> StateMachine:
-    """The state machine of the newest snapshot on disk; an empty one if there is none.
+    """Returns a state machine restored from the newest snapshot on disk, or an empty one if there is no snapshot.
 
-    Raises StorageError, also if a newer version wrote it. This takes seconds with a million keys: run it in a thread.
+    Raises StorageError, also if a newer version wrote the snapshot. This takes seconds with a million keys: run it in a
+    thread.
     """
     machine = StateMachine(Store())
     newest = storage.snapshots.newest()
@@ -468,14 +403,17 @@ def restore_newest(storage: RaftStorage, logger: logging.Logger) -> StateMachine
         logger.info("restoring snapshot", extra=pairs(index=meta.index, bytes=size))
         try:
             machine.restore(storage.snapshots.state(meta.index))
-        except DecodeError as error:  # its checksum is right
+        except DecodeError as error:  # The file's checksum is right, so its format must be newer.
             raise StorageError(f"{path}: {error}: start the newer version that wrote it") from error
         logger.info("restored snapshot", extra=pairs(index=meta.index))
     return machine
 
 
 def _grouped(chunks: Iterator[bytes], size: int) -> Iterator[bytes]:
-    """Joins small pieces into fewer, larger ones. Empty pieces stand for work, so there is a limit on the count."""
+    """Joins small pieces into groups of about ``size`` bytes.
+
+    The number of pieces in a group is limited too, because even an empty piece has taken time to produce.
+    """
     group: list[bytes] = []
     total = 0
     for chunk in chunks:

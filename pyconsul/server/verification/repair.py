@@ -259,4 +259,4 @@ class Repair:
         index = request.index if request.offset else self._snapshots.covering(request.index)
         if not index:
             return None
-        return SnapshotPart(*await self._snapshots.read_part(request.sender, index, request.offset))
+        return SnapshotPart(*await self._snapshots.sender.read_part(request.sender, index, request.offset))

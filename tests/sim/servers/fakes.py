@@ -24,7 +24,7 @@ from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.config import RaftConfig
 from pyconsul.server import connections, consensus_server, rpc_methods
 from pyconsul.server.leadership import autopilot_runner, leader_loop, lost_members
-from pyconsul.server.replication import raft_loop, snapshotter, startup
+from pyconsul.server.replication import raft_loop, snapshot_sender, startup
 from pyconsul.server.replication.disk_writer import CleanupJob, DiskWriter, Item, PendingSave
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
@@ -281,7 +281,7 @@ def surroundings(cluster: ServerSimulation) -> Iterator[None]:
             (pool, "bind_both", bind_both),
             (pool, "MemberSnapshotFile", SimMemberSnapshot),
             (rpc_methods, "RpcPool", SimPool),
-            (snapshotter, "CHUNK_BYTES", setting.chunk_bytes),
+            (snapshot_sender, "CHUNK_BYTES", setting.chunk_bytes),
             (stored_data, "LARGE_BYTES", 0 if setting.chunk_bytes < 4096 else 4096),  # then all is read from the disk
             (raft_loop, "APPLY_SECONDS_MAX", -1.0 if setting.apply_every == 1 else raft_loop.APPLY_SECONDS_MAX),
         ):

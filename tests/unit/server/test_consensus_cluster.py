@@ -30,7 +30,7 @@ from pyconsul.raft.messages import NORMAL, Entry, VoteRequest
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.bootstrapper import UNCONFIRMED
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.server.replication import raft_loop, snapshot_policy, snapshotter
+from pyconsul.server.replication import raft_loop, snapshot_policy, snapshot_sender
 from pyconsul.state.fsm.commands import KVCas, KVSet, SessionCreate, encode
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import random_uuid
@@ -285,7 +285,7 @@ async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
     for count in range(400):
         await leader.consensus.write(KVSet(b"key%d" % count, b"x" * 1000))
     await until(lambda: leader.raft.core.first_index > known + 1, "a log without what it lacks")
-    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 1000)  # hundreds of chunks
+    monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", 1000)  # hundreds of chunks
     back = await cluster.start(away)
     made = leader.snapshots.last_index
     written = 0
@@ -305,7 +305,7 @@ async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
 async def test_a_leader_replaces_its_damaged_snapshot_when_a_follower_refused_it(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 1000)
+    monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", 1000)
     leader, away = await cluster.lose_a_follower()
     count = 0
     while leader.snapshots.last_index == 0:

@@ -15,7 +15,7 @@ import pytest
 from pyconsul.errors import DiskFullError
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk
-from pyconsul.server.replication import disk_space, snapshot_policy, snapshotter, startup
+from pyconsul.server.replication import disk_space, snapshot_policy, snapshot_sender, startup
 from pyconsul.server.replication.disk_space import Level
 from pyconsul.server.replication.snapshot_policy import HOPELESS_RETRY_SECONDS, RETRY_SECONDS
 from pyconsul.state.fsm.commands import KVDeleteTree
@@ -265,7 +265,7 @@ def test_nothing_is_dropped_for_a_snapshot_that_does_not_read_back(
 
 def test_a_snapshot_that_is_being_sent_stays_until_the_next_one_needs_its_room(cluster: ReplicaSet) -> None:
     server = with_two_snapshots(cluster)
-    server.call(server.snapshots.send_chunk, ChunkRequest("b", server.core.term, server.snapshots.last_index, 0))
+    server.call(server.snapshots.sender.send_chunk, ChunkRequest("b", server.core.term, server.snapshots.last_index, 0))
     server.write(b"k")
     server.take_snapshot()
     for free, snapshots in ((2 * STATE_BYTES, 2), (STATE_BYTES, 1)):
@@ -292,7 +292,7 @@ def test_a_follower_makes_room_for_the_leaders_snapshot(cluster: ReplicaSet) -> 
 def test_the_file_of_an_abandoned_transfer_is_removed_from_a_short_disk(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 100)
+    monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", 100)
     leader, _, follower = cluster.start()
     restart_on(follower, 20_000)
     cluster.leave_behind(leader, follower)
@@ -328,7 +328,7 @@ def test_a_snapshot_that_is_being_sent_is_deleted_before_one_that_follows_the_la
     cluster.tick(2)
     index = follower.take_snapshot()
     follower.call(
-        follower.snapshots.send_chunk, ChunkRequest("b", follower.core.term, follower.snapshots.last_index, 0)
+        follower.snapshots.sender.send_chunk, ChunkRequest("b", follower.core.term, follower.snapshots.last_index, 0)
     )
     leader.propose(KVDeleteTree(b"data/1"))
     cluster.tick(2)
@@ -364,7 +364,7 @@ def test_a_transfer_that_the_next_leader_replaces_by_its_log_gives_its_room_back
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, has_collided: bool
 ) -> None:
     """The core still waited for its next chunk, so its file stayed in the room for the follower's own snapshots."""
-    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", VALUE_BYTES)
+    monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", VALUE_BYTES)
     leader, successor, follower = cluster.start()
     restart_on(follower, int(2.7 * STATE_BYTES))
     write_all_keys(leader)

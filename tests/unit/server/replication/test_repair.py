@@ -9,13 +9,13 @@ import pytest
 
 from pyconsul.errors import DecodeError, DiskFullError, RetryError
 from pyconsul.raft.messages import SnapshotChunk, SnapshotMeta
-from pyconsul.server.replication import snapshotter
+from pyconsul.server.replication import snapshot_sender, snapshotter
 from tests.unit.server.replication.kit import TRAILING, Replica, ReplicaSet, raising
 
 
 @pytest.fixture(autouse=True)
 def small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 100)
+    monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", 100)
 
 
 @contextmanager
@@ -38,8 +38,8 @@ def diverged(cluster: ReplicaSet) -> tuple[Replica, Replica]:
 def download(donor: Replica, server: Replica) -> SnapshotMeta:
     index, offset = donor.take_snapshot(), 0
     while True:
-        meta, data, size = donor.run(donor.snapshots.read_part(server.id, index, offset))
-        assert 0 < len(data) <= snapshotter.CHUNK_BYTES
+        meta, data, size = donor.run(donor.snapshots.sender.read_part(server.id, index, offset))
+        assert 0 < len(data) <= snapshot_sender.CHUNK_BYTES
         server.run(server.snapshots.store_part(meta, offset, data))
         offset += len(data)
         if offset == size:
@@ -66,17 +66,17 @@ def test_covering_names_a_snapshot_with_the_entry_and_takes_one_as_soon_as_it_is
 def test_read_part_of_a_snapshot_that_does_not_exist_asks_for_a_retry(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     with pytest.raises(RetryError, match="no snapshot at index 7"):
-        server.run(server.snapshots.read_part("b", 7, 0))
+        server.run(server.snapshots.sender.read_part("b", 7, 0))
 
 
 def test_a_snapshot_that_is_being_downloaded_outlasts_newer_ones(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     index = server.take_snapshot()
-    first = server.run(server.snapshots.read_part("b", index, 0))
+    first = server.run(server.snapshots.sender.read_part("b", index, 0))
     for _ in range(3):
         server.write(b"k")
         server.take_snapshot()
-    assert server.run(server.snapshots.read_part("b", index, 0)) == first
+    assert server.run(server.snapshots.sender.read_part("b", index, 0)) == first
 
 
 # At the server that is repaired

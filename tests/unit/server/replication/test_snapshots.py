@@ -16,8 +16,9 @@ from pyconsul.errors import StorageError
 from pyconsul.raft.messages import AppendRequest, ChunkRequest, Configuration, SnapshotChunk, SnapshotReply
 from pyconsul.raft.messages import Server as Member
 from pyconsul.server.config import ELECTION_TICKS
-from pyconsul.server.replication import snapshot_policy, snapshotter
-from pyconsul.server.replication.snapshotter import REST_SECONDS_MAX, REST_SHARE, RETAIN_SECONDS, Snapshotter
+from pyconsul.server.replication import snapshot_policy, snapshot_sender, snapshotter
+from pyconsul.server.replication.snapshot_sender import RETAIN_SECONDS
+from pyconsul.server.replication.snapshotter import REST_SECONDS_MAX, REST_SHARE, Snapshotter
 from pyconsul.state.fsm.commands import RestoreEnd
 from pyconsul.state.store import PendingRestore, Store
 from tests.unit.server.replication.kit import LOGGER, TICK, TRAILING, Replica, ReplicaSet, logged, raising
@@ -27,7 +28,7 @@ CHUNK_BYTES = 100
 
 @pytest.fixture
 def small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", CHUNK_BYTES)
+    monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", CHUNK_BYTES)
 
 
 def keys(count: int) -> list[bytes]:
@@ -418,7 +419,7 @@ def test_the_log_is_retained_for_a_receiver_until_it_is_silent_for_too_long(
 ) -> None:
     [server] = cluster.start("a")
     index = server.take_snapshot()
-    server.call(server.snapshots.send_chunk, ChunkRequest("b", server.core.term, index, 0))
+    server.call(server.snapshots.sender.send_chunk, ChunkRequest("b", server.core.term, index, 0))
     server.write(*keys(5))
     server.snapshots.covering(index + 5)
     cluster.block(seconds)
@@ -429,7 +430,7 @@ def test_the_log_is_retained_for_a_receiver_until_it_is_silent_for_too_long(
 def test_a_request_for_a_snapshot_that_is_gone_gets_the_beginning_of_the_newest(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     index = leader.take_snapshot()
-    leader.call(leader.snapshots.send_chunk, ChunkRequest(follower.id, leader.core.term, index - 1, 50))
+    leader.call(leader.snapshots.sender.send_chunk, ChunkRequest(follower.id, leader.core.term, index - 1, 50))
     assert [(chunk.meta.index, chunk.offset) for chunk in chunks(cluster, leader)] == [(index, 0)]
 
 
@@ -437,7 +438,7 @@ def test_a_request_for_a_chunk_without_any_snapshot_is_logged(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     [leader] = cluster.start("a")
-    leader.call(leader.snapshots.send_chunk, ChunkRequest("b", leader.core.term, 1, 0))
+    leader.call(leader.snapshots.sender.send_chunk, ChunkRequest("b", leader.core.term, 1, 0))
     assert logged(caplog, "there is none") == [{"peer": "b"}]
 
 
@@ -449,7 +450,7 @@ def test_a_chunk_that_was_read_for_a_leadership_that_has_ended_is_not_sent(
     leader.raft.peers.known_addresses["b"] = "b:8300"
     index = leader.take_snapshot()
     leader.executor.hold()
-    leader.call(leader.snapshots.send_chunk, ChunkRequest("b", leader.core.term, index, 0))
+    leader.call(leader.snapshots.sender.send_chunk, ChunkRequest("b", leader.core.term, index, 0))
     leader.core.become_follower(leader.core.term, "")
     if is_elected_again:
         cluster.until(lambda: leader.raft.is_leader)

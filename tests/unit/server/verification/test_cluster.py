@@ -15,7 +15,7 @@ from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED, ServerVerdi
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.readiness import why_not_ready
-from pyconsul.server.replication import snapshotter
+from pyconsul.server.replication import snapshot_sender
 from pyconsul.server.verification import checkpoints, comparison
 from pyconsul.state.archive.container import ArchiveReader, state_in
 from pyconsul.state.fsm.commands import KVSet
@@ -44,7 +44,7 @@ async def test_equal_servers_agree_and_only_a_noop_is_logged(cluster: Cluster) -
 async def test_a_follower_that_differs_saves_a_copy_and_takes_the_majoritys_state(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 100)
+    monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", 100)
     leader, follower, _ = await start_with_key(cluster)
     corrupt(follower)
     term, vote = follower.raft.core.term, follower.raft.core.vote
