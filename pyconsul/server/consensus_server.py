@@ -39,6 +39,8 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.timeline_duties import finish_recovery
 from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
+from pyconsul.server.outside_leaders import OutsideLeaders
+from pyconsul.server.outsider_probe import OutsiderProbe
 from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.quota import Quota
 from pyconsul.server.recovery_watch import RecoveryWatch
@@ -197,16 +199,16 @@ class ConsensusServer:
         config, raft, connections = self.config, self.raft, self.connections
         clock, tasks, logger = self._clock, self._tasks, self._logger
         self.bootstrap = Bootstrapper(config, raft, connections.pool, lambda: self.membership, tasks, logger)
-        admission = Admission(config, self.consensus, self._known_servers, clock, tasks, logger)
-        raft.peers.may_follow = admission.may_follow
+        probe = OutsiderProbe(config, self.consensus, clock, logger)
+        raft.peers.may_follow = OutsideLeaders(raft, probe, self._known_servers, tasks).may_follow
         file = SupersededFile(self._storage.path, self._storage.files)
         self.recovery_watch = RecoveryWatch(
             config.node_name, raft, connections, file, self._gossip_servers, clock, tasks, logger
         )
         self.recovery_watch.on_service = self._service_changed
-        for part in (admission, self.recovery_watch):
+        for part in (probe, self.recovery_watch):
             part.register(connections.rpc)
-        return admission
+        return Admission(self.consensus, probe, self._known_servers, clock)
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
         files = QuarantineFiles(self._storage.path, self._storage.files)

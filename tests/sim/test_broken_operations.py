@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from pyconsul.server import admission, leaving, recovery_watch, succession
+from pyconsul.server import admission, leaving, outside_leaders, recovery_watch, succession
 from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.leadership.autopilot_runner import AutopilotRunner
@@ -112,13 +112,13 @@ def only_the_leader_gives_way_to_a_recovery(patch: Patch) -> None:
 
 @bug("expect-3 miss-a-replacement", "a majority elects no leader")
 def an_outside_candidate_is_heard_for_three_seconds_with_any_multiplier(patch: Patch) -> None:
-    check_leader = admission.Admission._check_leader
+    check_leader = outside_leaders.OutsideLeaders._check_leader
 
     async def briefly(self, server):
-        patch.setattr(admission, "FOLLOW_TICKS", 3.0 / self._raft.tick_seconds)
+        patch.setattr(outside_leaders, "FOLLOW_TICKS", 3.0 / self._raft.tick_seconds)
         await check_leader(self, server)
 
-    patch.setattr(admission.Admission, "_check_leader", briefly)
+    patch.setattr(outside_leaders.OutsideLeaders, "_check_leader", briefly)
 
 
 @pytest.mark.parametrize("name", BUGS)

@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.formats import FORMAT_7, FORMAT_TAG
 from pyconsul.server import tags
-from pyconsul.server.admission import CLAIMED
+from pyconsul.server.outsider_probe import CLAIMED
 from pyconsul.server.recovery_watch import NOT_STORED
 from pyconsul.server.rpc_methods import CHECK_RECOVERY
 from tests.sim.agents.http import request

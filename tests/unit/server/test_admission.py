@@ -12,7 +12,7 @@ from pyconsul.config.setting import default
 from pyconsul.gossip.member import LEFT
 from pyconsul.model.server_health import BEHIND
 from pyconsul.raft.on_vote import DOUBLINGS_MAX
-from pyconsul.server import admission, leaving
+from pyconsul.server import admission, leaving, outside_leaders, outsider_probe
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.state.fsm.commands import KVSet
@@ -58,7 +58,7 @@ async def test_no_new_server_is_added_until_the_other_cluster_is_gone(cluster: C
     new = await cluster.start(2)
     await asyncio.sleep(30)
     assert [len(peers(each)) for each in (one, other, new)] == [1, 1, 0]
-    assert admission.OTHER_CLUSTER in caplog.text
+    assert outsider_probe.OTHER_CLUSTER in caplog.text
     await cluster.stop(1)
     await until(lambda: peers(new) == {one.config.node_id, new.config.node_id}, "the new server is added", 15)
 
@@ -84,7 +84,7 @@ async def test_an_outside_candidate_is_heard_at_its_next_request_but_not_for_eve
     assert not may_follow(candidate.config.node_id)
     await asyncio.sleep((2 * ELECTION_TICKS << DOUBLINGS_MAX) * tick_seconds)
     assert may_follow(candidate.config.node_id)
-    await asyncio.sleep(admission.FOLLOW_TICKS * tick_seconds)
+    await asyncio.sleep(outside_leaders.FOLLOW_TICKS * tick_seconds)
     assert not may_follow(candidate.config.node_id)
 
 

@@ -1,0 +1,82 @@
+"""Asks outsiders, the servers that are not in the Raft configuration, which cluster they belong to (lineage.py).
+
+Two clusters that share a gossip pool must be kept apart. So a leader asks before it adds an outsider (admission.py),
+and any other server asks before it follows one (outside_leaders.py).
+"""
+
+from __future__ import annotations
+
+import logging
+
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.server.config import ServerConfig
+from pyconsul.server.consensus import Consensus
+from pyconsul.server.lineage import Lineage, is_recovered_since
+from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage, settled_lineage
+from pyconsul.server.rpc_methods import LINEAGE
+from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
+
+VERDICT_SECONDS = 3.0
+"""For how long a leader may add a server that it has admitted, and a follower ignores a server that it has refused."""
+RETRY = RetryPolicy(0.25, 4.0)
+LOG_SECONDS = 60.0
+
+TWO_CLUSTERS = "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer."
+OTHER_CLUSTER = (
+    "A server of another cluster has joined this one. It is not added to Raft, and while its cluster can elect a "
+    'leader, no new server is. Follow "Separate two clusters" in docs/reference/recovery.md. If it is meant to belong '
+    "to this cluster, move its whole data directory away instead, and start it with retry_join and without -bootstrap"
+)
+CLAIMED = (
+    "A server of another cluster counts this one as a member: this one may have bootstrapped after it had lost its "
+    "log. Each keeps its own data, so first decide which is right. Stop each server with the wrong data, move its "
+    "whole data directory away, and start it with retry_join and without -bootstrap"
+)
+LEFT_OUT = (
+    "A server that was left out of the recovery with peers.json is running. It is not added to Raft, and while its "
+    "cluster can elect a leader, no new server is. Follow 'If the lost servers return' in docs/reference/recovery.md"
+)
+
+
+class OutsiderProbe:
+    """Both ends of the request for a server's lineage, and the rate-limited log of why outsiders are refused."""
+
+    def __init__(self, config: ServerConfig, consensus: Consensus, clock: Clock, logger: logging.Logger) -> None:
+        self._config = config
+        self._consensus = consensus
+        self._raft = consensus.raft
+        self._clock = clock
+        self._logger = logger
+        self._logged_at: dict[tuple[str, str], float] = {}  # When each message was last logged about each node name.
+
+    def register(self, server: RpcServer) -> None:
+        server.register(LINEAGE, self._on_lineage)
+
+    def _on_lineage(self, argument: None, reply: Reply) -> None:
+        send_reply(reply, settled_lineage(self._raft))
+
+    async def ask(self, server: ServerInfo) -> LineageAnswer:
+        await self._consensus.format_gate.probed_format(server)  # ``FormatGate.can_join`` needs the server's format.
+        client = self._consensus.pool.client(server.rpc_address)
+        return await ask_lineage(client, self._raft.core.configuration, server.id)
+
+    def log_foreign(self, own: Lineage, server: ServerInfo, other: Lineage) -> None:
+        """Logs that a server belongs to another cluster, with the remedy that fits the likely cause."""
+        if server.bootstrap and self._config.bootstrap:
+            self.log(TWO_CLUSTERS, server.name, other=server.name)
+        message = OTHER_CLUSTER
+        if own.id in other.peers:
+            message = LEFT_OUT if is_recovered_since(own, other) else CLAIMED
+        self.log(message, server.name, other=server.name)
+
+    def log(self, message: str, name: str, **fields: object) -> None:
+        """Logs an error about the node ``name``, unless the same one was logged within ``LOG_SECONDS``."""
+        now = self._clock.monotonic()
+        self._logged_at = {key: at for key, at in self._logged_at.items() if now - at < LOG_SECONDS}
+        if (message, name) not in self._logged_at:
+            self._logged_at[message, name] = now
+            self._logger.error(message, extra=pairs(**fields))
