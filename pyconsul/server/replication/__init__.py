@@ -1,5 +1,5 @@
-"""The driver of the Raft core (``raft/``): timers, network, disk and snapshots.
+"""The driver of the Raft core (``raft/``), which supplies it with timers, network, disk and snapshots.
 
-The interface: ``startup.open_stored`` loads core and state; ``raft_loop.RaftLoop`` runs them, with a
-``disk_writer.DiskWriter`` and a ``snapshotter.Snapshotter``.
+``startup.open_stored`` loads the core and the state machine from disk. ``raft_loop.RaftLoop`` then runs them, with the
+help of a ``disk_writer.DiskWriter`` and a ``snapshotter.Snapshotter``.
 """

@@ -1,4 +1,4 @@
-"""Applies log entries to the state machine, and decides what happens at one that cannot be applied."""
+"""Applies log entries to the state machine, and decides what happens when an entry cannot be applied."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyconsul.state.fsm.commands import Command
 from pyconsul.system.log import pairs
 
 OF_THIS_HOST = (MemoryError, OSError)
-"""Exceptions that say nothing about the entry: the other servers have probably applied it."""
+"""The exceptions that point to a fault of this host, not of the entry: other servers have probably applied it."""
 
 LOST_RESTORE = (
     "this server {} lost the restore of a backup: versions up to 0.5.0 could take a snapshot inside one. If most "
@@ -25,7 +25,10 @@ LOST_RESTORE = (
 
 
 def apply_entry(machine: StateMachine, entry: Entry) -> None:
-    """Raises StorageError, with nothing changed, for one that this version does not know."""
+    """Applies one log entry to the state machine. No-op and configuration entries only advance its index.
+
+    Raises StorageError, with nothing changed, for an entry that this version does not know.
+    """
     if entry.kind == NORMAL:
         machine.apply_bytes(entry.index, bytes(entry.data))
     elif entry.kind in (NOOP, CONFIG):
@@ -35,15 +38,18 @@ def apply_entry(machine: StateMachine, entry: Entry) -> None:
 
 
 def entry_id(entry: Entry) -> str:
-    """How ``raft_skip_entries`` names an entry. With term and size, it hardly fits one of another cluster."""
+    """Returns the name of an entry in the setting ``raft_skip_entries``.
+
+    The name includes term and size, so that it is unlikely to match an entry of another cluster.
+    """
     return f"{entry.index}-{entry.term}-{len(entry.data)}"
 
 
 class EntryApplier:
-    """Applies committed entries, except those that ``skipped`` names by their ``entry_id``.
+    """The step that applies committed entries, except those whose ``entry_id`` is in ``skipped``.
 
-    ``replayed_to``: the last index of the log when the server started.
-    ``dropped_to``: the last entry that was left out. No other server should get it from this one's log.
+    ``replayed_to`` is the last index of the log when the server started. ``dropped_to`` is the index of the last entry
+    that was left out. No other server should receive that entry from this server's log.
     """
 
     def __init__(self, logger: logging.Logger, skipped: Collection[str] = (), replayed_to: int = 0) -> None:
@@ -53,9 +59,10 @@ class EntryApplier:
         self._replayed_to = replayed_to
 
     def apply(self, machine: StateMachine, entry: Entry, command: Command[Any] | None = None, data: bytes = b"") -> Any:
-        """``command`` and ``data``: the entry's, if this server has proposed it. Then its result is returned.
+        """Applies one committed entry, or skips it if the operator has asked for that.
 
-        Raises StorageError, or InvariantError with the remedy; then the state machine must not be used any more.
+        If this server proposed the entry, pass its ``command`` and serialized ``data`` to get the command's result.
+        Raises StorageError, or an InvariantError that names the remedy; the state machine must not be used afterwards.
         """
         if self._skipped and entry_id(entry) in self._skipped:
             self._logger.warning("skipping a log entry, as raft_skip_entries says", extra=pairs(entry=entry_id(entry)))
@@ -84,9 +91,10 @@ class EntryApplier:
         return result
 
     def _was_dropped_by_releases(self, machine: StateMachine, entry: Entry, error: Exception) -> bool:
-        """Up to format 4, an entry that raises has the effect that it had until then, and the log goes on.
+        """Returns whether to drop an entry that raised an exception, as the releases up to data format 4 did.
 
-        That holds for a replay only. In a running server the cause may be local, and a restart may cure it.
+        Those releases kept the entry's partial effect and went on with the log. This applies only to the replay at
+        startup: in a running server the cause may be local, and a restart may cure it.
         """
         is_replayed = entry.index <= self._replayed_to
         return is_replayed and machine.store.format < FORMAT_5 and not isinstance(error, OF_THIS_HOST)

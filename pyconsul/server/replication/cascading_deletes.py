@@ -15,17 +15,17 @@ from pyconsul.state.fsm.commands import AclDelete, Command, Deregister, Register
 from pyconsul.state.store import Store
 
 CASCADING = frozenset({AclDelete, Deregister, Register})
-"""The commands that can cascade."""
+"""The commands that can delete dependent records. Registering a failed check destroys the check's sessions."""
 KEYS_AT_ONCE = 4000
-"""Locked keys, and sessions, that one entry may release. Each key takes up to 5 µs."""
+"""How many sessions and locked keys one log entry may release. Each key takes up to 5 µs."""
 ROWS_AT_ONCE = 250
-"""Services with their checks, 30 µs each."""
+"""How many services or checks one log entry may delete. A service with its checks takes 30 µs."""
 TOKENS_AT_ONCE = 2000
-"""Login tokens that one entry may delete, 4 µs each."""
+"""How many tokens of an auth method one log entry may delete. Each takes 4 µs."""
 
 
 def split_cascade(command: Command[Any], store: Store) -> Iterator[Command[Any]]:
-    """The commands to replicate before this one; usually none."""
+    """Yields the commands that delete the dependent records of ``command`` ahead of it; none unless there are many."""
     if isinstance(command, Register):
         failing = [check.check_id for check in command.checks if check.status in ("", CRITICAL)]
         yield from _sessions(store, _of_checks(store, command.node.node, failing))
@@ -46,7 +46,10 @@ def split_cascade(command: Command[Any], store: Store) -> Iterator[Command[Any]]
 
 
 def _of_checks(store: Store, node: str, check_ids: Iterable[str]) -> Collection[str]:
-    """The IDs of their sessions, in no order: to sort very many, or to look them up, would block the event loop."""
+    """Returns the IDs of the sessions that are tied to these checks of a node.
+
+    The IDs are in no order, because sorting or looking up very many sessions would block the event loop.
+    """
     found = [store.sessions.table.keys_with("check", (node.lower(), each.lower())) for each in check_ids]
     return found[0] if len(found) == 1 else set[str]().union(*found)
 

@@ -44,7 +44,7 @@ class CatchUp:
         self._lower(self._target_from(message))
 
     def became_leader(self) -> None:
-        """Lowers the target to this new leader's no-op entry, or to the end of the log that it started with."""
+        """Lowers the index to reach to this new leader's no-op entry, or to the end of the log that it started with."""
         self._lower(min(self.own_log_end or math.inf, self._core.noop_index))
 
     def stalled_as_leader(self, seconds: float) -> None:

@@ -22,7 +22,7 @@ PAUSE_SECONDS = 0.01
 
 
 class PendingSave:
-    """What one Ready must persist, and the callback to run afterwards on the event loop."""
+    """The hard state and entries of one ``Ready``, and the callback to run on the event loop once they are on disk."""
 
     __slots__ = ("done", "entries", "hard_state")
 
@@ -41,7 +41,7 @@ def merge(batches: Sequence[PendingSave]) -> tuple[HardState | None, list[Entry]
             hard_state = batch.hard_state
         if batch.entries:
             if entries and batch.entries[0].index > entries[-1].index + 1:
-                entries = []  # a snapshot came in between and covers them
+                entries = []  # A snapshot was installed between the batches, and covers the earlier entries.
             if entries and batch.entries[0].index <= entries[-1].index:
                 first = batch.entries[0].index
                 if first < entries[0].index:
@@ -57,18 +57,21 @@ class CleanupJob(partial[None]):
 
 
 Item = PendingSave | Callable[[], None] | None
-"""None stops the thread."""
+"""An item in the disk writer's queue: a batch to save, a job to run, or None to stop the thread."""
 
 
 class DiskWriter:
-    """Saves batches in order, and runs other jobs on the storage between them, in the same thread.
+    """A thread that saves batches to the log in order, and runs other storage jobs between them.
 
-    ``on_failure(error)`` is called on the event loop if a callback raises, or if the thread ends with an exception.
-    That is then in ``failure``, and nothing more is reported as done. ``on_full(full)`` is called when the disk becomes
-    full, and when it has space again. Meanwhile, the current batch is retried and later ones wait. ``on_large`` gets
-    the large entries of a save, whose data are on disk only.
+    Its callbacks run on the event loop:
 
-    ``pause_at``: the storage's ``written_bytes`` from which batches wait, as on a slow disk; None for no limit.
+    - ``on_failure(error)`` is called if a callback raises, or if an exception ends the thread. The thread's exception
+      is kept in ``failure``, and nothing more is reported as done.
+    - ``on_full(full)`` is called when the disk becomes full, and when it has space again. Meanwhile, the current batch
+      is retried and later ones wait.
+    - ``on_large(entries)`` gets the large entries of a save, in a form that reads their data from disk on demand.
+
+    Once the storage's ``written_bytes`` reach ``pause_at``, batches wait as if the disk were slow. None means no limit.
     """
 
     def __init__(
@@ -86,7 +89,7 @@ class DiskWriter:
         self.failure: Exception | None = None
         self.full_error = ""
         self.lacks_descriptors = False
-        """Why the disk last counted as full, and whether the cause was a lack of file descriptors."""
+        """Whether the error in ``full_error``, which last made the disk count as full, was a lack of descriptors."""
         self.on_failure = on_failure
         self._on_large = on_large
         self._on_full = on_full
@@ -104,11 +107,11 @@ class DiskWriter:
         self._queue.put(batch)
 
     def run(self, job: Callable[[], None]) -> None:
-        """Runs ``job`` in the thread. It reports its own result; a StorageError counts as a failed disk."""
+        """Queues ``job`` for the thread. The job must report its own result; a StorageError counts as a failed disk."""
         self._queue.put(job)
 
     def free(self, job: Callable[[], None]) -> None:
-        """As ``run``, for a job that frees space: it overtakes batches that wait on a full disk."""
+        """Queues a job that frees disk space. Unlike other jobs, it overtakes the batches that wait for space."""
         self._queue.put(CleanupJob(job))
 
     async def finish(self, job: Callable[[], object]) -> None:
@@ -183,7 +186,7 @@ class DiskWriter:
                         raise StorageError("stopped while the disk was full")
                     self._take_all(queued)
                     pause = self.work(queued)
-        except Exception as error:  # the state of the disk is unknown now
+        except Exception as error:  # The thread must end, because the state of the disk is unknown.
             self.failure = error
             self.report(self.on_failure, error)
 
@@ -193,7 +196,7 @@ class DiskWriter:
                 queued.append(self._queue.get_nowait())
 
     def _save(self, batches: list[PendingSave]) -> bool:
-        """Returns False if the disk is full; then nothing has changed."""
+        """Saves the batches with one sync. Returns False, with nothing stored, if the disk is full."""
         hard_state, entries = merge(batches)
         large: list[Entry] = []
         if hard_state is not None or entries:
@@ -215,7 +218,7 @@ class DiskWriter:
         return True
 
     def report(self, function: Callable[..., None], *arguments: object) -> None:
-        """From the thread: calls ``function`` on the event loop."""
+        """Schedules a call of ``function`` on the event loop. Jobs in the writer's thread use it to pass on results."""
         try:
             self._loop.call_soon_threadsafe(self._call, function, arguments)
         except RuntimeError:

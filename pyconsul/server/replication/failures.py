@@ -1,4 +1,4 @@
-"""Describes the exception that stops a server, without the data that it was working on."""
+"""Describes the exception that stops a server, without revealing the data that the server was working on."""
 
 from __future__ import annotations
 
@@ -11,12 +11,15 @@ FRAMES_MAX = 8
 
 
 def locate(error: BaseException) -> str:
-    """The exception's type and where it was raised, innermost first. Its message may quote a secret."""
+    """Returns the exception's type and its stack frames, innermost first.
+
+    The exception's message is left out, because it may quote a secret.
+    """
     frames = list(traceback.walk_tb(error.__traceback__))[-FRAMES_MAX:]
     places = (f"{PurePath(frame.f_code.co_filename).name}:{line} {frame.f_code.co_name}" for frame, line in frames)
     return f"{type(error).__name__} at {' < '.join(reversed(list(places)))}"
 
 
 def describe(error: BaseException) -> str:
-    """The message of an error that was raised on purpose, else ``locate(error)``."""
+    """Returns the message of one of pyconsul's own errors, and only the type and location of any other exception."""
     return str(error) if isinstance(error, PyconsulError) else locate(error)

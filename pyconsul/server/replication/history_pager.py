@@ -1,6 +1,6 @@
-"""Pages the key history out from memory to disk, discards damaged pages, and removes the files of unreferenced ones.
+"""Moves pages of the key history from memory to disk, discards damaged pages, and deletes the files of unused ones.
 
-No error of these files stops the server: a page that cannot be written stays in memory.
+An error with these files never stops the server: a page that cannot be written stays in memory.
 """
 
 from __future__ import annotations
@@ -20,14 +20,17 @@ from pyconsul.storage.history_files import HistoryFiles
 from pyconsul.system.log import pairs
 
 PAGES_BATCH = 16
-"""Pages written in one job: log writes wait meanwhile."""
+"""How many pages one job of the disk writer normally writes. Writes to the log wait during the job."""
 SHARE = 16
-"""With a backlog, one page in this many is written per job: else large changes could outpace the paging."""
+"""With a large backlog, a job writes 1/``SHARE`` of the waiting pages, so that large changes cannot outpace it."""
 NOT_REMOVED = "former values of keys stay on the disk"
 
 
 class HistoryPager:
-    """``history``: returns the current history, which a snapshot may replace."""
+    """The periodic job that writes pages of the key history to disk, and deletes their files when they are unused.
+
+    ``history()`` returns the current history, which changes when a snapshot is installed.
+    """
 
     def __init__(
         self, files: HistoryFiles, writer: DiskWriter, history: Callable[[], History], logger: logging.Logger
@@ -43,7 +46,10 @@ class HistoryPager:
             logger.error(NOT_REMOVED, extra=pairs(error=files.startup_error))
 
     def tick(self, has_room: bool = True) -> None:
-        """Call it periodically. Without ``has_room``, pages stay in memory."""
+        """Discards damaged pages, and queues the writing of new pages and the deletion of unused files.
+
+        Call it periodically. If ``has_room`` is False, the disk is short of space, and new pages stay in memory.
+        """
         history = self._history()
         if damaged := history.discard_damaged():
             self._logger.error(
@@ -54,11 +60,11 @@ class HistoryPager:
         if waiting and has_room and not self._is_storing:
             self._is_storing = True
             self._writer.run(partial(self._store, waiting[: max(PAGES_BATCH, len(waiting) // SHARE)]))
-        if self._unused:  # to which other threads append
+        if self._unused:  # Other threads may append to this deque, so it is emptied one item at a time.
             self._writer.free(partial(self._remove, [self._unused.popleft() for _ in range(len(self._unused))]))
 
     def _store(self, pages: Sequence[Page]) -> None:
-        """Writes pages. Runs in the disk writer's thread."""
+        """Writes pages to files, and drops their data from memory. Runs in the disk writer's thread."""
         try:
             for page in pages:
                 assert page.data is not None

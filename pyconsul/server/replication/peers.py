@@ -13,14 +13,16 @@ from pyconsul.raft.quorum import majority
 from pyconsul.raft.role import CAMPAIGNING
 
 LOSSY_TIMEOUTS = 4
-"""For how many election timeouts a link counts as lossy."""
+"""For how many election timeouts a link counts as lossy after packet loss has stalled it."""
 
-_encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # the hook reads large entries from disk
+_encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # The hook reads the data of large entries from disk.
 
 
 class Peers:
-    """``known_addresses``: of all servers that gossip knows. With these a new server, whose configuration is empty, can
-    reply to the leader.
+    """The link between the Raft core, which names servers by ID, and the transport, which knows only addresses.
+
+    ``known_addresses`` has the address of every server that gossip knows. It lets a new server, whose Raft
+    configuration is still empty, reply to the leader.
     """
 
     def __init__(self, core: Raft, transport: RaftTransport) -> None:
@@ -32,22 +34,26 @@ class Peers:
         self._core = core
         self._transport = transport
         self._configured: dict[str, str] = {}
-        self._leaving: dict[str, str] = {}  # removed, but not notified yet
-        self._lossy_until: dict[str, int] = {}  # ticks, by address
+        self._leaving: dict[str, str] = {}  # The addresses of removed servers that have not been told yet, by ID.
+        self._lossy_until: dict[str, int] = {}  # For each address: the tick until which its link counts as lossy.
         transport.on_lossy = self._on_lossy
         transport.on_progress = self._on_progress
 
     def send(self, message: AnyMessage) -> None:
-        """Messages to a peer without a known address are lost. Raises StorageError for entries that cannot be read."""
+        """Sends a Raft message, or drops it if the receiver's address is unknown.
+
+        Raises StorageError if a large entry cannot be read from disk.
+        """
         address = self.address_of(message.to)
         if address is not None:
             self._transport.send(address, _encode(message))
 
     def may_send(self, server_id: str) -> bool:
-        """Whether this server's messages are accepted.
+        """Returns whether Raft messages from ``server_id`` are accepted.
 
-        An outsider may be a leader that was added without this server's knowledge. So it is heard only while there is
-        no other leader: by a new server at once, and by any other if it is of the same cluster.
+        A sender outside the configuration may be a leader that was added without this server's knowledge. Its messages
+        are accepted only while no other leader is known: by a new server at once, and by any other server if the sender
+        belongs to the same cluster.
         """
         core, configured = self._core, self._configured
         if server_id == core.id:
@@ -59,7 +65,7 @@ class Peers:
         return not configured or (server_id in self.known_addresses and self.may_follow(server_id))
 
     def at(self, address: str) -> list[str]:
-        """IDs of the peers with this address."""
+        """Returns the IDs of this leader's followers that have this address."""
         return [peer for peer in self._core.progress() if self.address_of(peer) == address]
 
     def configuration_changed(self) -> None:
@@ -76,7 +82,8 @@ class Peers:
         core = self._core
         if core.role not in CAMPAIGNING:
             self.silent_voters.clear()
-        elif core.election_elapsed > core.config.heartbeat_ticks:  # until then, the previous round's result holds
+        # Voters get one heartbeat interval to respond. Until then, the list from the previous election stays.
+        elif core.election_elapsed > core.config.heartbeat_ticks:
             self.silent_voters = [voter for voter in core.voters if voter not in core.votes]
 
     def _on_progress(self, address: str) -> None:
@@ -87,20 +94,20 @@ class Peers:
         self._lossy_until[address] = self._core.ticks + LOSSY_TIMEOUTS * self._core.config.election_ticks
 
     def is_lossy(self, server_id: str) -> bool:
-        """Whether packet loss has lately stalled the connection to a server."""
+        """Returns whether packet loss has recently stalled the connection to a server."""
         return self.address_of(server_id) in self._lossy_until
 
     def quorum_is_lossy(self) -> bool:
-        """Whether each quorum needs a lossy link of this server that another leader could do without."""
+        """Returns whether this server reaches a quorum only over lossy links, which another leader might avoid."""
         voters = self._core.voters
-        if not self._lossy_until or len(voters) <= 2:  # of two voters, each needs the same link
+        if not self._lossy_until or len(voters) <= 2:  # With two voters, either leader needs the same link.
             return False
         return sum(not self.is_lossy(voter) for voter in voters) < majority(len(voters))
 
     def _close_others(self) -> None:
-        """Closes connections to servers that left.
+        """Closes the connections to servers that are not in the Raft configuration.
 
-        A leader keeps those to servers that do not know yet that they were removed.
+        A leader stays connected to a removed server while it still has to tell that server of the removal.
         """
         peers = self._core.progress()
         self._leaving = {id_: at for id_, at in self._leaving.items() if id_ in peers}

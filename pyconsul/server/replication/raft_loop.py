@@ -275,7 +275,7 @@ class RaftLoop:
         return self.is_leader and self._leader_term_applied == self.core.term and not self.out_of_service
 
     def check_leads(self, caught_up: bool = False) -> None:
-        """Raises NotLeaderError unless this server is the leader.
+        """Checks that this server is the leader, and raises NotLeaderError if it is not.
 
         With ``caught_up``, the leader must also be in service and have applied the entries of earlier terms.
         """

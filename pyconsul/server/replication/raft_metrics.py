@@ -1,6 +1,6 @@
-"""Raft metrics: the latency of writes in the leader's log, on the disk, and in the state machine.
+"""Records Raft's metrics, such as how long writes take to be saved, committed and applied.
 
-One sample for each batch, so that a write costs next to nothing: all writes of a batch share its times.
+Times are measured once for each batch and shared by all of its writes, so that a write costs next to nothing.
 """
 
 from __future__ import annotations
@@ -39,14 +39,17 @@ MEASURED: Mapping[type[c.Command[Any]], tuple[names.Metric, str, names.Metric | 
     c.AutopilotConfigSet: (names.FSM_AUTOPILOT, "", None),
     c.CoordinateBatch: (names.FSM_COORDINATES, "", None),
 }
-"""For each command: the metric of its time in the state machine, its ``op`` label, and that of its total latency."""
+"""For each command: the metric for its time in the state machine, its ``op`` label, and the metric for its latency."""
 
 CONTACT_TICKS = 10
-"""The contact with followers is sampled as often as in Consul. A sample then retains the values of each of them."""
+"""The ticks between two samples of the leader's last contact with its followers.
+
+This is as often as in Consul. At this rate, the metric retains the values of every follower.
+"""
 
 
 class RaftMetrics:
-    """``now``: monotonic seconds."""
+    """The recorder that turns the events of the Raft loop into metrics. ``now()`` returns monotonic seconds."""
 
     def __init__(self, metrics: Metrics, now: Callable[[], float]) -> None:
         self.committed_together = self.written_together = 0
@@ -68,15 +71,15 @@ class RaftMetrics:
         self._apply = metrics.sample(names.RAFT_FSM_APPLY)
         self._samples: dict[type[c.Command[Any]], tuple[Sample | None, Sample | None]] = {}
         self._followed = metrics.count(names.RAFT_FOLLOWER)
-        self._followed.total += 1  # every server starts as a follower
+        self._followed.total += 1  # Every server starts as a follower.
 
     def proposed(self, last_index: int, count: int) -> None:
-        """The leader added entries to its log."""
+        """Records that the leader has appended ``count`` entries to its log."""
         self._entries.total += count
         self._proposed.append((last_index, count, self.now()))
 
     def committed(self, index: int, count: int) -> None:
-        """A quorum has all entries up to ``index``; ``count`` of them are newly committed."""
+        """Records the commit latency of the entries up to ``index``, of which ``count`` are newly committed."""
         self.committed_together = count
         proposed = self._proposed
         if proposed and proposed[0][0] <= index:
@@ -87,13 +90,13 @@ class RaftMetrics:
                 self._commit.add(self._commit_ms, size)
 
     def saved(self, began: float, count: int) -> None:
-        """Entries are on this server's disk."""
+        """Records how long the leader took to save ``count`` entries to its disk. Other servers record nothing."""
         if self._role is LEADER and count:
             self.written_together = count
             self._disk.add((self.now() - began) * 1000)
 
     def applied(self, began: float, kinds: dict[type[c.Command[Any]], int]) -> None:
-        """The state machine applied entries: how many of each kind. Empties ``kinds``."""
+        """Records how long a batch of entries took to apply. ``kinds`` counts its commands by type, and is emptied."""
         count = sum(kinds.values())
         if not count:
             return
@@ -108,7 +111,7 @@ class RaftMetrics:
         kinds.clear()
 
     def _samples_of(self, kind: type[c.Command[Any]]) -> tuple[Sample | None, Sample | None]:
-        """Creates the two samples of a command type on its first use."""
+        """Creates and caches the metrics for a command type's time in the state machine and for its total latency."""
         samples: tuple[Sample | None, Sample | None] = (None, None)
         if kind in MEASURED:
             metric, operation, total_latency = MEASURED[kind]
@@ -119,9 +122,12 @@ class RaftMetrics:
         return samples
 
     def ticked(self, core: Raft, before: RaftRole, tick_seconds: float) -> None:
-        """The core has handled a tick, which it began in the role ``before``."""
+        """Records election timeouts, lost leadership and the contact with followers after a tick of the core.
+
+        ``before`` is the core's role before that tick.
+        """
         if before is not LEADER:
-            if before in CAMPAIGNING and core.election_elapsed == 0:  # the election timed out, and the next began
+            if before in CAMPAIGNING and core.election_elapsed == 0:  # An election timed out, and the next one began.
                 self._metrics.count(names.RAFT_CANDIDATE).total += 1
         elif core.role is not LEADER:
             self._metrics.count(names.RAFT_LEASE_TIMEOUT).total += 1
@@ -143,5 +149,5 @@ class RaftMetrics:
             self._followed.total += 1
         if before is RaftRole.FOLLOWER:
             metrics.count(names.RAFT_CANDIDATE).total += 1
-            if role is RaftRole.PRECANDIDATE:  # the target of a leadership transfer skips the pre-vote
+            if role is RaftRole.PRECANDIDATE:  # Only a timeout leads to a pre-vote; a leadership transfer skips it.
                 metrics.count(names.RAFT_TIMEOUT).total += 1

@@ -1,8 +1,8 @@
-"""Opens the stored log, and recovers from a permanent loss of quorum if there is a ``peers.json``
-(storage/peers_file.py).
+"""Opens the stored log, and recovers from a permanent loss of quorum if there is a ``peers.json``.
 
-Recovery treats all log entries as committed and writes a snapshot with the new configuration. A new log entry would not
-work: it could get a different index on each server, and Raft relies on equal logs.
+storage/peers_file.py reads that file. Recovery treats all log entries as committed, and writes a snapshot with the new
+configuration. A new log entry would not work: it could get a different index on each server, and Raft relies on equal
+logs.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ def open_storage(
 ) -> RaftStorage:
     """Opens the log, and performs a recovery if ``peers.json`` exists.
 
-    Raises ConfigError if that file is invalid, SupersededError if this server has given way to another server's
-    recovery, and the errors of ``open_``. This can take seconds: run it in a thread.
+    Raises ConfigError if that file is invalid, SupersededError if this server has stopped because its cluster was
+    recovered without it, and the errors of ``open_``. This can take seconds: run it in a thread.
     """
     storage = open_()
     _log_damage(storage.recovered, logger)
@@ -42,7 +42,7 @@ def open_storage(
         SupersededFile(storage.path, storage.files).check()
         try:
             peers.explain()
-        except DiskFullError as error:  # the instructions are not needed to start
+        except DiskFullError as error:  # The server can start without the file of recovery instructions.
             logger.warning("no disk space for the recovery instructions", extra=pairs(error=error))
         configuration = peers.read()
         if configuration is None:
@@ -60,14 +60,14 @@ def open_storage(
         raise
     storage.close()
     storage = open_()
-    # Only now: until here, a crash leads to the same recovery again.
+    # ``peers.json`` is deleted last, so that a crash at any earlier point leads to the same recovery again.
     peers.remove()
     logger.info("deleted peers.json file after successful recovery", extra=pairs(path=peers.path))
     return storage
 
 
 def log_progress(clock: Clock, logger: logging.Logger) -> Callable[[int, int], None]:
-    """Logs once a second how much of a long log has been read."""
+    """Returns a callback that logs, once a second, how much of a long Raft log has been read."""
     last = clock.monotonic()
 
     def report(done: int, total: int) -> None:
@@ -92,6 +92,7 @@ def _log_damage(recovered: Recovered, logger: logging.Logger) -> None:
 def _recover(
     storage: RaftStorage, configuration: Configuration, peers: PeersFile, applier: EntryApplier, logger: logging.Logger
 ) -> None:
+    """Applies the whole log, writes the result as a snapshot with the new configuration, and discards the log."""
     recovered = storage.recovered
     snapshot = recovered.snapshot
     last_index = storage.last_index
@@ -106,23 +107,24 @@ def _recover(
     for entry in recovered.entries:
         applier.apply(machine, entry)
         last_term = entry.term
-    machine.store.abort_restore()  # the rest of it is lost with the quorum
+    machine.store.abort_restore()  # The rest of an unfinished restore was lost with the quorum.
     machine.store.end_timeline()
     meta = SnapshotMeta(last_index, last_term, configuration, last_index)
     _write(storage, machine, meta)
     if snapshot is not None and snapshot.index == last_index:
-        # The snapshot with the old configuration has the same index. Only the newest two are kept: this pushes it out.
+        # An older snapshot has the same index but the old configuration. Only the newest two snapshots are kept, so
+        # writing a second copy deletes it.
         _write(storage, machine, meta)
-    # A server that lags behind would find the old configuration in the log.
+    # The log is discarded, because a follower that lags behind would get the old configuration from it.
     storage.discard_log(_term_after_recovery(max(recovered.hard_state.term, last_term), configuration))
 
 
 def _term_after_recovery(term: int, configuration: Configuration) -> int:
-    """A term well beyond all that the lost majority may have used without this server.
+    """Returns a term well beyond all that the lost majority may have used without this server.
 
-    Otherwise a new leader's entries could have the term of other entries on a server that starts later. Raft would take
-    them for equal, or elect that server. Servers with the same ``peers.json`` usually get the same term, so that a late
-    one deposes no leader; a recovery with another list gets another one.
+    Otherwise a new leader's entries could have the same term as different entries on a server that starts later. Raft
+    would take them for equal, or elect that server. Servers with the same ``peers.json`` usually get the same term, so
+    that one which starts late deposes no leader. A recovery with another list of servers gets another term.
     """
     return (term // TERM_GAP + 2) * TERM_GAP + crc32(encode_configuration(configuration)) % TERM_GAP
 

@@ -1,7 +1,9 @@
-"""When a leader ends its term by itself. docs/design/server-health.md has the evidence and the bound for each cause.
+"""Makes a leader end its term if its disk, CPU or network holds the cluster back, or if it needs a new lease.
 
-A quorum must be able to store its votes. Otherwise the leader would be deposed and not replaced, and then reads, which
-need no disk, would fail as well.
+docs/design/server-health.md lists the evidence and the time limit for each cause.
+
+The leader first checks that a quorum can store votes. Otherwise it would be deposed and not replaced, and then reads,
+which need no disk, would fail as well.
 """
 
 from __future__ import annotations
@@ -28,31 +30,41 @@ FULL_LEADER = "no space left on device: writes are refused until there is space 
 FULL_FOLLOWER = "no space left on device: this server falls behind until there is space"
 
 LOSSY, NO_LEASE = "lossy", "no-lease"
-"""Causes to end a term, besides the problems with storage."""
+"""Two causes for a leader to end its term, besides storage problems: packet loss, and a lease that it has given up."""
 
 RETRY_SECONDS, URGENT_RETRY_SECONDS = 2.0, 0.2
-"""The second: while all requests wait for this leader."""
+"""The delays between attempts to end the term. The urgent one applies while all requests wait for this leader."""
 
 PROBE = TombstoneReap(0)
-"""A write without effect. Verification would take a no-op entry for its checkpoint."""
+"""A write without effect, which tests how fast entries are stored.
+
+A no-op entry would not do, because state verification would take it for a checkpoint.
+"""
 
 HUNG_TICKS = 300
-"""Followers commit without the leader's disk. But one that hangs this long lets the log pile up in its memory."""
+"""How long one save may take before the leader transfers leadership.
+
+Followers can commit without the leader's disk, but the unsaved log piles up in the leader's memory.
+"""
 
 DEAD_DISK_TICKS = 6000
-"""One save that takes this long is no slowness that all servers share, so no backoff holds."""
+"""How long one save may take before the leader transfers leadership even during its backoff.
+
+Such a delay cannot come from slowness that all servers share.
+"""
 
 PREDECESSOR_TICKS = 100
 """For how long a new leader watches whether its predecessor is slow."""
 
 BACKOFF_SECONDS = 300.0
-"""The least time for which the successor of a slow leader does not hand over for slowness."""
+"""The minimum time for which the successor of a slow leader keeps leadership, even if it is slow itself."""
 
 
 class SickLeader:
-    """``tick`` follows each tick of Raft. ``set_full`` is called when the disk with ``data_dir`` fills, or has space.
+    """A watchdog that transfers leadership away from this server when a healthier server could lead.
 
-    ``timers_restarted_until()``: see ``Expiry.restarted_until``.
+    Call ``tick`` after each Raft tick, and ``set_full`` when the disk of ``data_dir`` becomes full or has space again.
+    ``timers_restarted_until()`` returns when the last timer expires that this leader restarted after its election.
     """
 
     def __init__(
@@ -68,7 +80,7 @@ class SickLeader:
         self._tasks = tasks
         self._logger = logger
         self._attempts: dict[str, asyncio.Task[None]] = {}
-        """By cause, so that none waits for the pause after another."""
+        """The latest attempt to end the term for each cause, so that no cause waits for another's retry delay."""
         self._predecessor, self._ticks_in_office = "", 0
         self._backs_off, self._backoff_until = False, 0.0
         self._probed_at, self._is_prompt = -math.inf, False
@@ -99,7 +111,7 @@ class SickLeader:
         return is_late or self._raft.peers.is_lossy(server_id)
 
     def _causes(self) -> list[str]:
-        """Why this leader should end its term now, if the others are up to it."""
+        """Returns the reasons for which this leader should end its term, provided that other servers can take over."""
         raft, core, storage = self._raft, self._raft.core, self._health.storage
         if not raft.is_leader or core.transferring or core.is_alone:
             return []
@@ -112,7 +124,8 @@ class SickLeader:
             causes.append(DISK_STALLED)
         elif storage is not None and storage.kind == STARVED:
             causes.append(STARVED)
-        # Each new leader restarts the timers of sessions and tombstones, so those of a successor must run out first.
+        # Each new leader restarts the timers of sessions and tombstones. The successor of a slow leader therefore stays
+        # until those timers have run out; otherwise repeated transfers would keep them from expiring.
         if self._backs_off and self._clock.monotonic() < max(self._backoff_until, self._timers_restarted_until()):
             causes.clear()
         if core.lease_given_up and storage is None and not causes and not raft.out_of_service:
@@ -125,28 +138,33 @@ class SickLeader:
                 self._attempts[cause] = self._tasks.start(self._attempt(cause))
 
     async def _attempt(self, cause: str) -> None:
+        """Ends the term if an election is likely to succeed, and then sleeps until the next attempt is allowed."""
         core = self._raft.core
         replied: set[str] = set()
         if cause == DISK_FULL:
             replied, is_prompt = await self._peers.refresh(), True
         elif cause == NO_LEASE:
             is_prompt = await self._probe(lambda: min(core.commit_index, core.persisted_index))
-        elif cause == LOSSY:  # the transfer itself waits for the commit
+        elif cause == LOSSY:  # Only the local disk is probed, because the transfer itself waits for the commit.
             is_prompt = await self._probe(lambda: core.persisted_index)
         else:
             replied, is_prompt = await asyncio.gather(self._peers.refresh(), self._probe(lambda: core.commit_index))
         if is_prompt and cause in self._causes():
             self._end_term(cause, replied)
             self._raft.wake()
-        is_urgent = cause in (STARVED, LOSSY) and not core.transferring  # a transfer holds up writes
+        # Transfers hold up writes, so the long delay applies once one has begun.
+        is_urgent = cause in (STARVED, LOSSY) and not core.transferring
         await asyncio.sleep(URGENT_RETRY_SECONDS if is_urgent else RETRY_SECONDS)
 
     async def _probe(self, stored_index: Callable[[], int]) -> bool:
-        """Whether a new entry is stored within an election timeout. The result holds for ``RETRY_SECONDS``."""
+        """Proposes a test write, and returns whether ``stored_index()`` reaches it within an election timeout.
+
+        The result is cached for ``RETRY_SECONDS``.
+        """
         raft, now = self._raft, self._clock.monotonic()
         if now >= self._probed_at + RETRY_SECONDS:
             self._probed_at, index, self._is_prompt = now, raft.core.last_index + 1, False
-            raft.propose(PROBE, encode(PROBE), lambda outcome: None)  # the index tells the outcome
+            raft.propose(PROBE, encode(PROBE), lambda outcome: None)  # ``stored_index`` shows the outcome instead.
             for _ in range(ELECTION_TICKS):
                 await asyncio.sleep(raft.tick_seconds)
                 if stored_index() >= index:
@@ -155,7 +173,10 @@ class SickLeader:
         return self._is_prompt
 
     def _end_term(self, cause: str, replied: set[str]) -> None:
-        """``replied``: the servers that have just reported their health."""
+        """Transfers leadership if a quorum of healthier voters exists, or for ``NO_LEASE`` stands for re-election.
+
+        ``replied`` has the IDs of the servers that have just reported their health.
+        """
         core, storage = self._raft.core, self._health.storage
         if cause == NO_LEASE:
             self._logger.info("beginning a new term, to regain the lease after a failed leadership transfer")
@@ -176,12 +197,13 @@ class SickLeader:
             )
 
     def _is_better(self, peer: Progress, cause: str, has_replied: bool) -> bool:
-        """Whether a voter would be of use in a quorum that does without this leader."""
+        """Returns whether a voter is healthy enough to be part of a quorum without this leader."""
         core, kinds = self._raft.core, self._peers.kinds_of(peer.id)
-        if cause == DISK_FULL:  # however slow it is
+        if cause == DISK_FULL:  # Any voter that can store entries is better, however slow it is.
             stores = peer.match > core.persisted_index or (has_replied and DISK_STALLED not in kinds)
             return stores and DISK_FULL not in kinds and core.is_in_contact(peer)
-        if cause == LOSSY:  # its report would need the lossy link
+        if cause == LOSSY:  # No fresh health report is required, because it would have to cross the lossy link.
             return kinds <= {BEHIND} and core.is_in_contact(peer)
-        # On a shared host, all may be starved in turn. Followers that run, and wait for this leader, would do better.
+        # On a shared host, all servers may be starved of CPU in turn. So a starved leader counts only the followers
+        # that respond and are behind, which shows that they are waiting for it.
         return has_replied and (kinds == {BEHIND} if cause == STARVED else kinds <= {BEHIND})

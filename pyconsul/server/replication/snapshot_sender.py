@@ -34,8 +34,8 @@ class SnapshotSender:
         self._clock = clock
         self._tasks = tasks
         self._logger = logger
-        # For each receiver: the index of its snapshot, and the time of its last request. ``retain`` follows each
-        # change, so the snapshot store holds exactly these indexes.
+        # For each receiver: the index of its snapshot, and the time of its last request. ``retain`` runs after each
+        # change, so exactly these snapshots are protected from deletion.
         self._sending: dict[str, tuple[int, float]] = {}
         self._sent: dict[str, int] = {}  # For each follower: the index of the snapshot whose last chunk it was sent.
 

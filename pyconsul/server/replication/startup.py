@@ -20,7 +20,10 @@ from pyconsul.system.clock import Clock, Random
 
 
 class StoredState(NamedTuple):
-    """What was stored: ``machine`` has the state of the newest snapshot, ``core`` knows the log after it."""
+    """Everything that a server loads from its disk at startup.
+
+    ``machine`` has the state of the newest snapshot, and ``core`` has the log after that snapshot.
+    """
 
     storage: RaftStorage
     machine: StateMachine
@@ -30,7 +33,10 @@ class StoredState(NamedTuple):
 
 
 async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger) -> StoredState:
-    """Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError (``peers.json``)."""
+    """Opens the server's storage, restores the newest snapshot, and creates the Raft core from the log.
+
+    Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError for an invalid ``peers.json``.
+    """
     loop = asyncio.get_running_loop()
     path, progress = config.data_dir / "raft", log_progress(clock, logger)
     open_ = partial(RaftStorage.open, path, progress=progress)
@@ -48,7 +54,7 @@ async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger
     entries = [*recovered.trailing, *recovered.entries]
     core = Raft(raft_config, random, recovered.hard_state, entries, recovered.snapshot)
     skipped = await loop.run_in_executor(None, remember_skipped, path, storage.files, config.raft_skip_entries)
-    # A server that needs a skipped entry gets the snapshot instead.
+    # Compact the log past skipped entries, so that a follower which needs one of them gets the snapshot instead.
     covered = (entry.index for entry in recovered.trailing if entry_id(entry) in skipped)
     core.compact(max(covered, default=0))
     return StoredState(storage, machine, core, EntryApplier(logger, skipped, core.last_index), restore_seconds)

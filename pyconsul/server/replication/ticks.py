@@ -1,4 +1,4 @@
-"""Time in ticks, the unit of the Raft core."""
+"""Converts elapsed time into ticks, the Raft core's unit of time."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ LATE_TICKS_MAX = 1.5
 
 
 class Ticks:
-    """Counts the ticks that have passed, also when the event loop was late or the process was paused."""
+    """A counter of elapsed ticks, including those missed while the event loop was late or the process was paused."""
 
     __slots__ = ("_last", "_now", "_rest", "_seconds", "late_from")
 
@@ -18,14 +18,14 @@ class Ticks:
         self._seconds = seconds
         self._last = now()
         self.late_from = 0.0
-        """When the next tick becomes overdue: the process may have been paused. Before ``start``, it always is."""
-        self._rest = 0.0  # the fraction of a tick that was not counted yet
+        """The time from which the next tick is overdue, so the process may have been paused. 0 before ``start``."""
+        self._rest = 0.0  # The fraction of a tick that has not been counted yet.
 
     def start(self) -> None:
         self._set(self._now())
 
     def count(self) -> int:
-        """The ticks since the last call; at least 1."""
+        """Returns the number of ticks since the last call, but at least 1."""
         now = self._now()
         elapsed = (now - self._last) / self._seconds + self._rest
         self._set(now)

@@ -9,7 +9,7 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 AFTER_TICKS = 100
-"""An ordinary election is over by then."""
+"""How long to wait before the first warning. An ordinary election is over within this time."""
 REPEAT_SECONDS = 60.0
 MESSAGE = (
     "This server cannot vote: it started without a log, so it does not know what it had confirmed. It can when a "
@@ -26,7 +26,10 @@ class WithheldVotes:
         self._warn_at: float | None = None
 
     def check(self) -> None:
-        """Call it periodically."""
+        """Logs a warning once a minute while there is no leader and this server withholds its vote.
+
+        Call it periodically.
+        """
         core = self._raft.core
         if core.leader_id or not core.withheld_from or not core.is_incomplete:
             core.withheld_from = ""
