@@ -1,7 +1,7 @@
-"""Raft consensus as a state machine without IO. ``server/replication/`` drives it with a disk and a network.
+"""Raft consensus as a state machine without IO. A *driver*, such as ``server/replication/``, adds disk and network.
 
-The interface is what this package exports, and it may still change. Feed a ``Raft`` by ``tick``, ``step`` and
-``propose``, and do what its ``Ready`` says. docs/examples/replicated_counter.py shows how.
+The interface consists of this package's exports, and may still change. Call ``tick``, ``step`` and ``propose`` on a
+``Raft``, and carry out the work in each ``Ready`` that it returns. docs/examples/replicated_counter.py shows how.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Settings of the Raft core, and the cluster's configuration: its members, one change at a time, and their history."""
+"""The settings of the Raft core, and the changes to the cluster's membership, which Raft calls its configuration."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from pyconsul.system.invariant import invariant
 
 
 class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """All times are in ticks; the driver decides how long a tick is. Raises ConfigError if the values do not fit
-    together.
+    """The timeouts and limits of one server's Raft core.
+
+    All times are in ticks; the driver decides how long a tick is. Inconsistent values raise ConfigError.
 
     - ``election_ticks``: the shortest election timeout. Each timeout is drawn from [election_ticks, 2 *
       election_ticks).
@@ -68,7 +69,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def lease_ticks(self) -> int:
-        """How long the leader may rely on its lease after a confirmed round.
+        """The length of the leader's lease, counted from the start of a heartbeat round that a quorum has confirmed.
 
         A follower may start to count just before a tick, hence one tick less than its election timeout even with equal
         clocks.
@@ -77,15 +78,16 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AddVoter(msgspec.Struct, frozen=True):
-    """Adds a voter, promotes a non-voter, or changes a voter's address."""
+    """A membership change that adds a voter, promotes a non-voter, or updates a voter's address."""
 
     id: str
     address: str
 
 
 class AddNonVoter(msgspec.Struct, frozen=True):
-    """Adds a server that receives entries but has no vote. An existing voter keeps its vote and gets the new
-    address.
+    """A membership change that adds a server which receives entries but has no vote.
+
+    If the server is a voter already, it keeps its vote and gets the new address.
     """
 
     id: str
@@ -93,13 +95,13 @@ class AddNonVoter(msgspec.Struct, frozen=True):
 
 
 class DemoteVoter(msgspec.Struct, frozen=True):
-    """Makes a voter a non-voter. No effect on unknown servers."""
+    """A membership change that makes a voter a non-voter. It has no effect on an unknown server."""
 
     id: str
 
 
 class RemoveServer(msgspec.Struct, frozen=True):
-    """Removes a server. No effect on unknown servers."""
+    """A membership change that removes a server. It has no effect on an unknown server."""
 
     id: str
 
@@ -108,7 +110,7 @@ MembershipChange = AddVoter | AddNonVoter | DemoteVoter | RemoveServer
 
 
 def changed(configuration: Configuration, change: MembershipChange) -> Configuration:
-    """The configuration after the change; at most one server differs. Raises CallerError if no voter would be left."""
+    """Returns the configuration after a change to one server. Raises CallerError if no voter would be left."""
     servers: list[Server] = []
     known = False
     for server in configuration.servers:
@@ -130,7 +132,10 @@ def changed(configuration: Configuration, change: MembershipChange) -> Configura
 
 
 def checked(configuration: Configuration) -> Configuration:
-    """A first configuration, sorted so that all servers write the same one. Raises CallerError."""
+    """Validates a bootstrap configuration, and returns it sorted so that all servers write the same entry.
+
+    Raises CallerError if an ID is empty or repeated, or if there is no voter.
+    """
     servers = tuple(sorted(configuration.servers, key=lambda server: server.id))
     ids = [server.id for server in servers]
     if not all(ids) or len(set(ids)) != len(ids):
@@ -145,12 +150,12 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """The data of a CONFIG entry."""
+    """Serializes a configuration as the data of a CONFIG entry."""
     return _encoder.encode(configuration)
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """Raises DecodeError."""
+    """Parses the data of a CONFIG entry. Raises DecodeError."""
     try:
         return _decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -158,12 +163,12 @@ def decode_configuration(data: bytes) -> Configuration:
 
 
 def configurations_in(entries: Iterable[Entry]) -> list[tuple[int, Configuration]]:
-    """All configurations among the entries, with their indexes. Raises DecodeError."""
+    """Returns the index and the configuration of each CONFIG entry. Raises DecodeError."""
     return [(entry.index, decode_configuration(bytes(entry.data))) for entry in entries if entry.kind == CONFIG]
 
 
 class Configurations:
-    """The configurations in the log, oldest first, after the one from the snapshot.
+    """The history of the cluster's membership: the snapshot's configuration, followed by those in the log.
 
     The newest one is in force as soon as it is appended (Raft dissertation, section 4.1). The older ones are needed
     when the log is truncated, and for snapshots at earlier indexes.
@@ -188,7 +193,7 @@ class Configurations:
         return self._history[-2 if len(self._history) > 1 else -1][1]
 
     def at(self, index: int) -> tuple[int, Configuration]:
-        """The configuration in force at a log index, and the index of its own entry."""
+        """Returns the configuration in force at a log index, preceded by the index of the entry that introduced it."""
         for item in reversed(self._history):
             if item[0] <= index:
                 return item

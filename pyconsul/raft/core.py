@@ -48,23 +48,23 @@ from pyconsul.raft.state import RaftState
 from pyconsul.system.invariant import invariant
 
 TERM_STEP_MAX = 1 << 20
-"""The most by which one message raises the term: ten days of failed elections.
+"""The most by which one message can raise this server's term. It equals ten days of failed elections.
 
 Terms are finite, and one forged message must not exhaust them. A server that is further behind catches up in steps.
 """
 
 
 class Raft(RaftState):
-    """The core of one server.
+    """The Raft state machine of one server, without any IO.
 
-    ``log`` and ``snapshot`` are the contents of the disk. The state machine must have been restored from ``snapshot``.
-    Committed entries after it are returned by ``ready`` again.
+    The arguments ``log`` and ``snapshot`` are the contents of the disk. The application's state machine must have been
+    restored from ``snapshot``. ``ready`` returns the committed entries after that snapshot again.
     """
 
     # ---- entry points: time and messages
 
     def tick(self) -> None:
-        """One unit of time has passed."""
+        """Advances time by one tick, which drives heartbeats, retries and election timeouts."""
         self.ticks += 1
         if self.role is LEADER:
             self._tick_leader()
@@ -73,7 +73,8 @@ class Raft(RaftState):
         self.election_elapsed += 1
         on_read.retry(self)
         if self.unsaved_votes and not self.leader_id:
-            self.election_elapsed = 1  # the others cannot answer what this server has not sent yet
+            # The election timer waits for the disk: a vote or a vote request is not sent until it is saved.
+            self.election_elapsed = 1
         elif self.election_elapsed >= self.election_timeout:
             if on_config.may_campaign(self):
                 on_vote.campaign(self, pre_vote=self.config.pre_vote)
@@ -95,26 +96,26 @@ class Raft(RaftState):
             on_read.start_round(self)
 
     def _quorum_active(self) -> bool:
-        """Whether a quorum is in contact. Otherwise the leader steps down, so that its clients need not wait.
+        """Returns whether this leader has heard from a quorum within an election timeout.
 
-        Check-quorum: Raft dissertation, end of section 6.2.
+        If not, it steps down so that its clients need not wait (check-quorum: Raft dissertation, end of section 6.2).
         """
         return self.silent_ticks() < self.config.election_ticks
 
     def silent_ticks(self) -> int:
-        """Ticks since this leader last had contact with a quorum."""
+        """Returns the number of ticks since this leader last had contact with a quorum."""
         return self.ticks - self.majority_of(lambda peer: peer.last_contact, self.ticks)
 
     def overdue_ticks(self, server_id: str) -> int:
-        """For how long a follower has been silent to this leader, beyond the interval between two heartbeats."""
+        """Returns for how many ticks beyond the heartbeat interval this leader has not heard from a follower."""
         peer = self.peers.get(server_id)
         return 0 if peer is None else max(0, self.ticks - peer.last_contact - self.config.heartbeat_ticks)
 
     def paused_for(self, ticks: int) -> None:
-        """The process was paused and missed this many ticks.
+        """Accounts for ticks that were missed because the process was paused.
 
-        They count for the leader's lease and its next heartbeat. Silence during the pause is not held against other
-        servers, and starts no election.
+        The missed ticks shorten the leader's lease and bring its next heartbeat forward. They do not count as silence
+        of the other servers, and start no election.
         """
         self.ticks += ticks
         self.heartbeat_elapsed += ticks
@@ -124,9 +125,10 @@ class Raft(RaftState):
             self.transfer.deadline += ticks
 
     def leader_is_sending(self) -> bool:
-        """A part of a large message has arrived. Only leaders send those, and heartbeats wait behind them.
+        """Restarts a follower's election timer because a part of a large message has arrived.
 
-        So a follower on a slow link does not campaign; it still votes. Returns whether this server follows a leader.
+        Only leaders send large messages, and heartbeats queue behind them. This keeps a follower on a slow link from
+        campaigning, but not from voting. Returns whether this server follows a leader.
         """
         follows = self.role is not LEADER and bool(self.leader_id)
         if follows:
@@ -134,9 +136,10 @@ class Raft(RaftState):
         return follows
 
     def follower_is_receiving(self, server_id: str) -> None:
-        """A part of a large message was delivered. The follower cannot reply yet: heartbeats wait behind the rest.
+        """Counts the delivery of a part of a large message as contact with that follower.
 
-        So a leader on a slow link does not step down, nor repeat a snapshot's chunk. This confirms no round or lease.
+        The follower cannot reply yet, because heartbeats queue behind the rest of the message. This keeps a leader on a
+        slow link from stepping down or resending a snapshot chunk. It confirms no heartbeat round and extends no lease.
         """
         if (peer := self.peers.get(server_id)) is not None:
             peer.last_contact = peer.chunk_tick = self.ticks
@@ -161,9 +164,9 @@ class Raft(RaftState):
     def _enter_term(self, message: AnyMessage) -> bool:
         """Handles a message from a later term. Returns False if the message must be ignored."""
         if isinstance(message, PreVoteRequest):
-            return True  # a pre-vote only proposes its term
+            return True  # A pre-vote only proposes a term, so this server's term stays.
         if isinstance(message, PreVoteReply) and message.granted:
-            return True  # and a grant echoes it
+            return True  # A granted pre-vote only echoes the term that this server proposed.
         if isinstance(message, VoteRequest) and not message.transfer and self.protects_leader():
             # A server that missed heartbeats, or was removed, must not depose a working leader (sections 4.2.3, 6.4.1).
             return False
@@ -220,10 +223,11 @@ class Raft(RaftState):
             raise OverloadedError("leadership is being transferred")
 
     def propose_configuration(self, change: MembershipChange) -> int:
-        """Appends a configuration that differs by one server. It is in force at once. Returns its index.
+        """Appends a configuration that differs by one server, and returns its index. The change takes effect at once.
 
-        Raises NotLeaderError; RetryError while another change is not committed yet, no entry of this term is committed,
-        or leadership is being transferred; CallerError if no voter would be left; the errors of ``check_remaining``.
+        Raises NotLeaderError on any server but the leader, and CallerError if no voter would be left. Raises RetryError
+        while another change is uncommitted, no entry of this term is committed, leadership is being transferred, or the
+        change depends on servers that do not replicate the log yet. Errors of ``check_remaining`` are passed on.
         """
         if self.role is not LEADER:
             raise NotLeaderError()
@@ -238,17 +242,17 @@ class Raft(RaftState):
         on_read.ask(self, context, lease)
 
     def answer_leased_reads(self) -> None:
-        """Answers the reads that accept the lease, if it is valid.
+        """Answers the pending reads for which the leader's lease is enough, if the lease is valid.
 
-        Call this only if no tick is overdue, and before ``ready``, which starts a round for all remaining reads.
+        Call this only if no tick is overdue, and before ``ready``, which starts a heartbeat round for remaining reads.
         """
         on_read.answer_leased(self)
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Writes the first entry of a new cluster. Several servers may do this if they use the same configuration.
 
-        If nobody else does, the voters stand for election one after the other, a tick apart.
-        Raises CallerError if it has no voter or a duplicate server, or if this server already has a log.
+        Until a leader appears, the voters start their elections one tick apart, in the order of their IDs. Raises
+        CallerError if the configuration has no voter or a duplicate server, or if this server already has a log.
         """
         if self.log.last_index or self.term:
             raise CallerError("bootstrap only works on new clusters")
@@ -262,19 +266,19 @@ class Raft(RaftState):
         self.election_timeout = sum(voter <= self.id for voter in self.voters)
 
     def transfer_leadership(self, to: str | None) -> None:
-        """Transfers leadership to a voter (None: the most up-to-date one) once it and a quorum have the whole log.
+        """Starts to transfer leadership to the voter ``to``, or with None to the most up-to-date voter.
 
-        Waits an election timeout for that, and another for the target's election. Raises NotLeaderError, or CallerError
-        if there is no such voter.
+        The leader waits up to one election timeout until the target and a quorum have the whole log, and another for
+        the target's election. Raises NotLeaderError, or CallerError if there is no such voter.
         """
         if self.role is not LEADER:
             raise NotLeaderError()
         on_config.start_transfer(self, to)
 
     def stand_for_next_term(self) -> None:
-        """Transfers leadership to this leader itself: only a new term brings back a lease that was given up.
+        """Makes this leader stand for re-election, because only a new term restores a lease that it has given up.
 
-        Raises like ``propose``.
+        This works as a leadership transfer to itself. It raises the same errors as ``propose``.
         """
         self._check_may_propose()
         self.transfer = Transfer(self.id, self.ticks + self.config.election_ticks)
@@ -285,29 +289,30 @@ class Raft(RaftState):
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 
     def unreachable(self, server_id: str) -> None:
-        """The connection to a server broke, so messages in flight are probably lost."""
+        """Records that the connection to a server broke, so that the leader probes its log before sending more."""
         if server_id in self.peers:
             self.peers[server_id].unreachable()
 
     # ---- entry points: finished work
 
     def persisted(self, index: int, term: int) -> None:
-        """All entries up to the last one of a Ready are on disk."""
+        """Records that the entries of a ``Ready`` are on disk. ``index`` and ``term`` are those of its last entry."""
         if self.log.persisted(index, term) and self.role is LEADER:
             on_commit.advance_commit(self)
 
     def stored(self, entries: list[Entry]) -> None:
-        """These entries need not be in memory any more: their data are read from the disk. Call it after
-        ``persisted``.
+        """Frees memory by replacing log entries with these equal ones, which read their data from disk on demand.
+
+        Call it after ``persisted``.
         """
         self.log.stored(entries)
 
     def applied(self, index: int) -> None:
-        """The state machine has applied the entries up to ``index``."""
+        """Records that the state machine has applied the entries up to ``index``."""
         self.log.set_applied(index)
 
     def snapshot_saved(self, meta: SnapshotMeta) -> int:
-        """A snapshot of the state machine is on disk.
+        """Records that a snapshot of the state machine is on disk.
 
         Returns the index up to which the log can be deleted, in memory (``compact``) and on disk.
         """
@@ -323,18 +328,19 @@ class Raft(RaftState):
         self.configurations.compact(self.log.offset)
 
     def snapshot_installed(self, meta: SnapshotMeta) -> bool:
-        """A received snapshot is stored, and the state machine was restored from it.
+        """Records that a received snapshot is stored, and that the state machine was restored from it.
 
-        Returns False if the log does not continue from it; then the log on disk is useless. Raises LogConflictError.
+        Returns False if the log does not continue from the snapshot; the log on disk is then useless. Raises
+        LogConflictError.
         """
         return on_snapshot.installed(self, meta)
 
     def snapshot_failed(self, meta: SnapshotMeta) -> None:
-        """A received snapshot is corrupt, or the disk is full. It is fetched again from the start, after a backoff."""
+        """Abandons a received snapshot that is corrupt or does not fit the disk. It is fetched anew after a backoff."""
         on_snapshot.failed(self, meta)
 
     def ready(self) -> Ready | None:
-        """Everything that must be done now, or None. Each thing is returned once."""
+        """Returns the work that the driver must do next, or None if there is none. No work is returned twice."""
         if self.role is LEADER:
             on_append.flush(self)
         else:
@@ -363,7 +369,7 @@ class Raft(RaftState):
         return ready
 
     def _take_hard_state(self, with_entries: bool) -> HardState | None:
-        """The hard state, if it must be stored. A new commit index alone is not worth a sync."""
+        """Returns the hard state if it must be stored, otherwise None. A new commit index alone is not worth a sync."""
         saved = self.saved_state
         if self.forgotten != NOTHING and not self.is_incomplete:
             self.forgotten = NOTHING

@@ -3,8 +3,11 @@
 What always holds between the positions:
 
     offset <= applied <= applying <= commit <= last_index
-    stable <= handed <= last_index                               given to the driver; known to be on disk
+    stable <= handed <= last_index
     offset <= stable                                             dropped entries are covered by a snapshot on disk
+
+Entries up to ``handed`` were given to the driver for storing, and those up to ``stable`` are known to be on disk.
+Entries up to ``applying`` were given to the driver for applying.
 
 ``commit`` may be above ``stable``: a majority of other servers has those entries (Raft dissertation, section 10.2.1).
 """
@@ -45,7 +48,7 @@ class Log:
     )  # fmt: skip
 
     def __init__(self, entries: Sequence[Entry], snapshot: SnapshotMeta | None, commit: int) -> None:
-        """Takes the entries found on disk. Entries that do not continue from the snapshot are left out."""
+        """Builds the log from the entries found on disk, leaving out those that do not continue from the snapshot."""
         self.snapshot = snapshot
         covered = snapshot.index if snapshot is not None else 0
         self.offset = covered
@@ -62,12 +65,14 @@ class Log:
                 self.offset, self.offset_term = first, entries[0].term
                 self.entries = list(entries[1:])
         self.last_index = self.offset + len(self.entries)
-        # The bytes appended since that snapshot. It never decreases, not even when entries are dropped or overwritten.
+        # The bytes appended since the snapshot that this server started from. The count never decreases, not even when
+        # entries are dropped or overwritten.
         self.bytes_added = data_bytes(self.entries[covered - self.offset :])
         self.stable = self.handed = self.last_index
         self.applied = self.applying = covered
         self.commit = max(covered, min(commit, self.last_index))
-        # What was handed out for storing, oldest first: last index, its term, and up to where it is still in the log.
+        # The batches that the driver is storing, oldest first. Each has its last index, the term of that entry, and the
+        # index up to which the batch has not been overwritten since.
         self._batches: deque[list[int]] = deque()
 
     @property
@@ -75,7 +80,7 @@ class Log:
         return self.entries[-1].term if self.entries else self.offset_term
 
     def term(self, index: int) -> int | None:
-        """The term of an entry; None if it is not in the log."""
+        """Returns the term of the entry at ``index``, or None if that entry is not in the log."""
         position = index - self.offset
         if position == 0:
             return self.offset_term
@@ -95,15 +100,15 @@ class Log:
         return self.last_term, self.last_index
 
     def up_to_date(self, last_index: int, last_term: int) -> bool:
-        """Whether a log that ends like this is at least as complete as this one (Raft dissertation, section 3.6.1)."""
+        """Returns whether a log with this last entry is at least as up-to-date as this log (dissertation, 3.6.1)."""
         return (last_term, last_index) >= self.end
 
     def check_against_leader(self, index: int, term: int) -> None:
-        """Raises LogConflictError if a log with this entry cannot contain all that is committed here.
+        """Checks that the leader's entry at ``index`` is consistent with all entries that this server has committed.
 
-        A leader's log does contain it (Raft dissertation, section 3.6), unless a recovery has declared entries
-        committed that the leader lacks. Outside of the committed entries in memory, the nearest one is the evidence:
-        terms never decrease along a log.
+        Raises LogConflictError otherwise. A leader has all committed entries (Raft dissertation, section 3.6), unless a
+        recovery has declared entries committed that the leader lacks. If ``index`` is not among the committed entries
+        in memory, it is compared with the nearest of them, because terms never decrease along a log.
 
         The entries to check are the one before an append, those in it, the last one of a snapshot, and a read index.
         Late and repeated messages pass, because they name entries of the same log. Vote requests and messages of
@@ -125,7 +130,7 @@ class Log:
         self.bytes_added += data_bytes(entries)
 
     def find_conflict(self, entries: list[Entry]) -> int:
-        """The position of the first entry that is missing here or differs.
+        """Returns the position in ``entries`` of the first one that this log lacks, or has with another term.
 
         The entries must follow one that is in the log. Two logs with the same term at an index agree in everything
         before it, so it is usually enough to compare the last common index.
@@ -168,7 +173,7 @@ class Log:
         self.offset = index
 
     def before_tail(self, index: int, max_entries: int, max_bytes: int) -> int:
-        """The index up to which ``compact`` may drop entries.
+        """Returns the index up to which ``compact`` may drop entries after a snapshot at ``index``.
 
         At most ``max_entries`` entries with ``max_bytes`` bytes are kept before ``index``.
         """
@@ -181,9 +186,10 @@ class Log:
         return index - len(tail)
 
     def install(self, meta: SnapshotMeta) -> bool:
-        """The state machine was replaced by the snapshot's. Returns True if the entries after it continue from it.
+        """Makes the log begin after a snapshot from which the state machine was just restored.
 
-        Raises LogConflictError.
+        Returns True if the log has the snapshot's last entry, so that the later entries are kept. Otherwise all entries
+        are dropped. Raises LogConflictError.
         """
         self.check_against_leader(meta.index, meta.term)
         kept = self.term(meta.index) == meta.term
@@ -207,7 +213,9 @@ class Log:
     # ---- work for the driver
 
     def take_unstored(self) -> list[Entry]:
-        """Entries that were not given to the driver for storing yet. Each is returned once, unless overwritten."""
+        """Returns the entries that the driver must store next. Each index is returned once, unless it is
+        overwritten.
+        """
         if self.handed == self.last_index:
             return []
         entries = self.entries[self.handed - self.offset :]
@@ -216,7 +224,7 @@ class Log:
         return entries
 
     def persisted(self, index: int, term: int) -> bool:
-        """The driver has stored everything up to the end of this batch. Returns True if ``stable`` grew.
+        """Records that all batches up to the one that ends at ``index`` are on disk. Returns whether ``stable`` grew.
 
         Comparing the term with the log's is not enough: an entry can be overwritten and come back (Raft dissertation,
         figure 3.7), and a report for the first write must not count for the second. So each batch remembers how much of
@@ -236,13 +244,13 @@ class Log:
         return grew
 
     def stored(self, entries: Iterable[Entry]) -> None:
-        """Replaces stable entries with equal ones whose data is read from disk on demand."""
+        """Replaces entries that are on disk with equal ones that read their data from there on demand."""
         for entry in entries:
             if entry.index <= self.stable and entry.index > self.offset and self.term(entry.index) == entry.term:
                 self.entries[entry.index - self.offset - 1] = entry
 
     def take_committed(self, limit: int) -> list[Entry]:
-        """Committed entries that were not given to the driver for applying yet, at most ``limit``."""
+        """Returns up to ``limit`` committed entries that were not yet given to the driver for applying."""
         if self.applying == self.commit:
             return []
         start = self.applying - self.offset
@@ -258,7 +266,7 @@ class Log:
     # ---- for replication
 
     def batch(self, start: int, max_entries: int, max_bytes: int) -> list[Entry]:
-        """Entries from ``start`` on, within the limits, but at least one."""
+        """Returns as many entries from ``start`` on as fit the limits, but at least one."""
         position = start - self.offset - 1
         entries = self.entries[position : position + max_entries]
         size = 0
@@ -269,13 +277,13 @@ class Log:
         return entries
 
     def first_of_term(self, index: int) -> int:
-        """The first index in the log with the same term as the entry at ``index``."""
+        """Returns the first index in the log that has the same term as the entry at ``index``."""
         term = self.known_term(index)
         position = bisect_left(self.entries, term, hi=max(index - self.offset, 0), key=_term_of)
         return self.offset + position + 1
 
     def last_of_term(self, term: int) -> int:
-        """The last index with this term; 0 if there is none."""
+        """Returns the index of the last entry of this term, or 0 if there is none."""
         position = bisect_right(self.entries, term, key=_term_of)
         if position and self.entries[position - 1].term == term:
             return self.offset + position

@@ -10,30 +10,32 @@ import msgspec
 from pyconsul.raft.role import RaftRole
 
 NUMBER_MAX = 1 << 62
-"""Larger terms, indexes and sizes are rejected on decoding: half of what network and disk can hold, so that
-incrementing never overflows. No real cluster gets this far.
+"""The largest term, index or size that a received message may contain.
+
+It is half of what the network and disk formats can hold, so incrementing never overflows. No real cluster gets this
+far.
 """
 
 Number = Annotated[int, msgspec.Meta(ge=0, le=NUMBER_MAX)]
 ServerId = Annotated[str, msgspec.Meta(max_length=256)]
 
 # Kinds of log entries.
-NORMAL = 0  # data is a command of the application
-NOOP = 1  # written by each new leader, to commit what earlier terms left; also marks a position in the log
-CONFIG = 2  # data is an encoded Configuration
+NORMAL = 0  # The entry's data is a command of the application.
+NOOP = 1  # Each new leader writes one to commit the entries of earlier terms. It can also mark a log position.
+CONFIG = 2  # The entry's data is a serialized Configuration.
 
 
 if TYPE_CHECKING:
 
     class Data(Protocol):
-        """Bytes, or something that reads them from the disk: ``bytes`` of either gives them."""
+        """The payload of a log entry: bytes, or an object that reads them from disk when passed to ``bytes()``."""
 
         def __len__(self) -> int: ...
 
         def __bytes__(self) -> bytes: ...
 
 else:
-    Data = bytes  # what a message is read as
+    Data = bytes  # At run time, msgspec needs a concrete type into which to parse an entry's data.
 
 
 class Entry(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -61,16 +63,17 @@ class Configuration(msgspec.Struct, array_like=True, frozen=True):
 
 
 Position = tuple[int, int]
-"""Where a log ends: the term and index of an entry. The greater one of two belongs to the more complete log."""
+"""The term and index of a log's last entry. Of two positions, the greater belongs to the more up-to-date log."""
 
 NOTHING: Position = (0, 0)
 ANYTHING: Position = (NUMBER_MAX, NUMBER_MAX)
 
 
 class HardState(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What must be on disk before other servers may rely on it: term, vote (empty: none) and known commit index.
+    """The state that must be on disk before other servers may rely on it: term, vote and known commit index.
 
-    ``forgotten``: the log position that this server may have acknowledged before it lost its disk, until it catches up.
+    ``vote`` is empty if this server has not voted in the term. ``forgotten`` is the log position up to which this
+    server may have acknowledged entries before it lost its disk. It is ``NOTHING`` once the server has caught up.
     """
 
     term: int = 0
@@ -80,9 +83,7 @@ class HardState(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class SnapshotMeta(msgspec.Struct, array_like=True, frozen=True):
-    """What a snapshot contains: all entries up to ``index``, the last one's ``term``, and the configuration then in
-    force.
-    """
+    """The metadata of a snapshot: the index and term of its last entry, and the configuration in force there."""
 
     index: Number
     term: Number
@@ -110,7 +111,7 @@ class PreVoteReply(Message, frozen=True, gc=False, tag=2):
 class VoteRequest(Message, frozen=True, gc=False, tag=3):
     last_index: Number
     last_term: Number
-    transfer: bool = False  # leadership transfer: the lease of the present leader does not protect it
+    transfer: bool = False  # True in a leadership transfer: voters may vote although the current leader is alive.
 
 
 class VoteReply(Message, frozen=True, gc=False, tag=4):
@@ -118,7 +119,7 @@ class VoteReply(Message, frozen=True, gc=False, tag=4):
 
 
 class AppendRequest(Message, frozen=True, gc=False, tag=5):
-    """AppendEntries. Without entries it is a heartbeat. ``read_round`` is repeated in the reply."""
+    """Raft's AppendEntries request. Without entries it is a heartbeat. The reply echoes ``read_round``."""
 
     prev_index: Number
     prev_term: Number
@@ -128,10 +129,10 @@ class AppendRequest(Message, frozen=True, gc=False, tag=5):
 
 
 class AppendReply(Message, frozen=True, gc=False, tag=6):
-    """``match``: after success, the last index known to be stored.
+    """A follower's response to AppendEntries.
 
-    ``conflict_index``, ``conflict_term``: after a failure, where the leader should try next (Raft dissertation, section
-    3.5).
+    After a success, ``match`` is the last index that the follower is known to have stored. After a failure,
+    ``conflict_index`` and ``conflict_term`` say where the leader should try next (Raft dissertation, section 3.5).
     """
 
     success: bool
@@ -152,7 +153,11 @@ class SnapshotChunk(Message, frozen=True, gc=False, tag=7):
 
 
 class SnapshotReply(Message, frozen=True, gc=False, tag=8):
-    """``next_offset``: the next chunk to send; 0 starts again. ``installed``: the snapshot is stored and restored."""
+    """A follower's response to a snapshot chunk.
+
+    ``next_offset`` is the offset of the chunk to send next; 0 restarts the transfer. ``installed`` says that the whole
+    snapshot is stored and restored.
+    """
 
     index: Number
     next_offset: Number
@@ -160,8 +165,9 @@ class SnapshotReply(Message, frozen=True, gc=False, tag=8):
 
 
 class ReadIndexRequest(Message, frozen=True, gc=False, tag=9):
-    """A follower asks for a read index. ``context`` is repeated in the reply. ``lease``: the leader's lease is
-    enough.
+    """A follower's request for the index that it must apply before it serves a read.
+
+    The reply echoes ``context``. With ``lease``, the leader may rely on its lease instead of asking a quorum.
     """
 
     context: Number
@@ -169,14 +175,14 @@ class ReadIndexRequest(Message, frozen=True, gc=False, tag=9):
 
 
 class ReadIndexReply(Message, frozen=True, gc=False, tag=10):
-    """``index`` 0: refused, because the sender is not the leader or not ready yet."""
+    """The response to a ReadIndexRequest. An ``index`` of 0 means that the sender is not the leader, or not ready."""
 
     context: Number
     index: Number
 
 
 class TimeoutNow(Message, frozen=True, gc=False, tag=11):
-    """Transfers leadership: the receiver starts an election at once."""
+    """The message that transfers leadership: its receiver starts an election at once."""
 
 
 AnyMessage = Union[  # noqa: UP007
@@ -195,16 +201,16 @@ AnyMessage = Union[  # noqa: UP007
 
 
 class ReadState(msgspec.Struct, frozen=True):
-    """The answer to ``read_index(context)``: the read is allowed once ``index`` is applied. ``index`` 0: refused."""
+    """The result of ``read_index(context)``: the read may be served once ``index`` is applied. 0 means refused."""
 
     context: int
     index: int
 
 
 class ChunkRequest(msgspec.Struct, frozen=True):
-    """Asks the driver to read the newest snapshot at ``offset`` and send it to ``to`` as a SnapshotChunk.
+    """A request to the driver to read the snapshot ``index`` at ``offset``, and send a SnapshotChunk to ``to``.
 
-    If the newest snapshot is not the one at ``index``, the driver starts with the newest one at offset 0.
+    If the driver no longer has that snapshot, it sends the newest one from offset 0.
     """
 
     to: str
@@ -214,14 +220,14 @@ class ChunkRequest(msgspec.Struct, frozen=True):
 
 
 class SoftState(msgspec.Struct, frozen=True):
-    """Role and leader ID (empty if unknown). Not stored on disk."""
+    """A server's role and the ID of its leader (empty if unknown). Neither is stored on disk."""
 
     role: RaftRole
     leader: str
 
 
 class Ready(msgspec.Struct):
-    """Work for the driver, in this order:
+    """A batch of work that the Raft core hands to its driver, to be done in this order:
 
     1. Send ``messages``. This may happen at once: the leader replicates while its own disk syncs.
     2. Store ``hard_state`` (if not None) and ``entries`` with one sync. New entries replace stored ones: first cut the

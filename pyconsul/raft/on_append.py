@@ -1,6 +1,6 @@
-"""Replication: what the leader sends, and how a follower handles it.
+"""Log replication: how the leader sends AppendEntries, and how a follower handles them.
 
-Raft dissertation, sections 3.5 and 10.2.
+See the Raft dissertation, sections 3.5 and 10.2.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyconsul.raft.state import RaftState
 
 
 def flush(raft: RaftState) -> None:
-    """Sends each follower what it needs: new entries, or at least the latest commit index and round."""
+    """Sends each follower what it lacks: new entries, or at least the latest commit index and heartbeat round."""
     on_read.share_round(raft)
     if raft.hold_until > raft.log.stable:
         return
@@ -29,7 +29,10 @@ def flush(raft: RaftState) -> None:
 
 
 def _send(raft: RaftState, peer: Progress, batches: dict[int, tuple[list[Entry], int]]) -> None:
-    """``batches``: entries already collected for other followers, by first index, with their size."""
+    """Sends one follower the entries, the snapshot or the heartbeat that it needs next.
+
+    ``batches`` caches the entries already collected for other followers, with their size, by first index.
+    """
     log = raft.log
     if peer.next <= log.offset and peer.state is not SendState.SNAPSHOT:
         on_snapshot.start(raft, peer)
@@ -46,11 +49,11 @@ def _send(raft: RaftState, peer: Progress, batches: dict[int, tuple[list[Entry],
         if peer.state is SendState.REPLICATE:
             _send_append(raft, peer, peer.next - 1, [])
         elif peer.may_send(1, 1):
-            # Everything was sent to it once; an empty probe finds out whether it arrived.
+            # There are no further entries to send. An empty probe finds out whether the follower has the whole log.
             _send_append(raft, peer, peer.next - 1, [])
             peer.sent(peer.next - 1, 0, raft.rounds.newest)
         else:
-            # A pure heartbeat: an index at which the logs are known to match cannot be rejected.
+            # Send only a heartbeat. It names an index at which the logs are known to match, so it is not rejected.
             _send_append(raft, peer, peer.match if peer.match >= log.offset else 0, [])
 
 
@@ -77,7 +80,7 @@ def on_append_reply(raft: RaftState, message: AppendReply) -> None:
     if not message.success:
         hint = message.conflict_index
         if message.conflict_term:
-            # Where this log has entries of the follower's term, the two may agree up to the last of them.
+            # If the leader has entries of the conflicting term, the two logs may agree up to the last of them.
             hint = max(hint, log.last_of_term(message.conflict_term) + 1)
         if peer.rejected(hint, message.read_round):
             on_read.start_round(raft)
@@ -94,6 +97,7 @@ def on_append_reply(raft: RaftState, message: AppendReply) -> None:
 
 
 def on_append_request(raft: RaftState, message: AppendRequest) -> None:
+    """Appends the leader's entries in place of any conflicting ones, advances the commit index, and replies."""
     entries = message.entries
     prev_index = message.prev_index
     last = prev_index + len(entries)
@@ -104,7 +108,7 @@ def on_append_request(raft: RaftState, message: AppendRequest) -> None:
         for entry in entries[: log.commit - prev_index]:
             log.check_against_leader(entry.index, entry.term)
     if prev_index < log.offset:
-        # The beginning is in a snapshot here, so it is committed.
+        # Skip the entries that this server's snapshot covers: they are committed already.
         entries = entries[log.offset - prev_index :]
         if log.offset <= message.commit or log.offset_term == message.term:
             # Acknowledging all of the snapshot saves messages. But after a recovery the leader may have other entries
@@ -126,8 +130,9 @@ def on_append_request(raft: RaftState, message: AppendRequest) -> None:
                 raft.configurations.append(index, configuration)
                 on_config.members_changed(raft)
     if raft.forgotten == ANYTHING and (message.prev_index or message.entries):
-        # The leader sends these to an empty log only once it knows that it is empty. Whatever it committed with this
-        # server's earlier acknowledgements lies before this commit index.
+        # This server started with an empty log, and the leader sends a request that fits an empty log only once it
+        # knows that. So whatever it committed with this server's earlier acknowledgements lies before this commit
+        # index.
         raft.forgotten = message.term, message.commit
     commit = min(message.commit, last)
     commits = commit > log.commit
@@ -136,24 +141,26 @@ def on_append_request(raft: RaftState, message: AppendRequest) -> None:
     if message.entries:
         reply = AppendReply(raft.id, message.sender, raft.term, True, last, 0, 0, message.read_round)
         raft.messages_after_sync.append(reply)
-    elif not commits or raft.answered_round != (raft.term, message.read_round):  # else it would tell nothing new
+    # A request that only brings a new commit index, in a round that was answered already, needs no reply.
+    elif not commits or raft.answered_round != (raft.term, message.read_round):
         raft.answered_round = raft.term, message.read_round
         reply = AppendReply(raft.id, message.sender, raft.term, True, min(last, log.stable), 0, 0, message.read_round)
         _reply_now(raft, reply)
 
 
 def _reply_now(raft: RaftState, reply: AppendReply) -> None:
-    """Sends a reply that promises nothing about the log at once, so that a slow disk does not look like a failure.
+    """Sends a reply that acknowledges no unsaved entry at once, so that a slow disk does not look like a failure.
 
-    A server with nothing on disk still waits for the sync: if it forgot that it acknowledged a leader, it would take
-    itself for new, and vote for another at once. So does one whose ``forgotten`` has just changed.
+    A server with nothing on disk still waits for the sync: if it crashed and forgot that it had acknowledged a leader,
+    it would take itself for new, and vote for another at once. A server also waits if its ``forgotten`` position has
+    just changed.
     """
     is_durable = raft.log.stable and raft.forgotten == raft.saved_state.forgotten
     (raft.messages if is_durable else raft.messages_after_sync).append(reply)
 
 
 def check_request(message: AppendRequest) -> None:
-    """Rejects entries that could not be replayed after a restart. Raises PeerError."""
+    """Checks that a request's entries are well-formed, so that a restart could replay them. Raises PeerError."""
     index, term = message.prev_index, message.prev_term
     if term and not index:
         raise PeerError(f"{message.sender} sent term {term} for the position before the first entry")

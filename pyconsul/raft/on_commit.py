@@ -1,4 +1,4 @@
-"""The leader's commit rule, and what follows when the commit index or a follower advances."""
+"""Advances the leader's commit index, and continues a leadership transfer or removal that waits for it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ def advance_commit(raft: RaftState) -> None:
 
 
 def committed(raft: RaftState) -> None:
-    """Follows each advance of the commit index. A leader steps down once its removal is committed (section 4.2.2)."""
+    """Continues a leadership transfer, or the leader's own removal, after the commit index has advanced.
+
+    A leader steps down once its removal is committed (Raft dissertation, section 4.2.2).
+    """
     if not raft.is_voter and raft.configurations.index <= raft.log.commit:
         raft.leaving = True
     if raft.transfer is not None and raft.transfer.to != raft.id:
@@ -28,10 +31,10 @@ def committed(raft: RaftState) -> None:
 
 
 def target_advanced(raft: RaftState, peer: Progress) -> None:
-    """Lets the target start its election once it has the whole log, so that it wins.
+    """Sends TimeoutNow to the target of a leadership transfer once it has the whole log, so that it wins the election.
 
-    The log must be committed, too. A deposed leader cannot tell the outcome of writes, and a quorum that does not store
-    entries would not store votes.
+    The whole log must also be committed: a deposed leader cannot tell clients the outcome of their writes, and a quorum
+    that does not store entries would not store votes either.
     """
     transfer, log = raft.transfer, raft.log
     if transfer is None or transfer.to != peer.id or peer.match != log.last_index or transfer.sent_tick == raft.ticks:

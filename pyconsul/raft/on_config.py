@@ -1,6 +1,6 @@
-"""Changes of the configuration, one server at a time, and leadership transfer.
+"""Changes the cluster's membership, one server at a time, and transfers leadership.
 
-Raft dissertation, chapter 4 and section 3.10.
+See the Raft dissertation, chapter 4 and section 3.10.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from pyconsul.raft.state import RaftState
 
 
 def may_campaign(raft: RaftState) -> bool:
-    """Whether this server may start an election.
+    """Returns whether this server may start an election.
 
-    A voter may, unless it lost its disk and does not have everything again. So may a server whose removal is in its log
-    but not known to be committed, because it can be the only one with a log that can win (section 4.2.2).
+    A voter may, unless it lost its disk and has not caught up yet. So may a server whose removal is in its log but not
+    known to be committed, because it can be the only one with a log that can win (section 4.2.2).
     """
     if raft.is_incomplete:
         return False
@@ -31,7 +31,10 @@ def may_campaign(raft: RaftState) -> bool:
 
 
 def members_changed(raft: RaftState) -> None:
-    """Called when the configuration in force changed: by a new entry, or because the log was truncated."""
+    """Updates the voters, and a leader's list of followers, after the configuration in force has changed.
+
+    A new entry, a truncation of the log, or an installed snapshot can change it.
+    """
     raft.read_members()
     if raft.role is not RaftRole.LEADER:
         return
@@ -46,11 +49,11 @@ def members_changed(raft: RaftState) -> None:
 
 
 def propose(raft: RaftState, change: MembershipChange) -> int:
-    """See Raft.propose_configuration."""
+    """Appends a membership change and returns its index. ``Raft.propose_configuration`` lists the errors."""
     if raft.transfer is not None:
         raise RetryError("leadership is being transferred")
     if raft.log.commit < raft.noop_index:
-        # Without this, two leaders' changes could each get a majority that the other's does not overlap.
+        # Without this wait, the changes of two leaders could be committed by two majorities that do not overlap.
         raise RetryError("the leader has not committed an entry of its term yet")
     if raft.configurations.index > raft.log.commit:
         raise RetryError("another configuration change is under way")
@@ -66,16 +69,17 @@ def propose(raft: RaftState, change: MembershipChange) -> int:
     raft.log.append([Entry(raft.term, index, CONFIG, encode_configuration(configuration))])
     raft.configurations.append(index, configuration)
     members_changed(raft)
-    # A smaller majority may have been reached already.
+    # The change may have made the quorum smaller, so pending entries and reads may have reached it already.
     on_commit.advance_commit(raft)
     on_read.count_round(raft)
     return index
 
 
 def _may_vote(raft: RaftState, server_id: str) -> bool:
-    """Whether a server may become a voter: it is one, or replication to it has begun.
+    """Returns whether a server may be made a voter: it is one already, or it is replicating the log.
 
-    Otherwise the cluster could stall until it catches up (section 4.2.1). An empty server cannot even grant votes.
+    Any other new voter could stall the cluster until it catches up (section 4.2.1). A server with an empty log cannot
+    even grant votes.
     """
     if server_id in raft.voters or server_id == raft.id:
         return True
@@ -84,10 +88,10 @@ def _may_vote(raft: RaftState, server_id: str) -> bool:
 
 
 def _keeps_quorum(raft: RaftState, configuration: Configuration) -> bool:
-    """Whether the remaining voters have a quorum without the empty and the lost ones among them.
+    """Returns whether a majority of the new configuration's voters has acknowledged entries to this leader.
 
-    Otherwise the change could not be committed, and after the next failure no leader could be elected: an empty server
-    votes for no candidate that may lack what it once acknowledged.
+    Otherwise the change could not be committed, and after the next failure no leader could be elected: a server with an
+    empty log votes for no candidate that may lack what it once acknowledged. A change that keeps the voters passes.
     """
     voters = [server.id for server in configuration.servers if server.voter]
     following = sum(voter == raft.id or (voter in raft.peers and raft.peers[voter].match > 0) for voter in voters)
@@ -95,7 +99,10 @@ def _keeps_quorum(raft: RaftState, configuration: Configuration) -> bool:
 
 
 def step_down(raft: RaftState) -> None:
-    """Steps down after the commit index was sent to all servers. The most up-to-date voter takes over at once."""
+    """Makes a leader that has lost its vote a follower, and asks the most up-to-date voter to take over at once.
+
+    Call it after the commit index was sent to all servers.
+    """
     successor = _most_up_to_date_voter(raft)
     if successor is not None:
         raft.messages.append(TimeoutNow(raft.id, successor, raft.term))
@@ -121,7 +128,7 @@ def _most_up_to_date_voter(raft: RaftState) -> str | None:
 
 
 def start_transfer(raft: RaftState, to: str | None) -> None:
-    """See Raft.transfer_leadership."""
+    """Validates or chooses the target, and begins a leadership transfer (see ``Raft.transfer_leadership``)."""
     if to is None:
         to = _most_up_to_date_voter(raft)
         if to is None:
@@ -148,6 +155,6 @@ def tick_transfer(raft: RaftState) -> None:
 
 
 def on_timeout_now(raft: RaftState, message: TimeoutNow) -> None:
-    """The leader asked this server to take over: it skips pre-vote, and others vote although a leader is alive."""
+    """Starts an election at the leader's request. It has no pre-vote, and others vote although a leader is alive."""
     if raft.role is RaftRole.FOLLOWER and raft.is_voter and not raft.is_incomplete:
         on_vote.campaign(raft, pre_vote=False, transfer=True)

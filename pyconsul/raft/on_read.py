@@ -1,4 +1,4 @@
-"""Reads: rounds of confirmation, the leader's lease, and read indexes (Raft dissertation, section 6.4).
+"""Confirms leadership for reads, by a heartbeat round or by the leader's lease (Raft dissertation, section 6.4).
 
 A round is a number that every append message carries and every reply repeats. When a majority has replied to round r,
 nobody else can have been the leader when round r began. Heartbeats and pending reads start new rounds.
@@ -13,11 +13,11 @@ from pyconsul.raft.role import RaftRole
 from pyconsul.raft.state import RaftState
 
 ATTEMPTS = 10
-"""A follower sends a request this often, once per election timeout, before it gives up."""
+"""How many times a follower sends a request for a read index, once per election timeout, before it gives up."""
 
 
 def ask(raft: RaftState, context: int, lease: bool) -> None:
-    """Adds a request from this server's own clients."""
+    """Queues this server's own request for a read index, or refuses it if there is no leader or the queue is full."""
     limit = raft.config.max_pending_reads
     if raft.role is RaftRole.LEADER and len(raft.reads) < limit:
         reads = raft.reads
@@ -30,7 +30,7 @@ def ask(raft: RaftState, context: int, lease: bool) -> None:
 
 
 def answer_leased(raft: RaftState) -> None:
-    """Answers requests that accept the lease, if it is valid. Otherwise they take part in a round."""
+    """Answers the reads for which the leader's lease is enough. If the lease is not valid, they wait for a round."""
     reads = raft.reads
     if reads.leased and raft.has_lease():
         leased, reads.leased = reads.leased, []
@@ -39,19 +39,19 @@ def answer_leased(raft: RaftState) -> None:
 
 
 def start_round(raft: RaftState) -> None:
-    """Starts a round, which ``flush`` of on_append.py sends. A single server is its own majority."""
+    """Starts a heartbeat round, whose messages ``on_append.flush`` sends. A sole voter confirms the round at once."""
     raft.rounds.begin(raft.ticks)
     count_round(raft)
 
 
 def share_round(raft: RaftState) -> None:
-    """Starts a round for all waiting requests, unless one that began in this tick is in progress.
+    """Starts one heartbeat round for all waiting reads, unless such a round from this tick is still in progress.
 
-    Until an entry of this term is committed, the leader does not know the commit index, and requests must wait.
+    Until an entry of this term is committed, the leader does not know the commit index, and the reads must wait.
     """
     reads = raft.reads
     if reads.leased:
-        # The lease was not confirmed in time for these, so they need a round.
+        # These reads could not be answered from the lease, so a quorum must confirm them.
         reads.waiting += reads.leased
         reads.leased = []
     if reads.sharing and reads.sharing[-1].tick == raft.ticks:
@@ -63,7 +63,7 @@ def share_round(raft: RaftState) -> None:
 
 
 def on_round_reply(raft: RaftState, peer: Progress, number: int) -> None:
-    """Handles a reply to an append message of this round."""
+    """Records that a follower has replied in the heartbeat round ``number``, which may complete a quorum for it."""
     if number > peer.acked_round:
         peer.acked_round = number
         if number > raft.rounds.confirmed:
@@ -71,6 +71,7 @@ def on_round_reply(raft: RaftState, peer: Progress, number: int) -> None:
 
 
 def count_round(raft: RaftState) -> None:
+    """Confirms the newest heartbeat round to which a majority has replied, and answers the reads that waited for it."""
     rounds = raft.rounds
     confirmed = raft.majority_of(lambda peer: peer.acked_round, rounds.newest)
     if confirmed > rounds.confirmed:
@@ -95,13 +96,14 @@ def on_read_index_reply(raft: RaftState, message: ReadIndexReply) -> None:
     if request is None:
         return
     if message.index:
-        # A read index is an entry of the leader's own term. It may arrive before any entry was compared.
+        # A read index names an entry of the leader's own term. It may arrive before any append has compared the two
+        # logs, so it is checked for a conflict here.
         raft.log.check_against_leader(message.index, message.term)
     raft.read_states += [ReadState(context, message.index) for context in request.contexts]
 
 
 def flush(raft: RaftState) -> None:
-    """Sends all waiting requests to the leader, as one message of each kind."""
+    """Sends a follower's waiting reads to the leader: one request for those that accept the lease, one for the rest."""
     reads = raft.follower_reads
     if reads.waiting:
         _forward_to_leader(raft, reads.waiting, False)
@@ -124,9 +126,9 @@ def _send(raft: RaftState, number: int, request: SentRequest) -> None:
 
 
 def retry(raft: RaftState) -> None:
-    """Repeats requests that got no reply within an election timeout, and at last refuses them.
+    """Resends read index requests that got no reply within an election timeout, and fails them after ``ATTEMPTS``.
 
-    The reply may be lost, or only late. Any copy was sent after its reads began, so the reply to any copy counts.
+    The reply may be lost, or only late. Every copy was sent after its reads began, so the reply to any copy counts.
     """
     inflight = raft.follower_reads.inflight
     for number, request in list(inflight.items()):

@@ -66,19 +66,20 @@ def on_snapshot_reply(raft: RaftState, message: SnapshotReply) -> None:
         peer.snapshot_index = message.index
         peer.snapshot_offset = 0
     elif message.next_offset == peer.snapshot_offset:
-        return  # a duplicate reply
+        return  # This reply is a duplicate.
     forward = message.next_offset > peer.snapshot_offset
     peer.snapshot_offset = message.next_offset
     if forward or message.next_offset == 0:
         _request_chunk(raft, peer)
-    # Backwards: a late reply, or a follower that lost a chunk. The next reply, or the timeout, resolves it.
+    # Any other lower offset comes from a late reply, or from a follower that lost a chunk. Nothing is sent until the
+    # next reply or the timeout.
 
 
 # ---- the follower's side
 
 
 def check_chunk(message: SnapshotChunk) -> None:
-    """Rejects a chunk that is no part of a possible snapshot. Raises PeerError."""
+    """Checks that a snapshot chunk's offset, size and metadata are consistent. Raises PeerError."""
     meta = message.meta
     end = message.offset + len(message.data)
     if end > message.total or message.done != (end == message.total):
@@ -93,6 +94,7 @@ def check_chunk(message: SnapshotChunk) -> None:
 
 
 def on_snapshot_chunk(raft: RaftState, message: SnapshotChunk) -> None:
+    """Hands the next expected chunk of a snapshot to the driver, and tells the leader where to continue."""
     raft.heard_from_leader(message.sender)
     meta = message.meta
     raft.log.check_against_leader(meta.index, meta.term)
@@ -101,15 +103,15 @@ def on_snapshot_chunk(raft: RaftState, message: SnapshotChunk) -> None:
         return
     incoming = raft.incoming
     if incoming is not None and incoming.complete:
-        return  # being installed; the reply follows
+        return  # A snapshot is being installed. The leader gets a reply when that is done.
     if raft.ticks < raft.retry.tick:
-        return  # the leader repeats it until then
+        return  # The backoff after a failed snapshot is not over. The leader will resend the chunk.
     if incoming is None or not incoming.continues(message):
         if incoming is not None and incoming.sender == message.sender and meta.index < incoming.meta.index:
-            return  # late: a newer one is under way
+            return  # This is a late chunk of an older snapshot than the one being received.
         incoming = raft.incoming = Incoming(message)
     if raft.snapshot_chunk is not None:
-        return  # the driver has not fetched the last one yet; the leader will repeat this one
+        return  # The driver has not taken the previous chunk yet. The leader will resend this one.
     if message.offset == incoming.next_offset:
         raft.snapshot_chunk = message
         incoming.next_offset += len(message.data)
@@ -124,7 +126,10 @@ def _reply_with_offset(raft: RaftState, incoming: Incoming) -> None:
 
 
 def installed(raft: RaftState, meta: SnapshotMeta) -> bool:
-    """See Raft.snapshot_installed."""
+    """Resets the log and the configuration to an installed snapshot, and tells the leader.
+
+    ``Raft.snapshot_installed`` describes the result.
+    """
     incoming = raft.incoming
     invariant(
         incoming is not None and incoming.complete and incoming.meta == meta,
@@ -134,7 +139,7 @@ def installed(raft: RaftState, meta: SnapshotMeta) -> bool:
     raft.retry = Backoff()
     kept = raft.log.install(meta)
     if not kept and raft.role is not RaftRole.FOLLOWER:
-        raft.become_follower(raft.term, "")  # it stood for election with a log that it no longer has
+        raft.become_follower(raft.term, "")  # This server stood for election with a log that it no longer has.
     raft.configurations = Configurations(meta.configuration_index, meta.configuration)
     for index, configuration in configurations_in(raft.log.entries):
         raft.configurations.append(index, configuration)
@@ -145,7 +150,7 @@ def installed(raft: RaftState, meta: SnapshotMeta) -> bool:
 
 
 def failed(raft: RaftState, meta: SnapshotMeta) -> None:
-    """See Raft.snapshot_failed."""
+    """Abandons the snapshot that is being received, and starts the backoff before the next attempt."""
     incoming = raft.incoming
     if incoming is not None and incoming.meta == meta:
         raft.incoming = None

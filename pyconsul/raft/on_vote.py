@@ -1,4 +1,4 @@
-"""Elections: pre-vote, votes, and the conditions for giving one (Raft dissertation, sections 3.4, 3.6.1 and 9.6)."""
+"""Runs elections: requests, grants and counts pre-votes and votes (Raft dissertation, sections 3.4, 3.6.1 and 9.6)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ BOOTSTRAP_TERM = 1
 """The term of the first configuration, which is written without an election."""
 
 DOUBLINGS_MAX = 2
-"""How often failed elections double the timeout that follows a vote."""
+"""How many times at most a server doubles its election timeout when it votes in elections that keep failing."""
 
 CANDIDACY_TIMEOUTS = 16
-"""For how many election timeouts votes count. Candidate and voter may each need two syncs."""
+"""For how many election timeouts a candidate accepts late votes. Candidate and voter may each need two disk syncs."""
 
 
 def campaign(raft: RaftState, *, pre_vote: bool, transfer: bool = False) -> None:
-    """Asks all voters for their vote; with ``pre_vote``, whether they would give it."""
+    """Starts an election. With ``pre_vote``, it only asks the voters whether they would vote for this server."""
     raft.reset_election_timer()
     raft.set_leader("")
     raft.votes = {raft.id: True}
@@ -36,17 +36,17 @@ def campaign(raft: RaftState, *, pre_vote: bool, transfer: bool = False) -> None
         if voter == raft.id:
             continue
         if pre_vote:
-            # A pre-vote promises nothing; it proposes the next term, and this server's own stays.
+            # A pre-vote is not binding and needs no sync. It proposes the next term without entering it.
             raft.messages.append(PreVoteRequest(raft.id, voter, raft.term + 1, log.last_index, log.last_term))
         else:
-            # After the sync: a reply then implies that this server's own vote, which counts too, is on disk.
+            # The request is sent after the sync, so that any reply implies that this server's own vote is on disk.
             request = VoteRequest(raft.id, voter, raft.term, log.last_index, log.last_term, transfer)
             raft.messages_after_sync.append(request)
     _tally(raft)
 
 
 def _cast_vote(raft: RaftState, candidate: str) -> None:
-    """Votes, and lengthens the timeout that was just drawn if earlier votes gave no leader."""
+    """Records this server's vote, and lengthens its election timeout if its earlier votes produced no leader."""
     raft.vote = candidate
     raft.election_timeout <<= min(raft.votes_cast, DOUBLINGS_MAX)
     raft.votes_cast += 1
@@ -69,10 +69,11 @@ def _take_office(raft: RaftState) -> None:
 
 
 def _may_lead(raft: RaftState, message: PreVoteRequest | VoteRequest) -> bool:
-    """Whether the candidate's log has all that this server may have acknowledged, also before it lost its disk.
+    """Returns whether the candidate's log has all that this server may have acknowledged, even before losing its disk.
 
-    One that has not heard from a leader yet cannot know what that was. It may be new, too, and its vote be needed to
-    bootstrap the cluster: nothing is lost with a candidate whose log has no more than the first configuration.
+    A server with an empty disk cannot know what it acknowledged until it hears from a leader. But it may simply be new,
+    and its vote may be needed to bootstrap the cluster. So it accepts a candidate whose log has no more than the first
+    configuration.
     """
     if raft.forgotten == ANYTHING and message.last_term <= BOOTSTRAP_TERM:
         return True
@@ -85,11 +86,13 @@ def _may_lead(raft: RaftState, message: PreVoteRequest | VoteRequest) -> bool:
 def on_pre_vote_request(raft: RaftState, message: PreVoteRequest) -> None:
     if raft.protects_leader():
         return
-    # A new term would void the vote that is on its way to the disk, and the next one would take as long.
+    # Refuse while a vote is being saved: a new term would void that vote, and the next would take as long to save.
     granted = message.term > raft.term and _may_lead(raft, message) and not raft.unsaved_votes
     if granted and raft.role is RaftRole.PRECANDIDATE and message.sender < raft.id:
-        raft.become_follower(raft.term, "")  # on long links pre-votes often cross, and would split the vote
-    # A grant echoes the proposed term, a rejection has this server's own. It is not binding, so it needs no sync.
+        # Yield to the lower ID. With high latency, pre-votes often cross, and two candidates would split the vote.
+        raft.become_follower(raft.term, "")
+    # A grant echoes the proposed term, and a rejection has this server's term. Neither is binding, so no sync is
+    # needed.
     term = message.term if granted else raft.term
     raft.messages.append(PreVoteReply(raft.id, message.sender, term, granted))
 
@@ -112,7 +115,7 @@ def on_vote_request(raft: RaftState, message: VoteRequest) -> None:
         raft.become_follower(raft.term, "")
         _cast_vote(raft, message.sender)
         if raft.forgotten == ANYTHING:
-            raft.forgotten = NOTHING  # a bootstrap vote: this cluster begins with it
+            raft.forgotten = NOTHING  # This vote bootstraps the cluster, so there was nothing to forget.
     raft.messages_after_sync.append(VoteReply(raft.id, message.sender, raft.term, granted))
 
 

@@ -11,7 +11,7 @@ from pyconsul.system.clock import Random
 
 
 class Uncommitted:
-    """The size of the proposals that are not committed yet."""
+    """A running total of the bytes that the leader has proposed and not yet committed."""
 
     __slots__ = ("_proposals", "size")
 
@@ -20,7 +20,10 @@ class Uncommitted:
         self._proposals: deque[tuple[int, int]] = deque()
 
     def add(self, last_index: int, size: int, limit: int) -> None:
-        """Raises OverloadedError above the limit. If nothing else is waiting, a proposal of any size is accepted."""
+        """Adds the size of a proposal, or raises OverloadedError if the total would exceed ``limit``.
+
+        If nothing else is waiting, a proposal of any size is accepted.
+        """
         if self.size and self.size + size > limit:
             raise OverloadedError(f"{self.size} bytes wait to be committed")
         self.size += size
@@ -33,11 +36,15 @@ class Uncommitted:
 
 
 class Rounds:
-    """The leader's rounds in this term. ``begun``: (round, tick of its start) of the unconfirmed ones, oldest first."""
+    """The numbered heartbeat rounds by which a quorum confirms the leader in this term (see on_read.py).
+
+    ``begun`` has the number and the start tick of each unconfirmed round, oldest first.
+    """
 
     __slots__ = ("begun", "confirmed", "confirmed_tick", "newest")
 
-    # Only reached without check-quorum, when no follower replies; dropping old rounds is harmless.
+    # How many unconfirmed rounds are remembered. The limit is reached only without check-quorum, when no follower
+    # replies. Dropping old rounds is harmless.
     LIMIT = 1024
 
     def __init__(self) -> None:
@@ -59,7 +66,7 @@ class Rounds:
 
 
 class SharedRound(NamedTuple):
-    """Read requests that get ``read_index`` once the round ``number`` is confirmed. It began at ``tick``."""
+    """A group of reads that all get ``read_index`` once a quorum confirms the round ``number``, begun at ``tick``."""
 
     number: int
     tick: int
@@ -68,9 +75,10 @@ class SharedRound(NamedTuple):
 
 
 class LeaderReads:
-    """Read requests at the leader, each as (requesting server, or empty for this one; context).
+    """The requests for a read index that are pending at the leader.
 
-    ``waiting`` ones have no round yet, ``sharing`` ones have. ``leased`` ones accept the lease as proof.
+    Each request is a pair of the requester's ID (empty for this server) and its context. Those in ``leased`` may be
+    answered from the lease, those in ``waiting`` need a heartbeat round, and those in ``sharing`` have one in progress.
     """
 
     __slots__ = ("leased", "sharing", "waiting")
@@ -96,7 +104,7 @@ class LeaderReads:
 
 
 class SentRequest:
-    """A follower's request for a read index, which all ``contexts`` share. ``tick``: when it was first sent."""
+    """A follower's unanswered request for one read index for all reads in ``contexts``, first sent at ``tick``."""
 
     __slots__ = ("attempts", "contexts", "lease", "tick")
 
@@ -108,10 +116,11 @@ class SentRequest:
 
 
 class FollowerReads:
-    """Read requests at a follower.
+    """The reads for which a follower needs a read index from the leader.
 
-    ``waiting``: not sent yet. ``leased``: those that accept the leader's lease. ``inflight``: sent, by request number.
-    The numbers start at random, so that a reply to a request from before a restart is not mistaken for a new one.
+    ``waiting`` and ``leased`` have the reads that were not sent yet; for the latter, the leader's lease is enough.
+    ``inflight`` has the sent requests by number. The numbers start at random, so that a reply to a request from before
+    a restart is not mistaken for a new one.
     """
 
     __slots__ = ("inflight", "leased", "number", "waiting")
@@ -147,9 +156,10 @@ class Candidacy:
 
 
 class Transfer:
-    """The target, the tick at which the transfer is aborted, and that of the last TimeoutNow.
+    """A leadership transfer in progress.
 
-    The target is the leader itself while it prepares to stand for the next term.
+    ``to`` is the target: the leader itself if it prepares to stand for the next term. The transfer is aborted at the
+    tick ``deadline``. ``sent_tick`` is the tick at which TimeoutNow was last sent, or -1.
     """
 
     __slots__ = ("deadline", "sent_tick", "to")

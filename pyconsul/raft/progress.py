@@ -23,11 +23,11 @@ class SendState(Enum):
 
 
 class Progress:
-    """The state of one follower.
+    """The leader's record of how far replication to one follower has come.
 
     - ``match``: the last index known to be on its disk. ``next``: the next index to send; always above ``match``.
-    - ``match_round``: requests of later rounds were sent after it had confirmed ``match``.
-    - ``lost_round``: answers to requests up to this round may speak of a log that it has lost since.
+    - ``match_round``: the newest heartbeat round that had been sent when the follower confirmed ``match``.
+    - ``lost_round``: acknowledgements up to this round are ignored, because the follower has lost its log since.
     - ``waiting`` (PROBE): a probe, sent in round ``probe_round``, is unanswered.
     - ``inflight`` (REPLICATE): last index and size of each unanswered append. ``inflight_bytes``: their total size.
     - ``last_contact``: the leader's tick count at its last reply, or when it last received a part of a large message.
@@ -67,13 +67,13 @@ class Progress:
         return f"Progress({self.id} {self.state.value} match={self.match} next={self.next})"
 
     def may_send(self, max_inflight: int, max_bytes: int) -> bool:
-        """Whether entries may be sent now."""
+        """Returns whether flow control allows sending more entries to this follower."""
         if self.state is SendState.REPLICATE:
             return len(self.inflight) < max_inflight and self.inflight_bytes < max_bytes
         return self.state is SendState.PROBE and not self.waiting
 
     def sent(self, last_index: int, size: int, read_round: int) -> None:
-        """Entries up to ``last_index``, with ``size`` bytes of data, were sent."""
+        """Records that the entries up to ``last_index``, with ``size`` bytes of data, were sent to the follower."""
         if self.state is SendState.REPLICATE:
             self.inflight.append((last_index, size))
             self.inflight_bytes += size
@@ -83,9 +83,9 @@ class Progress:
             self.probe_round = read_round
 
     def matched(self, index: int, read_round: int) -> bool:
-        """The follower acknowledged all entries up to ``index``, in reply to this round or to a snapshot (round 0).
+        """Records that the follower has acknowledged all entries up to ``index``. Returns whether ``match`` advanced.
 
-        Returns True if ``match`` advanced.
+        ``read_round`` is the heartbeat round of the reply, or 0 for the reply to a snapshot.
         """
         if 0 < read_round <= self.lost_round:
             return False
@@ -101,15 +101,16 @@ class Progress:
                 self._enter(SendState.REPLICATE)
                 self.next = self.match + 1
             elif read_round > self.probe_round:
-                # It replied to a later heartbeat and not to the probe: the probe was lost.
+                # The follower replied to a later heartbeat but not to the probe, so the probe was lost.
                 self.waiting = False
         return advanced
 
     def rejected(self, hint: int, read_round: int) -> bool:
-        """The follower rejected an append; ``hint`` is the next index to try. A stale rejection costs one more probe.
+        """Goes back to probing, from the index ``hint``, after the follower has rejected an append.
 
-        Returns True if it has lost its disk: it rejects, in a later round, what it had acknowledged as ``match``. Its
-        earlier replies are void then, and the next request must be of a new round.
+        A stale rejection costs one more probe. Returns True if the follower has lost its disk, which shows when it
+        rejects in a later round what it had acknowledged. Its earlier replies are then void, and the next request must
+        belong to a new round.
         """
         if 0 < hint <= self.match and read_round > self.match_round:
             self._enter(SendState.PROBE)
@@ -121,7 +122,8 @@ class Progress:
             return False
         target = max(self.match + 1, min(hint, self.next - 1))
         if self.state is SendState.PROBE and target == self.next:
-            # It rejects what it once acknowledged, and a later round will show why. At most one probe per round.
+            # The follower rejects what it once acknowledged. A later round will show whether the reply was stale or its
+            # disk is lost, so at most one probe is sent per round.
             self.waiting = True
             self.probe_round = read_round
             return False
@@ -130,7 +132,7 @@ class Progress:
         return False
 
     def unreachable(self) -> None:
-        """Messages in flight are probably lost."""
+        """Goes back to probing after a broken connection, because the messages in flight are probably lost."""
         if self.state is SendState.REPLICATE:
             self._enter(SendState.PROBE)
             self.next = self.match + 1
@@ -148,5 +150,5 @@ class Progress:
         self.waiting = False
         self.inflight.clear()
         self.inflight_bytes = 0
-        # It may have been unable to use the commit index sent before; send it again.
+        # The follower may have been unable to use the commit index that it was sent, so send it again.
         self.sent_commit = 0

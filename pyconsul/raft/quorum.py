@@ -1,4 +1,4 @@
-"""Quorum calculations."""
+"""Majority arithmetic for elections, commits and heartbeat rounds."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ class VoteOutcome(Enum):
 
 
 def majority(voters: int) -> int:
-    """The size of a majority of so many voters."""
+    """Returns how many of ``voters`` servers make a majority."""
     return voters // 2 + 1
 
 
 def reached(values: Iterable[int]) -> int:
-    """The largest number that a majority of the values has reached; 0 for no values.
+    """Returns the largest number that a majority of the values has reached, or 0 if there are no values.
 
     There is one value per voter: for example its last stored index, or the latest round it replied to.
     """
@@ -29,7 +29,7 @@ def reached(values: Iterable[int]) -> int:
 
 
 def outcome(voters: Iterable[str], votes: Mapping[str, bool]) -> VoteOutcome:
-    """Counts the votes of voters only. Without voters nobody can win."""
+    """Returns whether an election is won, lost or still open. Only ``voters`` count; without any, it is lost."""
     total = granted = refused = 0
     for voter in voters:
         total += 1

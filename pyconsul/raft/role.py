@@ -1,4 +1,4 @@
-"""The roles of a server.
+"""The roles that a server can have in Raft.
 
 The transitions, with the sections of the Raft dissertation:
 
@@ -19,7 +19,10 @@ from enum import StrEnum
 
 
 class RaftRole(StrEnum):
-    """A precandidate asks whether it would win an election; a candidate holds one. Neither knows a leader."""
+    """The role of a server in Raft.
+
+    A precandidate asks whether it would win an election, and a candidate holds one. Neither knows a leader.
+    """
 
     FOLLOWER = "follower"
     PRECANDIDATE = "precandidate"

@@ -5,7 +5,7 @@ What always holds:
     role LEADER       leader_id == id; peers has everyone in the configuration but this server
     role not LEADER   peers, rounds and pending reads of a leader are empty
     term, vote        the term never decreases; within a term, a vote is never changed
-    forgotten         NOTHING, unless the log ends before it
+    forgotten         what this server may have acknowledged before it lost its disk; NOTHING once it has caught up
     noop_index        the leader's first own entry: commit_index >= noop_index means an entry of this term is committed
 """
 
@@ -51,7 +51,7 @@ from pyconsul.system.invariant import invariant
 
 
 class RaftState:
-    """The base of ``Raft``. The handlers of messages in ``on_*`` work on it."""
+    """The fields of one Raft server, on which the message handlers in ``on_*`` work. ``Raft`` is its subclass."""
 
     def __init__(
         self,
@@ -70,7 +70,7 @@ class RaftState:
         self.term = max(self.term, self.log.last_term)
         # A server without a term is new, or has lost its disk and does not know what it has confirmed.
         self.forgotten = hard_state.forgotten if self.term else ANYTHING
-        self.withheld_from = ""
+        self.withheld_from = ""  # The last candidate that was refused because its log ends before ``forgotten``.
         self.saved_state = HardState(hard_state.term, hard_state.vote, self.log.commit, self.forgotten)
         if snapshot is not None:
             self.configurations = Configurations(snapshot.configuration_index, snapshot.configuration)
@@ -84,10 +84,10 @@ class RaftState:
         self.voters: tuple[str, ...] = ()
         self.is_voter = False
         self.is_alone = False
-        """Whether it is the only voter: it is a majority by itself."""
+        """Whether this server is the only voter, and so a majority by itself."""
         self.read_members()
         self.check_remaining: Callable[[Sequence[str]], None] = lambda voters: None
-        """Gets the voters that a removal or a demotion would leave, and raises to refuse it."""
+        """A callback that gets the voters left after a removal or demotion, and raises to refuse that change."""
 
         self.ticks = 0
         # Ticks since the last message of a leader. Starting at 0 protects, for one election timeout, a lease that this
@@ -101,15 +101,18 @@ class RaftState:
         self.votes_cast = 0
         """In how many terms this server has voted since it last knew a leader."""
         self.unsaved_votes = 0
-        """How many saves of a new term or vote wait for the disk. The driver counts them; safety does not need it."""
+        """How many saves of a new term or vote wait for the disk. The driver counts them, only for liveness."""
         self.keeps_leader = False
-        """Set by the driver of a server that leaves: once removed it hears no leader, but still forwards requests."""
+        """Whether to remember the leader after its heartbeats stop.
+
+        The driver of a leaving server sets this: once removed, the server hears no leader, but still forwards requests.
+        """
         self.reset_election_timer()
 
-        # As leader. See on_append.py, on_read.py, on_config.py.
+        # The fields that only a leader uses. See on_append.py, on_read.py and on_config.py.
         self.peers: dict[str, Progress] = {}
         self.noop_index = 0
-        self.hold_until = 0
+        self.hold_until = 0  # Nothing is replicated until the leader's own log is on disk up to this index.
         self.heartbeat_elapsed = 0
         self.uncommitted = Uncommitted()
         self.rounds = Rounds()
@@ -117,14 +120,14 @@ class RaftState:
         self.transfer: Transfer | None = None
         self.lease_given_up = False
         self.leaving = False
-        # As follower.
+        # The fields that a follower uses.
         self.follower_reads = FollowerReads(random)
         self.answered_round = (0, 0)
         """The term and round of the last append without entries that this server has acknowledged."""
         self.incoming: Incoming | None = None
         self.retry = Backoff()
 
-        # Collected for the next Ready.
+        # The output that is collected for the next ``Ready``.
         self.messages: list[AnyMessage] = []
         self.messages_after_sync: list[AnyMessage] = []
         self.read_states: list[ReadState] = []
@@ -170,14 +173,14 @@ class RaftState:
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether this server is new, or lost its disk, and does not have everything yet that it may have confirmed."""
+        """Whether this server started with an empty disk, and may still lack entries that it once acknowledged."""
         return self.log.end < self.forgotten
 
     @property
     def is_unconfirmed(self) -> bool:
-        """Whether the log ends with the snapshot of a recovery, which no leader has continued or replaced yet.
+        """Whether the log ends with the snapshot of a ``peers.json`` recovery that no leader has continued or replaced.
 
-        The leader may contradict it, so not even stale reads may be served from it.
+        The leader's log may contradict that snapshot, so not even stale reads may be served from it.
         """
         log = self.log
         return 0 < log.offset == log.last_index == self.configurations.index and log.offset_term < self.term
@@ -187,14 +190,14 @@ class RaftState:
         return self.transfer is not None
 
     def progress(self) -> dict[str, Progress]:
-        """The leader's view of the other servers; empty if this server is not the leader. Do not keep or change it.
+        """Returns the leader's ``Progress`` of each other server by ID; nothing if this server is not the leader.
 
-        ``ticks - last_contact`` is the time since the last contact with a server, in ticks.
+        Do not keep or change the values. ``ticks - last_contact`` is the time since the last contact, in ticks.
         """
         return dict(self.peers)
 
     def has_lease(self) -> bool:
-        """Whether this leader may answer reads from its own state machine, once that has applied ``commit_index``.
+        """Returns whether this leader may answer reads from its state machine, once ``commit_index`` is applied.
 
         True if a majority confirmed the leader in a round that began less than ``lease_ticks`` ago. None of them helps
         to elect another leader within its election timeout (Raft dissertation, section 6.4.1). After a pause, the
@@ -211,34 +214,37 @@ class RaftState:
         return start is not None and self.ticks - start < self.config.lease_ticks
 
     def is_confirmed(self) -> bool:
-        """Whether a quorum has confirmed this leader recently enough for a lease, even if it has given that up."""
+        """Returns whether a quorum confirmed this leader within the lease period, even if the lease was given up."""
         if self.role is not LEADER or self.log.commit < self.noop_index:
             return False
         start = self.rounds.confirmed_tick
         return self.is_alone or (start is not None and self.ticks - start < self.config.lease_ticks)
 
     def is_in_contact(self, peer: Progress) -> bool:
-        """Whether this leader has heard from a follower within an election timeout."""
+        """Returns whether this leader has heard from a follower within an election timeout."""
         return self.ticks - peer.last_contact < self.config.election_ticks
 
     def snapshot_meta(self, index: int) -> SnapshotMeta:
-        """The metadata for a snapshot of the state machine at an applied index."""
+        """Returns the metadata for a snapshot of the state machine at an applied index."""
         invariant(index <= self.log.applied, "a snapshot beyond what is applied", index=index, applied=self.log.applied)
         configuration_index, configuration = self.configurations.at(index)
         return SnapshotMeta(index, self.log.known_term(index), configuration, configuration_index)
 
     def majority_of(self, value: Callable[[Progress], int], own: int) -> int:
-        """The largest value that a majority of voters has reached. ``own`` is this server's value, if it is a voter."""
+        """Returns the largest value that a majority of the voters has reached.
+
+        ``value(peer)`` gives a follower's value. ``own`` is this server's value, which counts only if it is a voter.
+        """
         peers = self.peers
         return reached([own if voter == self.id else value(peers[voter]) for voter in self.voters])
 
     def protects_leader(self) -> bool:
-        """Whether a leader is known to be alive, so that votes for others are refused."""
+        """Returns whether this server ignores vote requests because it knows that a leader is alive."""
         if not self.config.check_quorum:
             return False
         return self.role is LEADER or self.contact_elapsed < self.config.election_ticks
 
-    # ---- changes of role, used by the message families
+    # ---- changes of role, used by the message handlers
 
     def reset_election_timer(self) -> None:
         """Restarts the election timer with a random timeout (Raft dissertation, section 3.4)."""
@@ -250,7 +256,8 @@ class RaftState:
             self.leader_id = leader
             if leader:
                 if self.election_timeout >= 2 * self.config.election_ticks:
-                    self.reset_election_timer()  # the next failover must not inherit the length of a slow election
+                    # A timeout lengthened by failed elections would slow the next failover.
+                    self.reset_election_timer()
                 self.candidacy, self.votes_cast = None, 0
             for context in self.follower_reads.take_all():
                 self.answer_read("", context, 0)
@@ -288,7 +295,7 @@ class RaftState:
         self.heartbeat_elapsed = 0
 
     def _clear_leader_state(self) -> None:
-        # A former leader protects no lease but its own, and that is over.
+        # A former leader may vote at once: the only lease that it had to respect was its own, which has ended.
         self.contact_elapsed = self.config.election_ticks
         for requester, context in self.reads.take_all():
             self.answer_read(requester, context, 0)
@@ -297,7 +304,7 @@ class RaftState:
         self.leaving = False
 
     def heard_from_leader(self, leader: str) -> None:
-        """Handles a message that only the leader of this term can send."""
+        """Follows the sender of a message that only this term's leader can send, and restarts the election timer."""
         invariant(self.role is not LEADER, "two leaders in one term", term=self.term, own=self.id, other=leader)
         known = self.leader_id in ("", leader)
         invariant(known, "two leaders in one term", term=self.term, one=self.leader_id, other=leader)
@@ -308,7 +315,10 @@ class RaftState:
         self.election_elapsed = 0
 
     def answer_read(self, requester: str, context: int, index: int) -> None:
-        """``requester``: empty for this server. An ``index`` of 0 refuses the read."""
+        """Gives a read index to the server that requested it.
+
+        ``requester`` is empty for this server's own reads. An ``index`` of 0 refuses the read.
+        """
         if requester:
             self.messages.append(ReadIndexReply(self.id, requester, self.term, context, index))
         else:
