@@ -30,7 +30,7 @@ def test_certificates_are_reported_from_30_days_before_they_expire(
     assert expiring_soon(files, SystemClock.wall() + passed * DAY_SECONDS + 60) == expected
 
 
-def test_certificates_in_any_form_are_looked_at(tmp_path: Path) -> None:
+def test_expiry_is_found_in_utf16_escaped_and_partly_damaged_pem_files(tmp_path: Path) -> None:
     file, *_ = files_with(tmp_path, 20)
     pem = Path(file).read_text()
     damaged = pem.replace("MII", "NII", 1)

@@ -115,7 +115,7 @@ async def test_a_small_cluster_finds_its_server_soon_after_each_outage(pool: Poo
 
 
 @each_source
-async def test_a_first_join_that_finds_only_client_agents_is_not_the_last(pool: Pool, entry: str) -> None:
+async def test_retry_join_continues_after_finding_only_client_agents(pool: Pool, entry: str) -> None:
     pool.answers = "client agent"
     async with pool.running(entry):
         await asyncio.sleep(HOUR)
@@ -139,7 +139,9 @@ async def test_a_starting_agent_that_meets_only_client_agents_keeps_trying_its_a
         assert (pool.has_server, pool.exits) == (True, 0)
 
 
-async def test_a_short_absence_costs_nothing(pool: Pool, caplog: pytest.LogCaptureFixture) -> None:
+async def test_brief_server_outage_causes_no_join_attempt_or_log_line(
+    pool: Pool, caplog: pytest.LogCaptureFixture
+) -> None:
     async with pool.running(LOOKUP, agents=100, retry_interval="100ms"):
         caplog.clear()
         pool.lose_servers()
@@ -149,7 +151,7 @@ async def test_a_short_absence_costs_nothing(pool: Pool, caplog: pytest.LogCaptu
         assert (pool.attempts, caplog.records) == ([], [])
 
 
-async def test_a_live_server_ends_the_lookup_in_progress(pool: Pool) -> None:
+async def test_cloud_discovery_is_cancelled_when_gossip_reports_a_live_server(pool: Pool) -> None:
     """Its result may name the servers from before a migration."""
     async with pool.running(LOOKUP):
         pool.cloud_hangs = True
@@ -164,7 +166,9 @@ async def test_a_live_server_ends_the_lookup_in_progress(pool: Pool) -> None:
 
 
 @pytest.mark.parametrize(("size", "status"), [(100, ALIVE), (2000, ALIVE), (100, FAILED)])
-async def test_a_pool_of_any_size_looks_up_about_once_a_second(pool: Pool, size: int, status: int) -> None:
+async def test_cloud_discovery_rate_in_an_outage_is_about_one_per_second_for_any_pool_size(
+    pool: Pool, size: int, status: int
+) -> None:
     pool.others = [SimpleNamespace(name="peer", status=status)] * (size - 1)
     pool.answers = ""
     async with pool.running(LOOKUP, agents=size, retry_interval="1s"):
@@ -176,7 +180,7 @@ async def test_a_pool_of_any_size_looks_up_about_once_a_second(pool: Pool, size:
         assert pool.processes == 0
 
 
-async def test_members_that_have_left_delay_nobody(pool: Pool) -> None:
+async def test_left_members_do_not_delay_the_rejoin(pool: Pool) -> None:
     pool.others += [SimpleNamespace(name="gone", status=LEFT)] * 5000
     async with pool.running("the-server"):
         pool.lose_servers()
@@ -184,7 +188,9 @@ async def test_members_that_have_left_delay_nobody(pool: Pool) -> None:
         assert pool.attempts
 
 
-async def test_a_day_without_servers_fills_a_dozen_lines(pool: Pool, caplog: pytest.LogCaptureFixture) -> None:
+async def test_discovery_that_fails_for_a_day_logs_only_twelve_lines(
+    pool: Pool, caplog: pytest.LogCaptureFixture
+) -> None:
     caplog.set_level(logging.INFO)
     async with pool.running(LOOKUP):
         caplog.clear()

@@ -32,7 +32,7 @@ services { name = "api" port = 81 connect { sidecar_service {} } }
 """
 
 
-def test_a_sidecar_follows_its_service() -> None:
+def test_sidecar_gets_defaults_from_its_service_a_free_port_and_two_checks() -> None:
     found = configured_services(config(TWO), {"other": 21000, "api-sidecar-proxy": 21007})
     assert [service.id for service, _ in found] == ["web", "web-sidecar-proxy", "api", "api-sidecar-proxy"]
     sidecar, checks = found[1]
@@ -60,7 +60,7 @@ def test_a_sidecar_follows_its_service() -> None:
     assert found[3][0].port == 21007, "it keeps its port"
 
 
-def test_single_blocks_of_a_proxy_are_lists() -> None:
+def test_single_expose_path_and_envoy_extension_blocks_are_read_as_lists() -> None:
     paths = 'expose { paths { path = "/x" local_path_port = 1 listener_port = 2 } }'
     proxy = f'destination_service_name = "web" {paths} envoy_extensions {{ name = "builtin/lua" }}'
     [(service, _)] = configured_services(
@@ -71,7 +71,7 @@ def test_single_blocks_of_a_proxy_are_lists() -> None:
     assert [extension["Name"] for extension in service.proxy["EnvoyExtensions"]] == ["builtin/lua"]
 
 
-def test_a_weight_that_is_not_given_is_one_and_a_single_check_comes_last() -> None:
+def test_omitted_weight_defaults_to_1_and_check_is_numbered_after_checks() -> None:
     text = 'service { name = "web" weights { passing = 5 } check { ttl = "1s" } checks = [{ ttl = "2s" }] }'
     [(service, checks)] = configured_services(config(text), {})
     assert service.weights == {"Passing": 5, "Warning": 1}

@@ -20,7 +20,7 @@ def test_root_is_warned_once_if_the_directory_or_the_node_id_has_another_owner(t
     assert [f"chown -R 8500:8501 {tmp_path}" in text_line(each) for each in caplog.records] == [True] * warnings
 
 
-def test_the_remedy_names_the_directory_behind_a_link(tmp_path, caplog):
+def test_suggested_chown_command_names_the_target_of_a_symlinked_data_dir(tmp_path, caplog):
     data, link = tmp_path / "private data", tmp_path / "link"
     data.mkdir()
     link.symlink_to(data)

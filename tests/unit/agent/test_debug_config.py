@@ -71,7 +71,7 @@ def test_secrets_are_redacted(more: str) -> None:
     assert SECRET not in json.dumps(shown("-hcl", more.replace("SECRET", SECRET)))
 
 
-def test_a_password_may_be_a_number() -> None:
+def test_numeric_password_is_redacted() -> None:
     found = shown("-hcl", 'services { name = "a" proxy { config { password = 12 } } }')
     assert found["Services"][2]["Proxy"]["Config"] == {"password": "hidden"}
 
@@ -84,7 +84,7 @@ def test_values_that_are_not_secret_are_shown() -> None:
     assert shown("-hcl", "acl { enable_token_replication = true }")["ACLTokenReplication"] is True
 
 
-def test_collectors_find_out_whether_there_are_metrics_for_prometheus() -> None:
+def test_debug_config_shows_the_metrics_prefix_and_prometheus_retention() -> None:
     for more, expiration in (((), "0s"), (("-hcl", 'telemetry { prometheus_retention_time = "10m" }'), "10m0s")):
         telemetry = debug_config(load(["-data-dir=x", "-bind=127.0.0.1", *more]), "id")["Telemetry"]
         assert (telemetry["MetricsPrefix"], telemetry["PrometheusOpts"]["Expiration"]) == ("consul", expiration)

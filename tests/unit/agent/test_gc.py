@@ -25,7 +25,7 @@ class Collector:
         self.pacer("stop", {"generation": generation})
 
 
-def test_only_long_full_passes_freeze() -> None:
+def test_gc_freeze_is_called_only_after_a_slow_full_collection() -> None:
     collector = Collector()
     collector.collect(FULL, PASS_SECONDS_MAX / 2)
     collector.collect(YOUNG, 1.0)
@@ -34,7 +34,7 @@ def test_only_long_full_passes_freeze() -> None:
     assert collector.freezes == 1
 
 
-def test_a_full_pass_is_due_before_young_ones_have_left_much_for_it() -> None:
+def test_full_collection_is_scheduled_once_young_collections_add_up_to_enough_time() -> None:
     collector, due = Collector(), []
     for _ in range(6):
         due.append(collector.pacer.due)
@@ -42,7 +42,7 @@ def test_a_full_pass_is_due_before_young_ones_have_left_much_for_it() -> None:
     assert due == 2 * [YOUNG, YOUNG, FULL]
 
 
-def test_collections_start_by_time_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_young_collection_runs_at_a_regular_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     collector, collected = Collector(), []
     monkeypatch.setattr(gc_tuning, "time", SimpleNamespace(monotonic=lambda: collector.now))
     monkeypatch.setattr(gc, "collect", collected.append)

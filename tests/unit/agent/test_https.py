@@ -71,7 +71,7 @@ async def test_client_certificates_are_verified_as_configured(
             assert here.tls.refusals.count == 1
 
 
-async def test_plain_http_is_told_what_is_wrong(https_port: Start, files: Files) -> None:
+async def test_plain_http_on_the_https_port_gets_a_plaintext_error_response(https_port: Start, files: Files) -> None:
     async with https_port(files.part("server")) as here:
         reader, writer = await asyncio.open_connection("127.0.0.1", here.port)
         writer.write(GET)
@@ -79,7 +79,7 @@ async def test_plain_http_is_told_what_is_wrong(https_port: Start, files: Files)
         writer.close()
 
 
-async def test_large_bodies_and_pipelined_requests(https_port: Start, files: Files) -> None:
+async def test_large_bodies_and_pipelined_requests_are_served_intact(https_port: Start, files: Files) -> None:
     value = bytes(range(256)) * 2000
     async with https_port(files.part("server")) as here:
         reader, writer = await here.connect()
@@ -108,7 +108,7 @@ async def test_a_handshake_that_stalls_is_given_up_and_others_are_served(https_p
 
 
 @pytest.mark.virtual_time
-async def test_one_byte_at_a_time_does_not_make_a_handshake_longer(https_port: Start, files: Files) -> None:
+async def test_trickled_bytes_do_not_extend_the_handshake_timeout(https_port: Start, files: Files) -> None:
     async with https_port(files.part("server"), handshake_seconds=0.3) as here:
         reader, writer = await asyncio.open_connection("127.0.0.1", here.port)
         answer = asyncio.ensure_future(reader.read())
@@ -214,7 +214,7 @@ async def test_large_request_and_response_do_not_grow_the_buffers_of_openssl(
     assert [0 < each.peak <= 2 * RECORD_BYTES_MAX for each in buffers] == [True, True]
 
 
-async def test_the_cipher_suite_is_the_one_that_is_allowed(https_port: Start, files: Files) -> None:
+async def test_configured_cipher_suite_is_negotiated(https_port: Start, files: Files) -> None:
     suite = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"
     client = outgoing_context(files.part(""))
     client.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -252,7 +252,7 @@ def test_ca_files_may_have_comments(files: Files, tmp_path: Path) -> None:
         incoming_context(files.part("server", verify_incoming=True, ca_file=str(file)))
 
 
-async def test_a_reload_takes_new_certificates_and_leaves_the_old_ones_if_they_are_of_no_use(tmp_path: Path) -> None:
+async def test_reload_serves_a_new_certificate_but_keeps_the_old_if_the_key_is_invalid(tmp_path: Path) -> None:
     files, block = Files(tmp_path), AddressBlock()
     address = block.address(1)
     part = f'ca_file = "{files["ca"]}" cert_file = "{files["server"]}" key_file = "{files["server-key"]}"'

@@ -22,7 +22,7 @@ DEFAULT = 524_288
         (2_000_000, [1_000_000], 2_000_000),
     ],
 )
-def test_only_an_unset_limit_is_raised(name, own, of_servers, expected):
+def test_client_raises_a_size_limit_to_the_servers_maximum_only_if_unconfigured(name, own, of_servers, expected):
     tags = [setting_tags(agent_config(server=True, limits={name: size})) for size in of_servers]
     limits = with_limits_of_servers(agent_config(limits={name: own} if own else {}), tags).limits
     assert [getattr(limits, each) for each in SIZE_LIMITS] == [
@@ -35,5 +35,5 @@ def test_an_invalid_tag_is_ignored_and_a_huge_one_clamped(tag, expected):
     assert with_limits_of_servers(agent_config(), [{"kv_max_value_size": tag}]).limits.kv_max_value_size == expected
 
 
-def test_a_server_with_the_defaults_has_no_further_tags():
+def test_server_with_default_settings_advertises_no_setting_tags():
     assert setting_tags(agent_config(server=True)) == {}

@@ -63,7 +63,9 @@ async def listeners(hcl: str, monkeypatch: pytest.MonkeyPatch, error: int = 0) -
         ('client_addr = "127.0.0.1"', ""),
     ],
 )
-async def test_which_ipv6_addresses_are_served(hcl: str, expected: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_ipv4_wildcard_address_also_listens_on_ipv6_loopback_only(
+    hcl: str, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     assert ",".join(sorted(each for each in await listeners(hcl, monkeypatch) if ":" in each)) == expected
 
 
@@ -92,7 +94,9 @@ async def test_dns_reports_a_kernel_without_ipv6(monkeypatch: pytest.MonkeyPatch
     ("client", "allowed", "added"),
     [("0.0.0.0", "127.0.0.0/8", ("::1/128",)), ("0.0.0.0", "10.0.0.0/8", ()), ("::", "127.0.0.0/8", ())],
 )
-def test_localhost_keeps_its_permission_to_write(client: str, allowed: str, added: tuple[str, ...]) -> None:
+def test_allow_write_http_from_loopback_also_covers_the_implicit_ipv6_listener(
+    client: str, allowed: str, added: tuple[str, ...]
+) -> None:
     config = configured(f'client_addr = "{client}" http_config {{ allow_write_http_from = ["{allowed}"] }}')
     assert config.http.allow_write_http_from == (allowed, *added)
 
@@ -107,10 +111,10 @@ def test_localhost_keeps_its_permission_to_write(client: str, allowed: str, adde
         ('client_addr = "::"', "127.0.0.1 fd00::1", False),
     ],
 )
-def test_a_host_without_ipv4_is_told_what_it_needs(hcl: str, ips: str, warns: bool) -> None:
+def test_ipv4_wildcard_address_on_an_ipv6_only_host_gives_a_warning(hcl: str, ips: str, warns: bool) -> None:
     assert any('"::" is needed' in each for each in configured(hcl, *ips.split()).warnings) == warns
 
 
-def test_hidden_interfaces_do_not_stop_the_start() -> None:
+def test_config_loads_when_network_interfaces_cannot_be_listed() -> None:
     network = HostNetwork(Mock(side_effect=StorageError("cannot list the network interfaces")), list, lambda: True)
     assert read(["-data-dir=x", "-bind=127.0.0.1", "-client=0.0.0.0"], network=network).addresses.http

@@ -80,7 +80,9 @@ class Network:
         await RetryJoin(pool, entries, 0.0, retry_max, logging.getLogger("test"), give_up).run()
 
 
-async def test_each_attempt_looks_up_anew(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+async def test_retry_join_repeats_discovery_on_each_attempt(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     network = Network(monkeypatch, {"b"}, find=[None, [], ["a"], ["a", "b"]])
     await network.run("exec=find secret")
     assert network.reached == ["b"]
@@ -89,7 +91,7 @@ async def test_each_attempt_looks_up_anew(monkeypatch: pytest.MonkeyPatch, caplo
     assert warning["error"] == "No servers to join"
 
 
-async def test_a_lookup_that_hangs_delays_no_other_source(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hanging_discovery_does_not_delay_other_retry_join_entries(monkeypatch: pytest.MonkeyPatch) -> None:
     async def hang() -> list[str]:
         while not network.reached:
             await asyncio.sleep(0)
@@ -100,19 +102,19 @@ async def test_a_lookup_that_hangs_delays_no_other_source(monkeypatch: pytest.Mo
     assert network.reached == ["b"]
 
 
-async def test_all_sources_are_joined(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_retry_join_joins_both_static_and_discovered_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
     network = Network(monkeypatch, {"a", "b", "c"}, east=[["b"]], west=[["c"]])
     await network.run("a", "exec=east", "exec=west")
     assert sorted(network.reached) == ["a", "b", "c"]
 
 
-async def test_the_own_address_does_not_end_a_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_discovery_continues_after_the_agent_has_joined_only_itself(monkeypatch: pytest.MonkeyPatch) -> None:
     network = Network(monkeypatch, {"self", "b"}, find=[None, None, ["b"]])
     await network.run("self", "exec=find", retry_max=1)
     assert (network.reached, network.gave_up) == (["self", "b"], 0)
 
 
-async def test_every_source_gets_its_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_retry_join_gives_up_only_after_every_entry_has_used_its_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     async def slowly() -> list[str]:
         for _ in range(10):
             await asyncio.sleep(0)
@@ -133,7 +135,7 @@ async def test_the_log_names_the_remedy_for_a_wrong_port(caplog: pytest.LogCaptu
     assert "8500 is the HTTP port" in warning and "-retry-join-wan=::1" in warning
 
 
-async def test_retry_max_ends_no_server_that_has_joined_in_another_way(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_retry_max_does_not_stop_a_server_that_was_joined_manually(monkeypatch: pytest.MonkeyPatch) -> None:
     network = Network(monkeypatch, {"b"}, find=[["a"], ["a"], ["a"], ["b"]])
     network.reached.append("joined by hand")
 

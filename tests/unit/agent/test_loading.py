@@ -11,6 +11,6 @@ from pyconsul.state.fsm.commands import AnyCommand
 
 
 @pytest.mark.parametrize("union", [AnyCommand, AnyMessage])
-def test_annotations_of_what_is_stored_and_sent_need_not_be_compiled(union: object) -> None:
+def test_commands_and_messages_have_no_string_annotations(union: object) -> None:
     for struct in get_args(union):
         assert not any(isinstance(each, str) for each in vars(struct).get("__annotations__", {}).values()), struct

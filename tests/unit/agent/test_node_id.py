@@ -33,13 +33,13 @@ def test_an_id_is_made_once_and_kept(tmp_path: Path) -> None:
     assert (tmp_path / "data" / "node-id").read_bytes() == first.encode()
 
 
-def test_a_given_id_is_lowered_and_not_written() -> None:
+def test_configured_node_id_is_lowercased_and_not_persisted() -> None:
     store = Kept()
     assert setup_node_id(ONE.upper(), "d", store) == ONE
     assert store.text is None
 
 
-def test_without_a_data_directory_nothing_is_kept() -> None:
+def test_node_id_is_generated_without_a_data_directory() -> None:
     assert setup_node_id("", "", None, make=lambda: ONE) == ONE
 
 
@@ -51,7 +51,7 @@ def test_without_a_data_directory_nothing_is_kept() -> None:
         ("zf8c49f7-7541-832e-9655-66cbe0524c7a", "encoding/hex: invalid byte: U+007A 'z'"),
     ],
 )
-def test_what_is_no_uuid_is_refused_with_its_place(text: str, reason: str) -> None:
+def test_invalid_node_id_is_refused_with_its_source_and_the_reason(text: str, reason: str) -> None:
     with pytest.raises(ConfigError) as given:
         setup_node_id(text, "d", Kept())
     assert str(given.value) == f"failed to setup node ID: specified NodeID is invalid: {reason}"
@@ -60,7 +60,7 @@ def test_what_is_no_uuid_is_refused_with_its_place(text: str, reason: str) -> No
     assert str(kept.value) == f"failed to setup node ID: NodeID in d/node-id is invalid: {reason}"
 
 
-def test_an_id_may_come_from_the_host_and_a_kept_one_wins() -> None:
+def test_host_based_node_id_is_used_unless_an_id_is_persisted() -> None:
     store = Kept()
     assert setup_node_id("", "d", store, from_host=True, host_id=lambda: ONE, make=lambda: "no") == ONE
     assert store.text == ONE

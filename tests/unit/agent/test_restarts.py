@@ -23,7 +23,7 @@ def _without_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.system.tasks.RESTART", RetryPolicy(0.0))
 
 
-async def test_anti_entropy_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_anti_entropy_is_restarted_after_an_unexpected_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     local, rounds = LocalBackend().local, asyncio.Queue[None]()
     monkeypatch.setattr(local, "catch_up", lambda: rounds.put(None))
     raise_once(monkeypatch, LocalState, "next_deadline")
@@ -33,7 +33,7 @@ async def test_anti_entropy_is_restarted(monkeypatch: pytest.MonkeyPatch) -> Non
     await local.stop()
 
 
-async def test_a_check_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_check_is_restarted_after_an_unexpected_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     reported, probe = asyncio.Event(), Mock(run=AsyncMock(return_value=(PASSING, "")))
     runner = CheckRunner(
         AsyncMock(side_effect=lambda *_: reported.set()), Mock(uniform=min), logging.getLogger("test"), {"tcp": probe}
@@ -47,7 +47,9 @@ async def test_a_check_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("method", ["has_changed", "respond"])
-async def test_a_blocking_query_fails_with_an_internal_error(monkeypatch: pytest.MonkeyPatch, method: str) -> None:
+async def test_blocking_query_returns_500_after_an_unexpected_exception(
+    monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
     api = MemoryAgent()
     await api.ask("PUT", "/v1/kv/a")
     [entry] = await api.ask("GET", "/v1/kv/a")

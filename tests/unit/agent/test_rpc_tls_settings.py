@@ -120,7 +120,7 @@ async def test_rpc_access_follows_the_tls_settings_and_the_callers_certificate(f
     assert found == {caller: list(may) for caller, may in CALLERS.items()}
 
 
-def test_a_key_that_all_can_read_is_warned_of(folder: Path) -> None:
+def test_world_readable_private_key_file_gives_a_warning(folder: Path) -> None:
     key = folder / "client.pem"
     key.chmod(0o600)
     assert settings(folder, "client", "").warnings == settings(folder, "", "").warnings
@@ -129,7 +129,7 @@ def test_a_key_that_all_can_read_is_warned_of(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("rules", IN_TURN[1:])
-async def test_agents_with_certificates_of_the_own_authority_are_no_servers(folder: Path, rules: str) -> None:
+async def test_auto_encrypt_certificate_does_not_grant_server_only_rpcs(folder: Path, rules: str) -> None:
     """Everybody may get one of these (``auto_encrypt``), so they must not count for more, whatever is set."""
     now = SystemClock.wall()
     root = new_root("cluster.consul", new_key("ec", 256), now, 3600)
@@ -147,7 +147,7 @@ async def test_agents_with_certificates_of_the_own_authority_are_no_servers(fold
 
 
 @pytest.mark.parametrize("caller", ["expired", "stranger", "server"])
-async def test_an_agent_of_consul_that_asks_for_a_certificate_is_asked_for_none(folder: Path, caller: str) -> None:
+async def test_auto_encrypt_connection_ignores_the_client_certificate(folder: Path, caller: str) -> None:
     """It would show the one that it has to replace. Nor does a good one make it a server there."""
     server = listener()
     configure_incoming_tls(server, settings(folder, "server", IN_TURN[2]), "")

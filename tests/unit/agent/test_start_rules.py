@@ -144,7 +144,9 @@ async def test_an_agent_starts_with_a_configuration_that_validate_accepts(
     assert await start(file) == ""
 
 
-async def test_script_checks_may_be_allowed_by_a_flag(folder: Path, address: str) -> None:
+async def test_script_check_without_the_enable_flag_warns_in_validate_and_fails_at_start(
+    folder: Path, address: str
+) -> None:
     """Units of such agents run ``validate`` before each start."""
     check = 'check { name = "x" args = ["true"] interval = "10s" }'
     file, output = write(folder, address, check), io.BytesIO()
@@ -156,7 +158,7 @@ async def test_script_checks_may_be_allowed_by_a_flag(folder: Path, address: str
     assert b"script" not in output.getvalue()
 
 
-def test_a_check_may_belong_to_a_service_that_was_registered(folder: Path, address: str) -> None:
+def test_validate_accepts_a_check_for_a_service_persisted_in_the_data_dir(folder: Path, address: str) -> None:
     """The data directory tells."""
     file = write(folder, address, 'check { id = "x" ttl = "10s" service_id = "web" }')
     assert validate(file) != ""
@@ -166,7 +168,7 @@ def test_a_check_may_belong_to_a_service_that_was_registered(folder: Path, addre
 
 @pytest.mark.storage
 @pytest.mark.parametrize("consuls", ["raft.db", "wal/wal-meta.db"])
-def test_a_server_does_not_begin_anew_on_the_data_of_a_consul(folder: Path, address: str, consuls: str) -> None:
+def test_validate_refuses_a_data_dir_that_holds_only_consul_raft_data(folder: Path, address: str, consuls: str) -> None:
     file = write(folder, address, "")
     path = folder / "data" / "raft" / consuls
     path.parent.mkdir(parents=True)

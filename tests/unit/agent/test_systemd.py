@@ -65,7 +65,9 @@ async def test_the_watchdog_is_fed_until_it_is_stopped(listener: tuple[socket.so
     assert len(told) <= 2
 
 
-async def test_a_full_queue_loses_nothing(listener: tuple[socket.socket, str]) -> None:
+async def test_notifications_arrive_in_order_after_the_socket_queue_was_full(
+    listener: tuple[socket.socket, str],
+) -> None:
     systemd, address = listener
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as others:
         others.setblocking(False)

@@ -67,7 +67,7 @@ async def test_metrics_are_sent_over_udp(receiver: str, expected: bytes) -> None
     transport.close()
 
 
-async def test_a_unix_socket_and_a_port_without_a_host(tmp_path: Path) -> None:
+async def test_metrics_are_sent_to_a_unix_socket_or_an_address_with_only_a_port(tmp_path: Path) -> None:
     loop = asyncio.get_running_loop()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
         receiver.bind(f"{tmp_path}/dsd.socket")
@@ -110,7 +110,7 @@ def test_the_hostname_is_added_only_for_external_sinks() -> None:
     assert naming_of(shared, lambda: "host1").name_with_host(RAFT_PEERS) == "consul.host1.raft.peers"
 
 
-async def test_a_dump_has_the_last_minute_and_does_not_wait_for_its_reader() -> None:
+async def test_metrics_dump_covers_the_last_minute_and_does_not_block_on_a_full_pipe() -> None:
     telemetry = Telemetry(config(), lambda: None, SystemClock(), LOGGER)
     for number in range(8):
         telemetry.metrics.set(RAFT_PEERS, number)

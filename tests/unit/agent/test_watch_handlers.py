@@ -33,7 +33,7 @@ async def test_a_handler_url_is_escaped_and_gives_no_second_authorization_header
     assert [record for record in caplog.records if record.levelno > logging.DEBUG] == []
 
 
-async def test_a_missing_scheme_is_named(caplog: pytest.LogCaptureFixture) -> None:
+async def test_http_handler_url_without_a_scheme_logs_a_clear_error(caplog: pytest.LogCaptureFixture) -> None:
     await handle(HttpHandler("127.0.0.1:9000/x"), b"null", 7, LOGGER)
     (record,) = caplog.records
     assert "must begin with http://" in vars(record)["pairs"]["error"] and record.exc_info is None

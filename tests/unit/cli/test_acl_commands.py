@@ -33,7 +33,7 @@ def id_in(output: str) -> str:
     return output.splitlines()[0].split()[1]
 
 
-def test_the_beginning_of_an_id_is_enough(acl: Run) -> None:
+def test_acl_commands_accept_an_id_prefix(acl: Run) -> None:
     policy = id_in(acl("policy", "create", "-name=p", '-rules=key "a" { policy = "read" }')[1])
     code, shown, _ = acl("role", "create", "-name=r", f"-policy-id={policy[:8]}")
     assert code == 0 and f"{policy} - p" in shown
@@ -53,7 +53,7 @@ def test_an_empty_list_prints_nothing(acl: Run) -> None:
     assert acl("role", "list", "-format=json") == (0, "[]\n", "")
 
 
-def test_rules_without_effect_are_named(acl: Run) -> None:
+def test_policy_rules_for_an_unknown_resource_give_a_warning_on_stderr(acl: Run) -> None:
     """On stderr: programs read the output as JSON."""
     code, shown, told = acl("policy", "create", "-name=p", "-format=json", '-rules=key_prefx "a" { policy = "deny" }')
     assert code == 0 and json.loads(shown)["Name"] == "p"
@@ -63,7 +63,7 @@ def test_rules_without_effect_are_named(acl: Run) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
-def test_rules_come_from_files_in_any_encoding(acl: Run, tmp_path: Path, encoding: str) -> None:
+def test_rules_file_may_be_utf8_with_bom_or_utf16(acl: Run, tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "rules.hcl"
     file.write_bytes('# für alle\r\nkey "é" { policy = "read" }\r\n'.encode(encoding))
     code, shown, told = acl("policy", "create", "-name=p", f"-rules=@{file}", "-format=json")
@@ -71,7 +71,7 @@ def test_rules_come_from_files_in_any_encoding(acl: Run, tmp_path: Path, encodin
     assert json.loads(shown)["Rules"] == '# für alle\nkey "é" { policy = "read" }\n'
 
 
-def test_rules_in_latin_1_are_refused_with_their_place(acl: Run, tmp_path: Path) -> None:
+def test_rules_in_latin_1_are_refused_with_line_and_column(acl: Run, tmp_path: Path) -> None:
     file = tmp_path / "rules.hcl"
     file.write_bytes('# alle\nkey "é" { policy = "read" }\n'.encode("latin-1"))
     code, _, told = acl("policy", "create", "-name=p", f"-rules=@{file}")

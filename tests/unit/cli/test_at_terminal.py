@@ -33,12 +33,12 @@ def test_help_fits_the_width(at_terminal: AtTerminal, name: str) -> None:
         assert [line for line in shown.splitlines() if len(line) > columns and not line.startswith(commands)] == []
 
 
-def test_columns_of_the_environment_count_more_than_the_terminal(at_terminal: AtTerminal) -> None:
+def test_columns_variable_overrides_the_terminal_width(at_terminal: AtTerminal) -> None:
     shown = at_terminal("kv", "get", "-h", environ={"COLUMNS": "60"})[1]
     assert 50 < max(len(line) for line in shown.splitlines() if "$ pyconsul" not in line) <= 60
 
 
-def test_sentences_fit_and_commands_stay_whole() -> None:
+def test_text_is_wrapped_to_the_width_but_indented_commands_are_not() -> None:
     text = (
         "12. one two three four\n   one two three four\none two three four\n    one two three four\n\n1 of 3 is alive"
     )
@@ -90,7 +90,7 @@ def test_a_mistake_is_explained_in_the_last_line(
     assert last not in stderr.splitlines()[1:]
 
 
-def test_a_flag_that_stands_behind_its_argument_is_shown_in_front(at_terminal: AtTerminal) -> None:
+def test_flag_after_an_argument_gets_a_hint_with_the_corrected_order(at_terminal: AtTerminal) -> None:
     code, shown = at_terminal("kv", "get", "-stale", "a b", "-recurse")
     assert code == 1
     assert shown.splitlines()[-2:] == [
@@ -121,7 +121,9 @@ def test_a_refused_connection_is_explained(at_terminal: AtTerminal, address: str
     assert hint in one_line(shown)
 
 
-def test_no_leader_has_a_cause_and_a_remedy(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
+def test_no_leader_error_shows_cause_and_remedy_only_at_a_terminal(
+    at_terminal: AtTerminal, run: Run, agent: CannedAgent
+) -> None:
     agent.says("PUT /v1/kv/a", b"No cluster leader", 500)
     told = {"Cause": "The cluster waits for 2 more servers.", "Remedy": "Run this on each of them", "Command": "x y"}
     agent.says("GET /v1/status/leaderless", told)
@@ -196,7 +198,9 @@ def test_a_join_that_changes_nothing_says_why(at_terminal: AtTerminal, run: Run,
 # --- values -----------------------------------------------------------------------------------------------------------
 
 
-def test_binary_values_are_described(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
+def test_kv_get_shows_the_size_of_a_binary_value_instead_of_its_bytes(
+    at_terminal: AtTerminal, run: Run, agent: CannedAgent
+) -> None:
     picture = b"\x89PNG\r\n\x1a\n\0" + bytes(range(256)) * 10
     agent.says("GET /v1/kv/p", [entry("p", picture)])
     code, shown = at_terminal("kv", "get", "p", environ=agent.environ)
@@ -240,7 +244,7 @@ def test_deleting_all_keys_needs_confirmation(at_terminal: AtTerminal, run: Run,
 
 
 @pytest.mark.parametrize("terminal", [True, False])
-def test_the_first_agent_is_told_where_its_data_can_go(
+def test_missing_data_dir_error_adds_a_hint_only_at_a_terminal(
     terminal: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(sys.stderr, "isatty", lambda: terminal, raising=False)

@@ -120,7 +120,7 @@ def run_agent(run: Run, folder: FaultyFolder, monkeypatch: pytest.MonkeyPatch) -
         yield run_agent
 
 
-def test_without_permission_to_read_backups_rotate_at_their_interval(run_agent: RunAgent, folder: FaultyFolder) -> None:
+def test_backups_are_saved_and_rotated_even_if_read_back_is_denied(run_agent: RunAgent, folder: FaultyFolder) -> None:
     log = run_agent((1.5 * HOUR, "read-denied"))
     assert folder.files() == [EARLIER[2], name_at(START), name_at(START + HOUR)]
     assert log.count("WARN The snapshot is unverified") == len(folder.uploads) == 2 and "ERROR" not in log
@@ -129,7 +129,7 @@ def test_without_permission_to_read_backups_rotate_at_their_interval(run_agent: 
 @pytest.mark.parametrize(
     "faults", ["read", "read delete", "read list", "damage", "damage delete", "damage mark", "damage list"]
 )
-def test_failed_uploads_become_rarer_and_count_for_no_later_snapshot_agent(
+def test_uploads_that_fail_verification_back_off_and_never_count_as_backups(
     run_agent: RunAgent, folder: FaultyFolder, faults: str
 ) -> None:
     run_agent((20 * MINUTE, faults))
@@ -141,7 +141,7 @@ def test_failed_uploads_become_rarer_and_count_for_no_later_snapshot_agent(
 
 
 @pytest.mark.parametrize("later", ["", "delete", "mark"])
-def test_damaged_copies_that_can_be_neither_deleted_nor_marked_are_remembered(
+def test_damaged_upload_does_not_count_as_a_backup_after_delete_and_mark_failed(
     run_agent: RunAgent, folder: FaultyFolder, later: str
 ) -> None:
     run_agent((5 * MINUTE, "damage delete mark"), (5 * MINUTE, later))
@@ -173,7 +173,7 @@ def test_an_upload_is_repeated_as_soon_as_an_outage_is_over(run_agent: RunAgent,
 
 
 @pytest.mark.parametrize("faults", ["list", "delete", "list reply"])
-def test_backups_go_on_at_their_interval_without_rotation(
+def test_backups_keep_their_interval_when_listing_or_deleting_fails(
     run_agent: RunAgent, folder: FaultyFolder, faults: str
 ) -> None:
     assert "ERROR" in run_agent((1.1 * HOUR, faults))

@@ -74,7 +74,9 @@ def test_old_snapshots_that_cannot_be_deleted_do_not_spoil_the_new_one(
     assert code == 0 and "Saved snapshot" in log and "Old snapshots stay: access denied" in log
 
 
-def test_a_folder_keeps_the_newest_and_the_drill_restores_it(run: Run, tmp_path: Path) -> None:
+def test_local_backups_are_pruned_to_the_retention_and_the_newest_passes_a_restore_drill(
+    run: Run, tmp_path: Path
+) -> None:
     place = f"-local-path={tmp_path}"
     assert run("snapshot", "drill", place) == (1, "", f"There is no snapshot in {tmp_path}\n")
     for day in (1, 2):
@@ -101,7 +103,7 @@ def test_a_folder_keeps_the_newest_and_the_drill_restores_it(run: Run, tmp_path:
 
 
 @pytest.mark.linux
-def test_a_full_disk_is_told_and_the_check_outlives_a_crash(
+def test_snapshot_agent_reports_a_full_disk_and_stays_registered_after_a_crash(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with server() as consul:
@@ -127,7 +129,7 @@ class Unreadable(BytesIO):
         return super().read(1)
 
 
-def test_unfinished_files_do_not_fill_the_folder(tmp_path: Path) -> None:
+def test_partial_snapshot_files_are_deleted_when_failed_or_abandoned(tmp_path: Path) -> None:
     killed, others = tmp_path / f"{name_at(DAY)}.unverified", tmp_path / f"{name_at(3 * DAY)}.unverified"
     somebodys = tmp_path / "backup.snap.unverified"
     for file in (killed, others, somebodys):
@@ -139,7 +141,7 @@ def test_unfinished_files_do_not_fill_the_folder(tmp_path: Path) -> None:
     assert set(tmp_path.iterdir()) == {others, somebodys}
 
 
-def test_unknown_records_survive_the_drill(run: Run) -> None:
+def test_restore_drill_preserves_records_of_unknown_types(run: Run) -> None:
     code, out, err = run("snapshot", "drill", str(ARCHIVES / "full.snap"))
     assert (code, err) == (0, "")
     counts = {kind: (saved, restored) for kind, saved, restored in (line.split() for line in out.splitlines()[2:-1])}

@@ -169,7 +169,9 @@ def test_keyring_lists_pools(run: Run, agent: CannedAgent) -> None:
     assert agent.bodies[-1] == b'{"Key":"abc"}'
 
 
-def test_services_by_flags_and_by_file(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_services_register_sends_the_definition_from_flags_or_a_file(
+    run: Run, agent: CannedAgent, tmp_path: Path
+) -> None:
     agent.says("PUT /v1/agent/service/register", b"")
     line = ("-name=web", "-id=web-1", "-port=8080", "-tag=a", "-tag=b", "-meta=k=v", "-tagged-address=lan=[::1]:80")
     assert run("services", "register", *line, environ=agent.environ) == (0, "Registered service: web\n", "")
@@ -234,7 +236,7 @@ def test_a_response_from_another_program_is_reported_as_such(run: Run, agent: Ca
 
 
 @pytest.mark.access_control
-def test_tokens_and_credentials_are_sent_once_and_lines_cannot_be_smuggled(
+def test_token_and_basic_auth_are_sent_and_header_injection_is_refused(
     run: Run, agent: CannedAgent, tmp_path: Path
 ) -> None:
     agent.says("PUT /v1/agent/reload", b"")
@@ -251,7 +253,7 @@ def test_tokens_and_credentials_are_sent_once_and_lines_cannot_be_smuggled(
     assert len(agent.requests) == 2
 
 
-def test_keys_and_values_as_json(run: Run, agent: CannedAgent) -> None:
+def test_kv_get_with_format_json_prints_keys_and_entries_as_json(run: Run, agent: CannedAgent) -> None:
     entry = {"Key": "a/b", "Value": "MQ==", "Flags": 0, "CreateIndex": 1, "ModifyIndex": 2, "LockIndex": 0}
     agent.says("GET /v1/kv/a/", ["a/b", "a/c/"])
     code, stdout, _ = run("kv", "get", "-keys", "-format=json", "a/", environ=agent.environ)
@@ -273,7 +275,7 @@ def test_keyring_as_json_is_nothing_but_json(run: Run, agent: CannedAgent) -> No
     assert (code, json.loads(stdout)) == (0, pools)
 
 
-def test_debug_asks_for_profiles_when_told_only(
+def test_debug_fetches_pprof_profiles_only_if_requested_with_capture(
     run: Run, agent: CannedAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(debug, "DURATION_MIN_NS", 1)
@@ -298,7 +300,7 @@ def test_debug_asks_for_profiles_when_told_only(
         assert {path.name for path in folder.iterdir()} == {"members.json", "index.json"}
 
 
-def test_import_refuses_a_key_that_agents_take_for_another(run: Run, agent: CannedAgent) -> None:
+def test_kv_import_refuses_a_key_with_a_leading_slash(run: Run, agent: CannedAgent) -> None:
     entries = json.dumps([{"key": "/foo", "flags": 0, "value": "bmV3"}])
     reason = "Invalid key. Key must not begin with a '/': /foo"
     assert run("kv", "import", entries, environ=agent.environ) == (
@@ -320,7 +322,7 @@ EXPORT = '[{"key": "app/ü", "flags": 7, "value": "eA=="}]'
         EXPORT.replace(" ", "\r\n").encode(),
     ],
 )
-def test_an_export_in_any_form_is_imported(run: Run, agent: CannedAgent, data: bytes) -> None:
+def test_kv_import_accepts_bom_utf16_crlf_and_capitalized_fields(run: Run, agent: CannedAgent, data: bytes) -> None:
     agent.says("PUT /v1/kv/app/%C3%BC", b"true")
     assert run("kv", "import", "-", stdin=data, environ=agent.environ) == (0, "Imported: app/ü\n", "")
     assert agent.requests == ["PUT /v1/kv/app/%C3%BC?flags=7"]
@@ -349,7 +351,9 @@ def test_nothing_of_a_wrong_export_is_imported(run: Run, agent: CannedAgent, dat
 
 
 @pytest.mark.parametrize("value", ["8080", "true", "TRUE", "Production12", "user1234", "100m"])
-def test_values_that_look_typed_are_named(run: Run, agent: CannedAgent, value: str) -> None:
+def test_kv_import_warns_of_values_that_look_like_plain_text_rather_than_base64(
+    run: Run, agent: CannedAgent, value: str
+) -> None:
     agent.says("PUT /v1/kv/a", b"true")
     agent.says("PUT /v1/kv/text", b"true")
     others = [{"key": "text", "value": text} for text in ("aGVsbG8=", "d2Vi", "q83vASNF", "/////w==")]
@@ -358,7 +362,7 @@ def test_values_that_look_typed_are_named(run: Run, agent: CannedAgent, value: s
     assert stderr.count("read as base64") == 1 and f'the value of a, "{value}", was read as base64' in stderr
 
 
-def test_an_entry_that_a_later_one_replaces_is_named(run: Run, agent: CannedAgent) -> None:
+def test_kv_import_warns_of_duplicate_keys_with_different_values(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/kv/a/b", b"true")
     agent.says("PUT /v1/kv/c", b"true")
     pairs = (("a/b", "eA=="), ("a//b", "eQ=="), ("c", "eA=="), ("c", "eA=="))
@@ -368,7 +372,7 @@ def test_an_entry_that_a_later_one_replaces_is_named(run: Run, agent: CannedAgen
     assert stderr == "Warning: a/b is there several times with different values, and the last one counts\n"
 
 
-def test_places_of_the_enterprise_version_are_passed_on_to_the_agent(run: Run, agent: CannedAgent) -> None:
+def test_kv_import_passes_namespace_and_partition_to_the_agent(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/kv/a", b"true")
     entries = json.dumps([{"key": "a", "value": "", "namespace": "team1", "partition": "p"}])
     assert run("kv", "import", entries, environ=agent.environ)[0] == 0

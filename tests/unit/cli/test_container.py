@@ -41,12 +41,12 @@ def test_the_entry_point_completes_the_command_line(given: str, environ: dict[st
     assert completed(given, **environ).command == runs.split()
 
 
-def test_every_command_may_be_the_first_word() -> None:
+def test_entry_point_prefixes_every_known_subcommand_with_consul() -> None:
     assert {completed(name).command[0] for name in COMMANDS} == {"consul"}
     assert entry_point.complete([""], "/config", {}).command == ["consul", ""]
 
 
-def test_a_folder_that_only_a_flag_names_keeps_its_owner() -> None:
+def test_entry_point_does_not_chown_a_data_dir_given_only_by_flag() -> None:
     assert completed("agent -data-dir=/tmp")[1:] == ("/tmp", ["/consul/data", "/config"])
 
 
@@ -61,7 +61,7 @@ def test_a_folder_that_only_a_flag_names_keeps_its_owner() -> None:
         ("usual", "configured", "usual"),
     ],
 )
-def test_data_is_never_left_behind(
+def test_entry_point_prefers_the_data_dir_with_data_then_the_mounted_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, with_data: str, mounted: str, chosen: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -72,7 +72,7 @@ def test_data_is_never_left_behind(
     assert entry_point.choose_data_dir("usual", "configured") == chosen
 
 
-def test_it_does_not_guess_between_two_folders_with_data(tmp_path: Path) -> None:
+def test_entry_point_fails_if_both_candidate_data_dirs_hold_data(tmp_path: Path) -> None:
     (tmp_path / "old").mkdir()
     for folder in (tmp_path, tmp_path / "old"):
         (folder / "node-id").touch()
@@ -92,7 +92,7 @@ def test_it_does_not_guess_between_two_folders_with_data(tmp_path: Path) -> None
         ({"/data": 8500}, "", "@/data/value", 8500),
     ],
 )
-def test_the_user_is_the_one_who_owns_the_files(
+def test_entry_point_runs_as_the_owner_of_the_files_unless_consul_uid_is_set(
     monkeypatch: pytest.MonkeyPatch, owners: dict[str, int], data_dir: str, argument: str, uid: int
 ) -> None:
     def in_the_image(name: str, _group: str = "") -> User:
@@ -104,7 +104,7 @@ def test_the_user_is_the_one_who_owns_the_files(
     assert entry_point.choose_user({"CONSUL_UID": "7"}, data_dir, [argument]).uid == 7
 
 
-def test_users_by_name_and_number() -> None:
+def test_find_user_accepts_a_name_or_uid_and_refuses_unknown_names() -> None:
     assert find_user("root")[:2] == (0, 0)
     assert find_user("54321", "12345") == User(54321, 12345, (12345,), "/")
     for name, group in (("nemo", ""), ("0", "nemo")):
@@ -112,7 +112,7 @@ def test_users_by_name_and_number() -> None:
             find_user(name, group)
 
 
-def test_local_config_is_written_for_its_user_alone(tmp_path: Path) -> None:
+def test_local_config_is_written_with_mode_0600(tmp_path: Path) -> None:
     text = '{"node_meta": {"a": "b\\n"}}'
     assert omits_local_config([f"-config-dir={tmp_path}"], {"CONSUL_LOCAL_CONFIG": text})
     assert entry_point.write_local_config(text, str(tmp_path), elsewhere="") == []
@@ -122,7 +122,7 @@ def test_local_config_is_written_for_its_user_alone(tmp_path: Path) -> None:
     assert not omits_local_config([], {"CONSUL_LOCAL_CONFIG": ""})
 
 
-def test_local_config_goes_elsewhere_or_is_refused(tmp_path: Path) -> None:
+def test_local_config_uses_a_fallback_folder_or_fails_if_its_path_is_a_symlink(tmp_path: Path) -> None:
     (tmp_path / "local.json").symlink_to("other")
     flags = entry_point.write_local_config("{}", str(tmp_path), elsewhere=str(tmp_path))
     assert not omits_local_config(flags, {"CONSUL_LOCAL_CONFIG": "{}"}) and not (tmp_path / "other").exists()
@@ -135,7 +135,9 @@ def test_local_config_goes_elsewhere_or_is_refused(tmp_path: Path) -> None:
     ("socket", "own"),
     [("", True), ("0: 3 0 0 1 3 77", True), ("0: 2 0 1 1 1 78 /run/docker.sock", False), ("0: 2 0 1 1 1 9 @a", False)],
 )
-def test_a_network_with_named_sockets_is_shared(tmp_path: Path, socket: str, own: bool) -> None:
+def test_named_unix_sockets_or_a_physical_interface_mean_a_shared_network_namespace(
+    tmp_path: Path, socket: str, own: bool
+) -> None:
     assert not surroundings.has_own_network(tmp_path, tmp_path)
     (tmp_path / "net").mkdir()
     (tmp_path / "net/unix").write_text(f"Num RefCount Protocol Flags Type St Inode Path\n{socket}")
@@ -153,7 +155,7 @@ def test_a_network_with_named_sockets_is_shared(tmp_path: Path, socket: str, own
         ("127.0.0.111", "", False),
     ],
 )
-def test_a_task_of_swarm_is_known_by_dockers_dns(
+def test_swarm_task_is_detected_by_its_name_in_dockers_dns(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, resolver: str, name: str, is_task: bool
 ) -> None:
     answers = {
@@ -167,7 +169,7 @@ def test_a_task_of_swarm_is_known_by_dockers_dns(
     assert surroundings.is_swarm_task(tmp_path, tmp_path / "resolv.conf") is is_task
 
 
-def test_an_anonymous_volume_does_not_count_as_chosen_by_the_user(tmp_path: Path) -> None:
+def test_anonymous_docker_volume_does_not_count_as_a_user_mounted_volume(tmp_path: Path) -> None:
     mounts = {"/": "/", "/anonymous": f"/volumes/{'a1' * 32}/_data", "/named\\040one": "/volumes/consul/_data"}
     (tmp_path / "self").mkdir()
     (tmp_path / "self/mountinfo").write_text("".join(f"2 1 8:1 {root} {at} rw\n" for at, root in mounts.items()))
@@ -186,7 +188,7 @@ def test_an_anonymous_volume_does_not_count_as_chosen_by_the_user(tmp_path: Path
         ("", None),
     ],
 )
-def test_an_agent_is_known_by_its_command_line(words: str, flags: list[str] | None) -> None:
+def test_agent_process_is_recognized_by_its_command_line(words: str, flags: list[str] | None) -> None:
     assert running_agent.agent_flags(words.split(" ")) == flags
 
 
@@ -205,12 +207,12 @@ def test_the_health_check_asks_where_the_agent_listens(flags: list[str], address
 
 
 @pytest.mark.parametrize("flag", ["-http-port=-1", '-hcl=http_config { block_endpoints = ["/v1/status"] }'])
-def test_the_health_check_leaves_alone_what_it_cannot_judge(flag: str) -> None:
+def test_health_check_is_skipped_if_http_is_off_or_the_status_endpoint_is_blocked(flag: str) -> None:
     with pytest.raises(running_agent.NothingToAsk):
         running_agent.client_settings(read(["-dev", flag]))
 
 
-def test_the_health_check_trusts_only_its_own_whole_cache_for_the_same_process(
+def test_health_check_ignores_a_cache_that_is_truncated_or_of_another_process_or_user(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cache, target = tmp_path / "cache", {"CONSUL_HTTP_ADDR": "unix:///a=b"}
@@ -264,7 +266,7 @@ def test_the_refusal_of_bitnamis_variables_shows_no_secret(tmp_path: Path) -> No
     assert "sesame" not in str(refusal.value)
 
 
-def test_bitnamis_volume_is_refused_but_variables_that_others_use_are_not(tmp_path: Path) -> None:
+def test_bitnami_data_volume_is_refused_but_generic_consul_variables_are_accepted(tmp_path: Path) -> None:
     environ = {"CONSUL_DATACENTER": "a", "CONSUL_BIND_INTERFACE": "eth0", "CONSUL_AGENT_MODE": ""}
     bitnami.refuse(environ, tmp_path / "consul")
     (tmp_path / "consul").mkdir()

@@ -57,7 +57,9 @@ def test_apk_succeeds_and_says_that_nothing_has_changed(
         ("", "the commands here are only"),
     ],
 )
-def test_apk_fails_with_the_remedy(root: Path, capsys: pytest.CaptureFixture[str], command: str, told: str) -> None:
+def test_apk_fails_with_advice_for_an_unavailable_package_or_unsupported_command(
+    root: Path, capsys: pytest.CaptureFixture[str], command: str, told: str
+) -> None:
     assert apk.main(command.split(), root) == 1
     said = capsys.readouterr().err
     assert told in said and apk.REMEDY in said

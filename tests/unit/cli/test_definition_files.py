@@ -76,7 +76,7 @@ def test_both_services_of_a_json_file_are_registered(run: Run, agent: CannedAgen
     assert {service["Name"] for service in registered(run, agent, file, warning)} == {"shop", "mail"}
 
 
-def test_the_single_check_comes_after_the_others(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_check_block_is_registered_after_the_checks_list(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     """Their IDs are numbered."""
     file = tmp_path / "shop.hcl"
     file.write_text('service { name = "shop" check { ttl = "3s" } checks = [{ ttl = "1s" }, { ttl = "2s" }] }')
@@ -84,13 +84,13 @@ def test_the_single_check_comes_after_the_others(run: Run, agent: CannedAgent, t
     assert service["Checks"] == [{"TTL": "1s"}, {"TTL": "2s"}, {"TTL": "3s"}]
 
 
-def test_kinds_that_files_do_not_know_are_left_out(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_unknown_service_kind_is_omitted_from_the_registration(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     file = tmp_path / "shop.hcl"
     file.write_text('services = [{ name = "shop" kind = "typical" }, { name = "gate" port = 1 kind = "mesh-gateway" }]')
     assert [service.get("Kind") for service in registered(run, agent, file)] == [None, "mesh-gateway"]
 
 
-def test_nothing_is_registered_if_one_of_several_is_wrong(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_no_service_of_a_file_is_registered_if_any_is_invalid(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     file = tmp_path / "two.json"
     for check, why in (
         ('{"tcp": "127.0.0.1:80"}', "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, "),
@@ -102,7 +102,7 @@ def test_nothing_is_registered_if_one_of_several_is_wrong(run: Run, agent: Canne
         assert stderr.startswith(f'Error: service "mail": {why}')
 
 
-def test_a_file_that_is_no_text_is_refused_with_its_place(run: Run, tmp_path: Path) -> None:
+def test_file_with_invalid_utf8_is_refused_with_line_and_column(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "old.hcl"
     file.write_bytes('service {\n  name = "käse"\n}\n'.encode("latin-1"))
     wrong = f"failed to parse {file}: At 2:12: illegal UTF-8 encoding (byte 0xe4); save the text as UTF-8\n"
@@ -121,7 +121,7 @@ def test_a_file_that_is_no_text_is_refused_with_its_place(run: Run, tmp_path: Pa
         ('{"Kind": "mesh"}', "mesh/mesh"),
     ],
 )
-def test_an_entry_is_named_by_its_file(
+def test_config_write_and_delete_take_kind_and_name_from_the_file_content(
     run: Run, environ: dict[str, str], tmp_path: Path, text: str, entry: str
 ) -> None:
     file = tmp_path / "entry"

@@ -68,7 +68,7 @@ def test_every_command_has_help_that_fits_a_screen(run: Run, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_every_command_declares_itself_by_its_name_and_shows_an_example(name: str) -> None:
+def test_every_command_has_its_registered_name_and_examples_that_parse(name: str) -> None:
     command = load(name)
     assert command.name == name
     for example in command.examples:
@@ -88,7 +88,7 @@ def test_groups_list_their_subcommands(run: Run, name: str) -> None:
     assert run(*name.split(), "nosuch") == (1, "", stdout)
 
 
-def test_help_wins_over_values_but_not_behind_two_dashes(run: Run) -> None:
+def test_help_flag_works_in_place_of_a_flag_value_but_not_after_double_dash(run: Run) -> None:
     assert run("kv", "put", "-session", "-h", "x")[0] == 0
     code, stdout, stderr = run("kv", "get", "--", "-h", environ={"CONSUL_HTTP_ADDR": "ftp://x"})
     assert (code, stdout, stderr) == (1, "", "Error connecting to Consul agent: Unknown protocol scheme: ftp\n")
@@ -120,12 +120,12 @@ def test_flags_before_the_command_are_refused_with_its_help(run: Run) -> None:
         ("start", "agent"),
     ],
 )
-def test_a_mistyped_command_leads_to_the_right_one(typed: str, meant: str) -> None:
+def test_mistyped_command_gets_a_did_you_mean_suggestion(typed: str, meant: str) -> None:
     group, _, word = typed.rpartition(" ")
     assert suggestion(word, group) == f"There is no command {typed}. Did you mean: pyconsul {meant}?"
     command, _ = split_command(meant.partition(" -")[0].split())
     assert command in COMMANDS
 
 
-def test_nothing_is_suggested_for_a_word_like_no_other() -> None:
+def test_nothing_is_suggested_for_a_word_that_resembles_no_command() -> None:
     assert suggestion("xyzzy", "") == "There is no command xyzzy."

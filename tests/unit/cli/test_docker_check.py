@@ -59,7 +59,7 @@ SHOWN = """
 """
 
 
-def test_damage_is_shown_and_nothing_changed(run: Run, keys: Keys) -> None:
+def test_docker_check_reports_inconsistent_keys_without_changing_them(run: Run, keys: Keys) -> None:
     code, stdout, stderr = run("docker", "check", NOW, environ=keys.environ)
     assert (code, stderr) == (2, "")
     assert stdout == f"{SHOWN}\nTo cure this: pyconsul docker check -fix\n"

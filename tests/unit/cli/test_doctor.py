@@ -127,7 +127,7 @@ def test_gossip_keys_and_the_anonymous_token_are_checked_without_showing_secrets
     assert "SECRET" not in str(found)
 
 
-def test_a_running_cluster_is_sent_to_the_procedure_that_keeps_its_data() -> None:
+def test_several_security_findings_refer_to_the_guide_for_securing_a_running_cluster() -> None:
     everything: dict[str, Any] = {"anonymous_access": {"http": EVERYTHING}, "encrypted": "false", "certificates": False}
     findings = list(find([agent("a", **everything), agent("b", version="")], [], [], NOW))
     assert len(findings) == 4
@@ -136,7 +136,7 @@ def test_a_running_cluster_is_sent_to_the_procedure_that_keeps_its_data() -> Non
 
 
 @pytest.mark.access_control
-def test_the_permissions_of_dns_are_a_note_and_wider_ones_a_finding() -> None:
+def test_anonymous_access_needed_for_dns_is_a_note_and_wider_access_a_finding() -> None:
     dns = agent(anonymous_access={"https": [*DNS_ACCESS]})
     assert not list(find([dns], [], [], NOW)) and "may read the nodes and services" in next(agent_notes([dns], {}))
     wider = agent(anonymous_access={"https": [*DNS_ACCESS, "key:read"]})
@@ -160,7 +160,7 @@ def test_names_cannot_inject_lines_into_the_output(run: Run, agent: CannedAgent)
     assert stdout.count(r"a\n    pyconsul leave\x1b[2J\u2028") == stdout.count("pyconsul leave") >= 3
 
 
-def test_why_there_is_no_leader_comes_first(run: Run, agent: CannedAgent) -> None:
+def test_doctor_prints_the_cause_of_a_missing_leader_first(run: Run, agent: CannedAgent) -> None:
     told = {"Cause": "1 of 3 servers is alive, 2 are needed.", "Remedy": "Start 10.0.0.2 again.", "Command": ""}
     agent.says("GET /v1/status/leaderless", told)
     agent.says("GET /v1/agent/self", b"Permission denied", 403)
@@ -252,7 +252,7 @@ def on_loopback(**changed: Any) -> dict[str, Any]:
         ({}, "192.0.2.2", ["not encrypted at b: whoever reaches port 8301"]),
     ],
 )
-def test_only_listeners_that_the_network_reaches_are_open(
+def test_unprotected_listener_is_a_finding_only_if_not_on_loopback(
     run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch, changed: dict[str, Any], other: str, expected: Any
 ) -> None:
     monkeypatch.setattr(probing, "_allowed", lambda _, scheme, address, port: None if address == other else EVERYTHING)

@@ -37,7 +37,7 @@ def test_text_has_one_line_for_each_change(run: Run) -> None:
     assert agent.requests[0][0] == "/v1/stream?kv=&timeline="
 
 
-def test_json_has_the_entries_unchanged(run: Run) -> None:
+def test_kv_follow_as_json_prints_one_object_per_change_with_the_raw_entry(run: Run) -> None:
     with scripted_agent(EVENTS + END) as agent:
         _, out, _ = run("kv", "follow", "-format=json", f"-http-addr={agent.address}")
     assert out.isascii() and [json.loads(line) for line in out.splitlines()] == [
@@ -49,7 +49,7 @@ def test_json_has_the_entries_unchanged(run: Run) -> None:
     ]
 
 
-def test_it_says_when_it_loses_and_regains_the_agent(run: Run) -> None:
+def test_kv_follow_reports_a_lost_connection_and_resumes_at_the_last_index(run: Run) -> None:
     with scripted_agent(body(change(8)) + END, body(change(9), REVOKED) + END) as agent:
         _, out, err = run("kv", "follow", "/a", "b/", "-index=7", "-stale", f"-http-addr={agent.address}")
     assert out == "8 put a 8\n9 put a 9\n" and agent.last_ids == ["7", "8"]
@@ -58,13 +58,13 @@ def test_it_says_when_it_loses_and_regains_the_agent(run: Run) -> None:
     assert lost.endswith("the agent ended the stream. Trying again") and "Connected to http://" in regained
 
 
-def test_it_sends_the_timeline_that_it_is_given(run: Run) -> None:
+def test_kv_follow_passes_the_timeline_flag_to_the_agent(run: Run) -> None:
     with scripted_agent(body(REVOKED) + END) as agent:
         run("kv", "follow", "-index=7", "-timeline=one", f"-http-addr={agent.address}")
     assert agent.requests[0][0] == "/v1/stream?kv=&timeline=one"
 
 
-def test_it_fails_at_once_without_an_agent_that_streams(run: Run) -> None:
+def test_kv_follow_fails_at_once_if_the_agent_is_down_or_has_no_stream_endpoint(run: Run) -> None:
     with refusing_port() as down:
         code, out, err = run("kv", "follow", f"-http-addr=127.0.0.1:{down}")
     assert (code, out) == (1, "")

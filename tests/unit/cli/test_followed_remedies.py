@@ -69,13 +69,15 @@ def test_the_command_of_a_hint_does_what_was_meant(
     assert check == SHOW or run(*SHOW.split(), "apple", environ=with_acls)[1] == "apple:3\n"
 
 
-def test_the_exact_bytes_of_a_value_are_kept(run: Run, at_terminal: AtTerminal, environ: dict[str, str]) -> None:
+def test_command_suggested_for_a_binary_value_yields_its_exact_bytes(
+    run: Run, at_terminal: AtTerminal, environ: dict[str, str]
+) -> None:
     run("kv", "put", "a", "-", stdin=b"\0\xff", environ=environ)
     [(line, rest)] = re.findall(r"pyconsul (.+) \| (.+)", at_terminal("kv", "get", "a", environ=environ)[1])
     assert (rest, base64.b64decode(run(*line.split(), environ=environ)[1])) == ("base64 -d > FILE", b"\0\xff")
 
 
-def test_a_config_entry_that_is_given_as_configuration_is_written(
+def test_validate_of_a_config_entry_suggests_a_working_config_write_command(
     run: Run, at_terminal: AtTerminal, environ: dict[str, str]
 ) -> None:
     [line] = re.findall(r"pyconsul (config .+)", one_line(at_terminal("validate", "entry.hcl")[1]))
@@ -83,7 +85,7 @@ def test_a_config_entry_that_is_given_as_configuration_is_written(
     assert run("config", "list", "-kind=service-defaults", environ=environ)[1] == "web\n"
 
 
-def test_a_password_as_gossip_key_is_replaced(run: Run, at_terminal: AtTerminal) -> None:
+def test_command_suggested_for_an_invalid_gossip_key_generates_a_valid_key(run: Run, at_terminal: AtTerminal) -> None:
     def validate(key: str) -> tuple[int, str]:
         Path("a.json").write_text(json.dumps({"data_dir": "data", "bind_addr": "127.0.0.1", "encrypt": key}))
         return at_terminal("validate", "a.json")

@@ -157,7 +157,7 @@ def test_a_setting_that_the_new_servers_lack_is_named(layout: int, key: str, val
     assert compare_settings(old, old, "new1") == Verdict()
 
 
-def test_settings_of_any_layout_are_read_or_named_as_unknown() -> None:
+def test_legacy_debug_config_is_read_and_unreadable_settings_are_reported() -> None:
     new = read_settings(debug_config(limits__kv_max_value_size=1 << 20, auto_encrypt__allow_tls=True))
     assert compare_settings(read_settings(debug_config()), new, "new1") == Verdict()
     assert read_settings({"VerifyIncoming": True, "VerifyIncomingRPC": False})["tls.internal_rpc.verify_incoming"]
@@ -205,7 +205,7 @@ def test_obstacles_to_a_hand_over_are_reported(two: tuple[CannedCluster, CannedC
 
 @pytest.mark.storage
 @pytest.mark.parametrize("way", ["-agents", "-snapshot"])
-def test_the_way_back_is_refused_with_what_an_old_version_cannot_take(run: Run, way: str) -> None:
+def test_migration_to_an_old_consul_is_refused_if_it_cannot_restore_a_config_entry(run: Run, way: str) -> None:
     ours, old = CannedCluster("new", BUILD_TAG, {"web1": BUILD_TAG, "web2": CONSUL}), CannedCluster("old", "1.8.7:", {})
     ours.says("GET /v1/config/service-router", [{"Kind": "service-router", "Name": "db"}])
     with server() as real, Client(Settings(real.url)) as client:
@@ -223,7 +223,7 @@ def test_the_way_back_is_refused_with_what_an_old_version_cannot_take(run: Run, 
 
 
 @pytest.mark.storage
-def test_the_warnings_of_the_restore_come_before_it(
+def test_migrate_check_prints_restore_warnings_without_restoring(
     two: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two
@@ -250,7 +250,7 @@ def test_an_incomplete_keyring_query_is_repeated(
 
 
 @pytest.mark.parametrize("layout", [0, -1], ids=["today", "before 1.11"])
-def test_the_printed_configuration_is_valid_and_needs_no_target(
+def test_print_config_gives_a_valid_config_without_contacting_the_target_cluster(
     two: tuple[CannedCluster, CannedCluster], run: Run, tmp_path: Path, layout: int
 ) -> None:
     old, _ = two
@@ -297,7 +297,9 @@ def movable(
     return two
 
 
-def test_only_agents_whose_call_has_arrived_have_moved(movable: tuple[CannedCluster, CannedCluster], run: Run) -> None:
+def test_agent_counts_as_migrated_only_after_it_has_synced_with_the_new_servers(
+    movable: tuple[CannedCluster, CannedCluster], run: Run
+) -> None:
     old, new = movable
 
     def move(second: dict[str, str]) -> tuple[int, str, str]:
@@ -314,7 +316,7 @@ def test_only_agents_whose_call_has_arrived_have_moved(movable: tuple[CannedClus
     assert code == 0 and "Moved 2 client agents" in out
 
 
-def test_an_agent_that_fails_after_the_checks_has_not_moved(
+def test_agent_that_fails_after_the_preflight_checks_is_reported_as_not_migrated(
     movable: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = movable
@@ -325,7 +327,7 @@ def test_an_agent_that_fails_after_the_checks_has_not_moved(
     assert code == 1 and "These have not come: web2\n" in out
 
 
-def test_the_way_back_names_a_leader_that_is_still_leaving(
+def test_rollback_instructions_after_an_interrupt_include_the_leaving_leader(
     movable: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = movable
@@ -341,7 +343,7 @@ def test_the_way_back_names_a_leader_that_is_still_leaving(
 
 @pytest.mark.access_control
 @pytest.mark.parametrize(("index", "code"), [(0, 1), (12, 0)])
-def test_a_secondary_datacenter_needs_the_global_tokens(
+def test_migration_of_a_secondary_datacenter_is_refused_without_token_replication(
     movable: tuple[CannedCluster, CannedCluster], run: Run, index: int, code: int
 ) -> None:
     old, new = movable
@@ -355,7 +357,7 @@ def test_a_secondary_datacenter_needs_the_global_tokens(
 
 
 @pytest.mark.access_control
-def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
+def test_migration_aborts_if_the_copied_acls_activate_a_new_servers_default_token(
     movable: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = movable
@@ -368,7 +370,7 @@ def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
     assert "PUT /v1/agent/leave" not in old.requests
 
 
-def test_each_old_server_is_compared_with_each_new_one() -> None:
+def test_differing_settings_are_reported_for_each_pair_of_old_and_new_servers() -> None:
     def one(token: str | None = "", watches: int = 0, **given: Any) -> servers.MigratedServer:
         return servers.MigratedServer(read_settings(debug_config(**given)), token, bool(watches))
 
@@ -384,7 +386,9 @@ def test_each_old_server_is_compared_with_each_new_one() -> None:
 
 
 @pytest.mark.parametrize("way", ["-agents", "-snapshot", "-print-config"])
-def test_an_address_of_another_program_is_named(two: tuple[CannedCluster, CannedCluster], run: Run, way: str) -> None:
+def test_migrate_fails_if_the_source_address_is_not_an_agent(
+    two: tuple[CannedCluster, CannedCluster], run: Run, way: str
+) -> None:
     old, new = two
     old.says("GET /v1/agent/self", {"status": "ok"})
     code, _, err = run("migrate", f"-from=http://{old.address}", way, environ=new.environ)
@@ -393,7 +397,7 @@ def test_an_address_of_another_program_is_named(two: tuple[CannedCluster, Canned
 
 @pytest.mark.storage
 @pytest.mark.parametrize(("allowed", "code"), [(False, 1), (True, 2)])
-def test_a_snapshot_is_not_possible_without_the_right_to_it(
+def test_migration_by_snapshot_is_refused_without_acl_write(
     two: tuple[CannedCluster, CannedCluster], run: Run, allowed: bool, code: int
 ) -> None:
     old, new = two
@@ -403,7 +407,7 @@ def test_a_snapshot_is_not_possible_without_the_right_to_it(
     assert ended == code and (f"{old.address} lacks rights: write on acl" in err) != allowed
 
 
-def test_a_server_that_cannot_be_asked_leaves_by_hand(
+def test_operator_is_asked_to_run_leave_on_an_unreachable_old_server(
     two: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two
@@ -428,7 +432,7 @@ def test_a_server_that_cannot_be_asked_leaves_by_hand(
     assert "Restart again any that consul operator raft list-peers does not list" in err
 
 
-def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(
+def test_migration_aborts_before_any_server_leaves_if_the_state_copy_is_too_slow(
     two: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two

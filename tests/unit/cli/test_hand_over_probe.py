@@ -99,7 +99,7 @@ def cluster(serve: Serve, certificate: Path, trusted: Path, shown: str) -> Clust
         ("a-expired", "ab", True, "", "a-client", "certificate has expired", ""),
     ],
 )
-def test_tls_is_tried_in_both_directions(
+def test_rpc_probe_reports_a_certificate_that_agent_or_new_server_would_reject(
     serve: Serve, files: Path, certificate: str, trusted: str, are_here: bool, agent_ca: str, agent: str, blocker: str,
     loss: str,
 ) -> None:  # fmt: skip
@@ -113,14 +113,16 @@ def test_tls_is_tried_in_both_directions(
         assert [expected in line for line in lines] == [True] * bool(expected), lines
 
 
-def test_a_port_that_does_not_answer_calls_is_refused(serve: Serve) -> None:
+def test_rpc_port_that_does_not_answer_blocks_the_migration(serve: Serve) -> None:
     member = ClusterMember("127.0.0.1", 0, serve(TCPServer, lambda *_: None, 0), "1.16.1")
     both = ClusterView("", "one", True, True, member, {}, {}, {"one": member})
     [line] = RpcProbe(both, both, AgentFiles(), []).run("").blockers
     assert line.startswith(f"agents could not call one at {member.rpc_address}: ")
 
 
-def test_gossip_is_tried_with_the_key(serve: Serve, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_gossip_probe_reports_members_that_do_not_ack_with_the_given_key(
+    serve: Serve, monkeypatch: pytest.MonkeyPatch
+) -> None:
     security = Security(os.urandom, Keyring([bytes(16)]))
 
     def answer(request: tuple[bytes, socket.socket], sender: Any) -> None:

@@ -78,7 +78,7 @@ def test_the_exit_code_follows_the_health_status(
     assert got == code and (stdout + stderr).endswith(f"{last}\n")
 
 
-def test_a_service_fails_with_its_node(run: Run, agent: CannedAgent) -> None:
+def test_health_of_a_service_includes_the_failing_checks_of_its_node(run: Run, agent: CannedAgent) -> None:
     down = check("n1", "critical", Output="Agent not live")
     on_n1 = {"Node": {"Node": "n1"}, "Checks": [down, check("n1", "passing", "web")]}
     agent.says("GET /v1/health/service/web", [on_n1, on_n1, {"Node": {"Node": "n2"}, "Checks": []}])

@@ -34,7 +34,7 @@ def test_the_history_of_a_key_is_listed_and_a_former_value_restored(run: Run, en
     assert run("kv", "get", "dsn", environ=environ)[1] == "host=a\nport=1\n"
 
 
-def test_a_folder_deleted_by_mistake_is_back_by_one_command(
+def test_kv_undo_restores_a_recursively_deleted_prefix_after_confirmation(
     run: Run, at_terminal: AtTerminal, environ: dict[str, str]
 ) -> None:
     for name in ("app/a", "app/b/c", "other"):
@@ -77,7 +77,7 @@ def test_forgetting_a_secret_says_where_copies_remain(at_terminal: AtTerminal, e
     assert code == 0 and "Forgotten" in shown and "snapshots" in shown
 
 
-def test_forgotten_changes_leave_the_history_of_a_key(run: Run, environ: dict[str, str]) -> None:
+def test_history_forget_erases_a_keys_history_only_if_confirmed(run: Run, environ: dict[str, str]) -> None:
     run("kv", "put", "secret", "1", environ=environ)
     code, _, said = run("kv", "history", "-forget", "secret", environ=environ)
     assert code == 1 and said == "Nothing was forgotten.\n"
@@ -86,7 +86,9 @@ def test_forgotten_changes_leave_the_history_of_a_key(run: Run, environ: dict[st
 
 
 @pytest.mark.parametrize("key", ["app//dsn", "./app/dsn", "app/x/../dsn", "app/dsn/.", "//app/dsn"])
-def test_no_write_goes_to_another_key_or_passes_for_done(run: Run, environ: dict[str, str], key: str) -> None:
+def test_delete_undo_and_forget_refuse_a_key_with_empty_or_dot_segments(
+    run: Run, environ: dict[str, str], key: str
+) -> None:
     run("kv", "put", "app/dsn", "good", environ=environ)
     run("kv", "put", "app/dsn", "bad", environ=environ)
     before = run("kv", "history", "-diff", "app/", environ=environ)
@@ -99,7 +101,9 @@ def test_no_write_goes_to_another_key_or_passes_for_done(run: Run, environ: dict
 
 @pytest.mark.parametrize("flags", ["", "-detailed", "-format=json", "-base64"])
 @pytest.mark.parametrize("count", [1, 25])
-def test_values_that_were_not_kept_are_named(run: Run, environ: dict[str, str], flags: str, count: int) -> None:
+def test_kv_get_at_reports_values_that_were_too_large_for_the_history(
+    run: Run, environ: dict[str, str], flags: str, count: int
+) -> None:
     with pyconsul.Client(environ["CONSUL_HTTP_ADDR"]) as client:
         for number in range(count):
             client.kv[f"certs/{number:02}"] = bytes(VALUE_MAX + 1)
@@ -113,7 +117,7 @@ def test_values_that_were_not_kept_are_named(run: Run, environ: dict[str, str], 
 
 
 @pytest.mark.parametrize(("last", "lines"), [("t: not kept", 21), ("and 6 more whose values are not kept", 20)])
-def test_a_history_that_the_agent_truncates_silently_is_noticed(
+def test_kv_get_at_mentions_more_missing_values_when_the_agents_warnings_are_capped(
     run: Run, agent: CannedAgent, last: str, lines: int
 ) -> None:
     agent.more_headers = {"X-Pyconsul-Warnings": json.dumps([*(f"{n}: not kept" for n in range(19)), last])}
@@ -121,7 +125,7 @@ def test_a_history_that_the_agent_truncates_silently_is_noticed(
     assert len(said) == lines and "more" in said[-1]
 
 
-def test_a_warning_of_several_pages_is_printed_once(run: Run, agent: CannedAgent) -> None:
+def test_warning_repeated_on_several_history_pages_is_printed_once(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/history/a", {"Changes": [{}], "Next": "1+1"})
     agent.more_headers = {"X-Pyconsul-Warnings": '["a part is missing"]'}
     code, shown, said = run("kv", "history", "-format=json", "-limit=3", "a", environ=agent.environ)
@@ -130,13 +134,13 @@ def test_a_warning_of_several_pages_is_printed_once(run: Run, agent: CannedAgent
     assert run("kv", "history", "a", environ=agent.environ)[2].startswith("Warning: a part is missing\n")
 
 
-def test_an_agent_that_cannot_forget_deletes_nothing(run: Run, agent: CannedAgent) -> None:
+def test_kv_delete_forget_deletes_nothing_at_an_agent_without_the_erase_endpoint(run: Run, agent: CannedAgent) -> None:
     code, shown, said = run("kv", "delete", "-forget", "a", environ=agent.environ)
     assert (code, shown, agent.requests) == (1, "", ["DELETE /v1/erase/a"])
     assert "Nothing was deleted" in said and "kv history -forget" in said
 
 
-def test_an_unset_variable_does_not_erase_everything(run: Run, agent: CannedAgent) -> None:
+def test_recursive_delete_forget_with_an_empty_prefix_needs_confirmation(run: Run, agent: CannedAgent) -> None:
     agent.says("DELETE /v1/erase/", True)
     code, _, said = run("kv", "delete", "-forget", "-recurse", "", environ=agent.environ)
     assert (code, said, agent.requests) == (1, "Nothing was deleted.\n", [])

@@ -35,7 +35,7 @@ def test_the_note_takes_the_retention_from_the_leader(agent: CannedAgent) -> Non
     assert note(agent, told(), told(leader=True, Enabled=False)) == ""
 
 
-def test_the_note_takes_the_readers_from_the_most_permissive_server(agent: CannedAgent) -> None:
+def test_note_on_who_may_read_history_follows_the_most_permissive_server(agent: CannedAgent) -> None:
     assert "Everybody who reaches" in note(agent, told(acl=False, RequireWrite=True))
     said = note(agent, told(RequireWrite=True), told(RequireWrite=True))
     assert "may write the key" in said and "require_write" not in said
@@ -47,7 +47,9 @@ def test_the_note_takes_the_readers_from_the_most_permissive_server(agent: Canne
 
 
 @pytest.mark.parametrize(("status", "kept"), [(200, True), (403, True), (404, False)])
-def test_without_settings_the_history_itself_is_asked(agent: CannedAgent, status: int, kept: bool) -> None:
+def test_note_falls_back_to_probing_the_history_endpoint_if_settings_are_unknown(
+    agent: CannedAgent, status: int, kept: bool
+) -> None:
     agent.says("GET /v1/history/", b"", status)
     assert ("by default for up to 30 days" in note(agent)) == kept
 

@@ -41,7 +41,7 @@ def unused_port() -> Iterator[int]:
         yield port
 
 
-def test_a_server_in_both_pools_that_raft_lacks_is_reported_once(run: Run, agent: CannedAgent) -> None:
+def test_server_in_lan_and_wan_gossip_but_not_in_raft_is_reported_once(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET {MEMBERS}", [server("a"), server("b")])
     agent.says(f"GET {MEMBERS}?wan", [server("a.dc1"), server("b.dc1", agent.server.server_port)])
     code, stdout, _ = run("doctor", environ=agent.environ)

@@ -41,7 +41,9 @@ def keys(count: int, characters: int) -> list[dict[str, Any]]:
 
 @pytest.mark.parametrize(("count", "characters"), [(0, 0), (1, 0), (900, 0), (3, 100_000)])
 @pytest.mark.parametrize("indent", [None, 4])
-def test_the_output_is_one_list(monkeypatch: pytest.MonkeyPatch, count: int, characters: int, indent: Any) -> None:
+def test_export_prints_one_json_list_however_many_batches_it_takes(
+    monkeypatch: pytest.MonkeyPatch, count: int, characters: int, indent: Any
+) -> None:
     entries, stdout = keys(count, characters), io.BytesIO()
     body = json.dumps(entries, indent=indent, ensure_ascii=False).encode()
     assert export(monkeypatch, body, stdout, 200 if count else 404) == (0, b"")
@@ -55,7 +57,7 @@ def test_a_malformed_response_prints_nothing(monkeypatch: pytest.MonkeyPatch, en
     assert (code, stdout.getvalue()) == (1, b"") and error.startswith(b"Error querying Consul agent: the answer is not")
 
 
-def test_it_needs_less_than_twice_the_data_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_export_needs_less_memory_than_twice_the_data_size(monkeypatch: pytest.MonkeyPatch) -> None:
     body, stdout = json.dumps(keys(1000, 4000)).encode(), Mock(isatty=bool, write=len)
     export(monkeypatch, b"[]", stdout)  # for the imports
     tracemalloc.start()

@@ -59,7 +59,7 @@ def apply(changes: Changes, target: dict[str, Pair], index: int) -> None:
 
 
 @given(some.lists(some.tuples(TREES, some.integers(0, 5)), min_size=1), TREES)
-def test_an_interrupted_migration_goes_on_and_overwrites_only_its_own(
+def test_interrupted_migration_converges_and_does_not_take_its_own_writes_for_conflicts(
     history: list[tuple[dict[str, tuple[bytes, int]], int]], own: dict[str, tuple[bytes, int]]
 ) -> None:
     """Each time, the source has changed, and after some transactions the copying is cut off."""
@@ -83,7 +83,9 @@ def test_an_interrupted_migration_goes_on_and_overwrites_only_its_own(
 
 
 @given(some.lists(some.tuples(some.text(max_size=9), VALUES), max_size=300), some.lists(some.text(), max_size=200))
-def test_transactions_are_small_and_hold_everything(written: list[tuple[str, bytes]], deleted: list[str]) -> None:
+def test_changes_are_split_into_bounded_transactions_without_loss(
+    written: list[tuple[str, bytes]], deleted: list[str]
+) -> None:
     changes = Changes([Pair(key, value) for key, value in written], deleted)
     parts = list(batches(changes))
     assert [pair for part in parts for pair in part.written] == changes.written
@@ -99,7 +101,7 @@ def two() -> Iterator[tuple[TestServer, TestServer]]:
         yield old, new
 
 
-def test_keys_move_with_flags_and_back(two: tuple[TestServer, TestServer], run: Run) -> None:
+def test_migrate_copies_keys_with_their_flags_in_either_direction(two: tuple[TestServer, TestServer], run: Run) -> None:
     old, new = two
     large = bytes(range(256)) * 1800
     old.client.transaction([txn.put("a", b"1", 7), txn.put("a/ü ?#%", b"", 7), txn.put("b//c", b"\x00\xff", 7)])
@@ -121,7 +123,9 @@ def test_keys_move_with_flags_and_back(two: tuple[TestServer, TestServer], run: 
     assert old.client.kv["a"] == b"2" and old.client.kv.keys() == ["a", "a/ü ?#%", "large"]
 
 
-def test_large_values_have_any_name(two: tuple[TestServer, TestServer], run: Run) -> None:
+def test_large_values_are_migrated_even_if_no_url_can_express_their_keys(
+    two: tuple[TestServer, TestServer], run: Run
+) -> None:
     """Agents take ``a//b`` in a path for ``a/b``, and refuse what cannot be printed."""
     old, new = two
     keys = ["/a", "a", "a/../b", "a//b", "a/b", "b", "tab\t"]
@@ -131,7 +135,7 @@ def test_large_values_have_any_name(two: tuple[TestServer, TestServer], run: Run
     assert [(entry.key, entry.value[0]) for entry in new.client.kv.list()] == [(k, n) for n, k in enumerate(keys)]
 
 
-def test_tokens_must_see_everything(run: Run) -> None:
+def test_migrate_refuses_a_token_without_access_to_all_keys_and_sessions(run: Run) -> None:
     """A list without what a token may not read looks like a list of everything."""
     some, all_keys = 'key_prefix "a/" { policy = "write" }', 'key_prefix "" { policy = "write" }'
     settings = agent_config(acl={"enabled": True, "default_policy": "deny"})
@@ -166,7 +170,9 @@ async def test_a_copy_goes_on_when_the_target_loses_its_leader(two: tuple[TestSe
     assert new.client.kv["a"] == b"1"
 
 
-def test_an_interrupted_copy_goes_on_without_a_question(two: tuple[TestServer, TestServer], run: Run) -> None:
+def test_interrupted_copy_resumes_without_confirmation_unless_the_target_was_modified(
+    two: tuple[TestServer, TestServer], run: Run
+) -> None:
     old, new = two
     for number in range(200):
         old.client.kv.put(f"{number}", b"1")
@@ -186,7 +192,9 @@ def test_an_interrupted_copy_goes_on_without_a_question(two: tuple[TestServer, T
     assert new.client.kv["8"] == b"3"
 
 
-def test_a_source_that_was_reset_deletes_nothing(two: tuple[TestServer, TestServer], run: Run) -> None:
+def test_emptied_source_does_not_delete_target_keys_without_confirmation(
+    two: tuple[TestServer, TestServer], run: Run
+) -> None:
     old, new = two
     new.client.kv["a"] = b"1"
     new.client.kv[".pyconsul-migration"] = marker_value(old.url)
@@ -208,7 +216,7 @@ def test_keys_that_end_with_their_session_are_not_copied(two: tuple[TestServer, 
         assert entry is not None and entry.session == ends.id
 
 
-def test_a_snapshot_replaces_no_services_or_tokens_without_a_question(run: Run) -> None:
+def test_snapshot_migration_needs_confirmation_to_replace_services_or_tokens(run: Run) -> None:
     settings = agent_config(acl={"enabled": True, "default_policy": "deny"})
     with (
         running_local_server(settings, lambda: LocalBackend(management_secret="m")) as old,
@@ -278,7 +286,7 @@ def test_an_impossible_migration_is_refused_with_a_reason(two: tuple[TestServer,
 
 
 @pytest.mark.virtual_time
-async def test_an_interrupted_read_ends_although_it_misses_a_cancellation() -> None:
+async def test_cancelled_replication_ends_even_if_a_read_swallows_one_cancellation() -> None:
     waiting = asyncio.Event()
 
     async def read(after: int) -> Listing:
@@ -296,7 +304,7 @@ async def test_an_interrupted_read_ends_although_it_misses_a_cancellation() -> N
     assert following.cancelled()
 
 
-async def test_an_interrupted_move_leaves_the_target_alone(
+async def test_snapshot_migration_cancelled_before_the_restore_leaves_the_target_unchanged(
     two: tuple[TestServer, TestServer], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two

@@ -72,7 +72,7 @@ def printed(run: Run, **keys: Any) -> tuple[str, str]:
     return out, err
 
 
-def test_every_setting_is_classified() -> None:
+def test_every_setting_is_read_from_debug_config_or_listed_as_an_exception() -> None:
     ours = read_settings(shown(agent_config(server=True))).keys()
     assert DEFAULTS.keys() - ours == ONLY_NAMED, "add its path or an exception to migration/settings.py, or add it here"
     consuls = read_settings(json.loads(OF_CONSUL.read_text(encoding="utf-8"))).keys()
@@ -98,19 +98,19 @@ def test_connection_limit_is_printed_unless_it_is_the_default_of_consul_or_pycon
     [(200, 6000, False), (200, 248, False), (6000, 248, False), (6000, 200, False), (400, 0, False),
      (200, 100, True), (6000, 100, True), (400, 248, True), (0, 6000, True)],
 )  # fmt: skip
-def test_lower_connection_limit_is_a_loss_unless_both_servers_may_have_their_default(
+def test_lower_connection_limit_is_reported_unless_both_limits_may_be_defaults(
     old: int, new: int, is_loss: bool
 ) -> None:
     key = "limits.http_max_conns_per_client"
     assert bool(compare_settings(DEFAULTS | {key: old}, DEFAULTS | {key: new}, "new1").losses) == is_loss
 
 
-def test_what_a_server_does_not_show_is_named(run: Run) -> None:
+def test_print_config_lists_settings_that_the_old_server_does_not_expose(run: Run) -> None:
     out, _ = printed(run, acl={"enabled": True}, shows_history=False)
     assert all(key in out for key in (*ONLY_NAMED, "key_history.enabled"))
 
 
-def test_every_switch_number_and_duration_reaches_a_new_server(run: Run) -> None:
+def test_print_config_carries_over_boolean_integer_and_duration_settings(run: Run) -> None:
     other = {BOOL: lambda on: not on, INT: lambda number: number + 1000, DURATION: _a_second_more}
     needs_certificates = ("tls.", "auto_config.", "auto_encrypt.", "ports.https")
     wanted = {
@@ -138,7 +138,7 @@ def test_request_limits_are_printed_as_comments_because_old_versions_refuse_them
     assert "limits" not in parse_hcl(out) and "limits.request_limits.mode" in err
 
 
-def test_keys_that_consul_refuses_are_comments_with_a_warning(run: Run) -> None:
+def test_pyconsul_only_settings_are_printed_as_comments_with_a_warning(run: Run) -> None:
     out, err = printed(run, key_history=PROTECTED, ui_config={"enabled": True}, cache={"entry_fetch_rate": 2})
     assert {"key_history", "ui_config", "cache", "ui"} & set(parse_hcl(out)) == {"ui"}
     assert '# exclude_prefixes = ["vault/a", "hidden/"]  # only for pyconsul' in out
@@ -146,7 +146,7 @@ def test_keys_that_consul_refuses_are_comments_with_a_warning(run: Run) -> None:
 
 
 @pytest.mark.parametrize("headers", [{"X-Api-Key": "a"}, {"Link": "https://me:secret@example.com/"}])
-def test_a_partly_redacted_value_is_left_to_the_operator(run: Run, headers: dict[str, str]) -> None:
+def test_partly_redacted_setting_is_printed_as_a_secret_placeholder(run: Run, headers: dict[str, str]) -> None:
     assert "# response_headers =  # SECRET" in printed(run, http_config={"response_headers": headers})[0]
 
 
@@ -162,7 +162,7 @@ def test_a_partly_redacted_value_is_left_to_the_operator(run: Run, headers: dict
     ],
 )
 @pytest.mark.parametrize("way", ["-once", "-snapshot"])
-def test_a_check_names_where_former_values_are_protected_less(
+def test_migrate_check_reports_key_history_settings_that_are_weaker_at_the_target(
     run: Run, monkeypatch: pytest.MonkeyPatch, way: str, old: Any, new: Any, named: list[str]
 ) -> None:
     monkeypatch.setattr(by_snapshot, "check_state", lambda *_: Verdict())  # these servers have no snapshots

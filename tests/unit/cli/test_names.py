@@ -74,7 +74,7 @@ def test_kv_commands_escape_control_characters_in_displayed_keys(run, at_termina
         assert NAME in run("kv", "get", "-recurse", flag, "app/", environ=environ)[1]
 
 
-def test_a_key_that_no_url_can_name(run, environ):
+def test_history_and_undo_refuse_an_unprintable_key_and_suggest_recurse(run, environ):
     for command in ("history", "undo", "history -forget"):
         code, stdout, stderr = run("kv", *command.split(), f"app/{NAME}", stdin=b"y\n", environ=environ)
         assert code == 1 and is_harmless(stdout + stderr)

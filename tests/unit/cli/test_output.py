@@ -20,7 +20,7 @@ def test_columns_are_padded_but_for_the_last() -> None:
     assert columns([]) == ""
 
 
-def test_tabs_leave_the_last_cell_alone() -> None:
+def test_tab_alignment_does_not_pad_the_last_cell() -> None:
     assert tabs([("api", "x,y"), ("web-1", "")]) == "api        x,y\nweb-1      "
 
 

@@ -19,7 +19,7 @@ from pyconsul_cli.own_process import restore_environment
         (b"twice=1\0twice=2\0no value\0=no name\0", {b"twice": b"1"}),
     ],
 )
-def test_the_copy_replaces_what_the_shell_has_left(
+def test_environment_is_restored_exactly_from_the_launchers_encoded_copy(
     monkeypatch: pytest.MonkeyPatch, block: bytes, expected: dict[bytes, bytes]
 ) -> None:
     copy = base64.b64encode(block).decode()

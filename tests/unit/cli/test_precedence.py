@@ -46,12 +46,12 @@ def test_a_person_is_told_which_token_was_refused(at_terminal, agent, tokens, fi
 
 
 @pytest.mark.access_control
-def test_a_token_file_that_loses_is_not_opened(monkeypatch):
+def test_token_file_is_not_opened_if_an_explicit_token_overrides_it(monkeypatch):
     monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", "/nosuch/x")
     assert settings_of("", "mine").token == "mine"
 
 
-def test_a_folder_of_authorities_wins_over_the_file_of_the_environment(tmp_path):
+def test_ca_path_flag_overrides_the_consul_cacert_variable(tmp_path):
     (tmp_path / "ca.pem").write_bytes(create_ca(1, "consul", "", "", []).certificate_pem)
     settings = resolve({"CONSUL_CACERT": "/nosuch/x"}, {"ca-path": str(tmp_path)})
     assert len(settings.tls_context.get_ca_certs()) == 1

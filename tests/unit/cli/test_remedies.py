@@ -64,7 +64,9 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("entry.json").write_text('{"Kind": "mesh"}')
 
 
-def test_every_command_names_the_known_datacenters(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+def test_unknown_datacenter_gets_a_hint_that_lists_the_known_datacenters(
+    at_terminal: AtTerminal, agent: CannedAgent
+) -> None:
     agent.otherwise = 500, b"No path to datacenter"
     agent.says("GET /v1/catalog/datacenters", ["dc1", "paris"])
     names = [name for name in COMMANDS if "S" in load(name).sets and not name.startswith(RUN_FOR_EVER)]
@@ -129,7 +131,7 @@ def test_a_folder_that_is_given_as_a_key_gets_a_hint(
     assert at_terminal(*words, environ=agent.environ) == nothing_below
 
 
-def test_a_key_in_a_hint_stays_one_argument(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+def test_key_in_a_suggested_command_is_shell_quoted(at_terminal: AtTerminal, agent: CannedAgent) -> None:
     agent.says("GET /v1/kv/-a%20$%28b%29%27/", ["x"] * 100_000)
     shown = at_terminal("kv", "get", "--", "-a $(b)'", environ=agent.environ)[1]
     assert shlex.split(shown.splitlines()[-1]) == ["pyconsul", "kv", "get", "-recurse", "--", "-a $(b)'/"]
@@ -193,7 +195,9 @@ def test_a_join_of_the_wrong_pool_or_port_gets_a_hint(
 
 
 @pytest.mark.parametrize("serves", [False, True])
-def test_a_secured_cluster_is_named_if_there_is_one(monkeypatch: pytest.MonkeyPatch, serves: bool) -> None:
+def test_refused_connection_hints_at_the_https_port_or_the_secured_clusters_script(
+    monkeypatch: pytest.MonkeyPatch, serves: bool
+) -> None:
     monkeypatch.setattr(secured_hints, "_serves_https", lambda url: serves and url == "https://127.0.0.1:8501")
     monkeypatch.setattr(secured_hints, "SHELL", "nonexistent")
     Path("use.sh").write_text("echo something else\n")
@@ -205,7 +209,9 @@ def test_a_secured_cluster_is_named_if_there_is_one(monkeypatch: pytest.MonkeyPa
     assert secured_hints.of_secured_cluster(Settings("127.0.0.1:8600"), NOBODY_LISTENS) == ""
 
 
-def test_commands_that_read_configuration_suggest_keys(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
+def test_misspelled_config_key_gets_a_suggestion_at_a_terminal(
+    at_terminal: AtTerminal, run: Run, agent: CannedAgent
+) -> None:
     Path("a.hcl").write_text("bootstrap_expct = 3")
     Path("web.json").write_text(json.dumps({"Name": "web", "Port": 80}))
     hint = "bootstrap_expct: did you mean bootstrap_expect?\n"
@@ -218,7 +224,7 @@ def test_commands_that_read_configuration_suggest_keys(at_terminal: AtTerminal, 
 
 
 @pytest.mark.parametrize("host", ["10.0.0.1", "::1", "db.example", "10.0.0.1=db", "db:10.0.0.1"])
-def test_secure_names_the_form_of_a_host(run: Run, host: str) -> None:
+def test_secure_explains_the_name_address_format_for_a_malformed_host(run: Run, host: str) -> None:
     code, _, stderr = run("secure", "secured", "-host", host)
     assert code == 1 and "NAME=ADDRESS" in stderr
 
@@ -228,7 +234,7 @@ def test_a_synonym_of_a_command_suggests_the_command(at_terminal: AtTerminal, wo
     assert at_terminal(word)[1].endswith(f"Did you mean: pyconsul {meant}?\n")
 
 
-def test_join_points_to_retry_join_and_repeats_no_secret(run: Run, agent: CannedAgent) -> None:
+def test_join_with_a_cloud_provider_suggests_retry_join_without_echoing_secrets(run: Run, agent: CannedAgent) -> None:
     code, _, stderr = run("join", "-wan", "provider=aws secret_access_key=s3cr3t", environ=agent.environ)
     assert code == 1 and "start the agent with -retry-join-wan\n" in stderr and "s3cr3t" not in stderr
 
@@ -253,7 +259,9 @@ def test_a_common_mistake_is_told_its_remedy(at_terminal: AtTerminal, agent: Can
     assert code == 1 and hint in one_line(shown)
 
 
-def test_exec_that_no_node_acknowledges_names_the_setting(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+def test_exec_that_no_node_acknowledges_hints_at_disable_remote_exec(
+    at_terminal: AtTerminal, agent: CannedAgent
+) -> None:
     for request in ("GET /v1/agent/self", "PUT /v1/session/create", "PUT /v1/event/fire/_rexec"):
         agent.says(request, {"ID": ID})
     agent.says(f"PUT /v1/kv/_rexec/{ID}/job", b"true")

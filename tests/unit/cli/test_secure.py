@@ -69,7 +69,7 @@ def test_secure_writes_a_folder_for_each_of_three_hosts(
     assert not config.without_effect
 
 
-def test_former_values_need_write_access(run: Run, tmp_path: Path) -> None:
+def test_secure_sets_key_history_require_write_and_warns_of_hosts_without_it(run: Run, tmp_path: Path) -> None:
     def requires_write(name: str) -> bool:
         return load([f"-config-dir={folder}/{name}/etc/pyconsul.d"]).key_history.require_write
 
@@ -129,7 +129,7 @@ def test_secrets_that_agents_rely_on_are_not_regenerated(run: Run, tmp_path: Pat
     assert contents(folder) == before
 
 
-def test_who_would_be_locked_out_by_a_new_gossip_key() -> None:
+def test_failed_left_and_unlisted_hosts_count_as_locked_out_by_a_new_gossip_key() -> None:
     statuses = {"runs": ALIVE, "failed": FAILED, "foreign": FAILED, "left": LEFT, "foreign left": LEFT}
     members = [{"Name": name, "Status": status} for name, status in statuses.items()]
     assert lost_hosts(members, ["runs", "failed", "left", "forgotten"]) == ["failed", "foreign", "left", "forgotten"]
@@ -177,7 +177,7 @@ def test_secure_refuses_invalid_arguments_and_creates_no_folder(
     assert not folder.exists()
 
 
-def test_other_folders_are_left_alone(run: Run, tmp_path: Path) -> None:
+def test_secure_refuses_a_folder_with_unrelated_or_damaged_content(run: Run, tmp_path: Path) -> None:
     (tmp_path / "thesis.txt").write_text("")
     code, _, stderr = run("secure", str(tmp_path), *THREE)
     assert code == 1 and stderr.startswith(f"{tmp_path} holds other things.")
@@ -189,7 +189,7 @@ def test_other_folders_are_left_alone(run: Run, tmp_path: Path) -> None:
     assert code == 1 and stderr.startswith(f"{tmp_path}/cluster.json is damaged: ")
 
 
-def test_another_datacenter_follows_the_first(run: Run, tmp_path: Path) -> None:
+def test_second_datacenter_is_configured_to_join_and_replicate_from_the_primary(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     cluster = SecuredFolder.open(folder)

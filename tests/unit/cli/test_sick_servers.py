@@ -32,7 +32,7 @@ def doctor(run: Run, agent: CannedAgent, found: dict[str, Any]) -> tuple[int, st
 
 
 @pytest.mark.parametrize("kind", [DISK_FULL, DISK_STALLED, BEHIND, OUT_OF_SERVICE, "of-a-later-version"])
-def test_doctor_fails_with_the_server_the_cause_its_beginning_and_the_remedy(
+def test_doctor_reports_an_unhealthy_server_with_cause_start_time_and_remedy(
     run: Run, agent: CannedAgent, kind: str
 ) -> None:
     code, stdout = doctor(run, agent, server(kind))
@@ -61,7 +61,7 @@ def test_doctor_waits_until_a_new_leader_has_checked_the_servers(
     assert (code, "b is sick" in stdout, NOT_CHECKED in stdout) == (2 * is_checked, is_checked, not is_checked)
 
 
-def test_doctor_reports_a_server_that_differs_once(run: Run, agent: CannedAgent) -> None:
+def test_doctor_reports_a_server_with_diverged_state_only_once(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET {verification.PATH}", result(**DIFFERS))
     stdout = doctor(run, agent, server(OUT_OF_SERVICE))[1]
     assert stdout.startswith("1. The state of b differs") and "2. " not in stdout
@@ -165,7 +165,7 @@ def test_a_server_that_has_left_is_a_finding_until_it_is_replaced() -> None:
     assert not list(missing([*members, member(ALIVE)], has_leader=True))
 
 
-def test_a_replaced_server_is_not_to_be_started_when_another_one_fails() -> None:
+def test_doctor_does_not_advise_starting_a_replaced_server_when_another_fails() -> None:
     members = [member(ALIVE), member(ALIVE), member(LEFT) | {"Name": "replaced"}]
     (finding,) = missing([*members, member(FAILED)], has_leader=True)
     assert finding.what == "The server b has failed."
@@ -173,7 +173,7 @@ def test_a_replaced_server_is_not_to_be_started_when_another_one_fails() -> None
     assert "servers replaced, b has left" in finding.what and "that has not been replaced" in finding.remedy
 
 
-def test_without_a_leader_doctor_recommends_only_what_needs_none(
+def test_doctor_without_a_leader_suggests_only_commands_that_work_without_a_leader(
     run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pyconsul_cli.cluster_facts.probe_agent", lambda *_: AgentProbe("a", "", None, {}, {}))

@@ -48,7 +48,7 @@ def test_inspect_shows_types_by_their_size(capfdbinary: pytest.CaptureFixture[by
     )
 
 
-def test_inspect_groups_keys(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_inspect_with_kvdetails_counts_keys_by_prefix(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
     assert run("inspect", "-format=json", "-kvdetails", "-kvdepth=1", str(FULL)) == 0
     found = json.loads(capfdbinary.readouterr().out)
     assert found["TotalSize"] == found["Meta"]["Size"] == 12803
@@ -153,7 +153,9 @@ def test_bump_index_restores_nothing_after_an_error(tmp_path: Path, capfdbinary:
         assert index_of_a_write(site.address) < 30
 
 
-def test_links_are_followed_and_pipes_left_alone(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_save_writes_through_a_symlink_and_refuses_a_named_pipe(
+    tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
     pipe, link, file = (tmp_path / name for name in ("pipe", "latest", "a.snap"))
     os.mkfifo(pipe)
     link.symlink_to(file)
@@ -165,7 +167,9 @@ def test_links_are_followed_and_pipes_left_alone(tmp_path: Path, capfdbinary: py
     assert link.is_symlink() and file.is_file() and len(list(tmp_path.iterdir())) == 3
 
 
-def test_a_missing_folder_is_named(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_save_into_a_missing_folder_fails_with_no_such_file_or_directory(
+    tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
     with running_in_thread() as site:
         assert run("save", f"-http-addr={site.address}", str(tmp_path / "nosuch" / "a.snap")) == 1
     assert b"no such file or directory" in capfdbinary.readouterr().err

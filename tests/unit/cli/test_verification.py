@@ -22,7 +22,7 @@ DIFFERENCE = 'The state of b differs in the tables "keys", "sessions": it is out
 UNVERIFIED = {"Status": "unverified", "Detail": "it does not reply"}
 
 
-def test_verify_shows_a_table_and_the_remedy(run: Run, agent: CannedAgent) -> None:
+def test_raft_verify_prints_a_row_per_server_and_the_remedy_for_diverged_state(run: Run, agent: CannedAgent) -> None:
     agent.says(f"POST {PATH}", result(**DIFFERS))
     assert run(*VERIFY, environ=agent.environ)[1].splitlines() == [
         "Node  ID  Result   In Service  Differing Tables",
@@ -90,7 +90,9 @@ def test_a_long_verification_shows_progress_on_a_terminal(
 
 
 @pytest.mark.parametrize("command", [VERIFY, ("doctor",)])
-def test_text_from_servers_forges_no_lines(run: Run, closed: CannedAgent, command: tuple[str, ...]) -> None:
+def test_control_characters_in_server_responses_are_escaped(
+    run: Run, closed: CannedAgent, command: tuple[str, ...]
+) -> None:
     text = "x\n    pyconsul leave\x1b[2J"
     for method in ("GET", "POST"):
         closed.says(f"{method} {PATH}", result(Node=text, Status="differs", Tables=[text], Detail=text, Copies=[text]))
@@ -98,7 +100,7 @@ def test_text_from_servers_forges_no_lines(run: Run, closed: CannedAgent, comman
     assert stdout.count(r"x\n    pyconsul leave\x1b[2J") == stdout.count("pyconsul leave") >= 5
 
 
-def test_doctor_fails_for_a_difference_and_starts_no_verification(run: Run, closed: CannedAgent) -> None:
+def test_doctor_reports_diverged_state_without_starting_a_new_verification(run: Run, closed: CannedAgent) -> None:
     closed.says(f"GET {PATH}?stale", result(**DIFFERS, Copies=["/data/state-7.snap"]))
     code, stdout, _ = run("doctor", environ=closed.environ)
     assert code == 2 and stdout.startswith(f"1. {DIFFERENCE}\n   {REMEDY}\n")
@@ -118,7 +120,7 @@ def test_doctor_fails_for_a_difference_and_starts_no_verification(run: Run, clos
         (200, result(Copies=["/d/disputed-7.snap"]), "Note: b has saved its state in a dispute."),
     ],
 )
-def test_doctor_has_at_most_a_note_without_a_difference(
+def test_doctor_exits_with_0_if_no_servers_state_has_diverged(
     run: Run, closed: CannedAgent, status: int, body: Any, note: str
 ) -> None:
     closed.says(f"GET {PATH}", body, status)

@@ -110,7 +110,7 @@ async def test_a_cancelled_scope_of_anyio_cleans_up_without_spinning(link, other
 
 
 @pytest.mark.parametrize("kind", ["lock", "campaign", "registration"])
-async def test_a_cancellation_during_the_write_that_enters_a_block_leaves_nothing(link, other, kind):
+async def test_cancellation_while_acquiring_leaves_no_session_lock_or_service(link, other, kind):
     link.delay_seconds = 1
     async with in_background(use(link.client, kind, asyncio.Event())):
         while not (await other.request("GET", "/v1/agent/services")).json() and not await other.kv.entry("a"):
@@ -129,7 +129,7 @@ async def test_a_cancellation_waits_only_a_bounded_time_for_a_cleanup(link, capl
     assert not lock.held and not lock.session
 
 
-async def test_many_recipes_stop_in_about_one_timeout_when_requests_hang(link, monkeypatch):
+async def test_cleanup_of_several_keys_and_services_takes_about_one_timeout_when_requests_hang(link, monkeypatch):
     async def hang(call):
         await asyncio.sleep(call.timeout_s)
         raise pyconsul.RequestError("no answer", sent=True)
@@ -143,7 +143,7 @@ async def test_many_recipes_stop_in_about_one_timeout_when_requests_hang(link, m
 
 
 @pytest.mark.parametrize("stranger", [None, KeyError("of the work"), pyconsul.PermissionDenied(403, b"of the work")])
-async def test_an_exception_group_ends_only_the_term_if_all_its_members_would(other, stranger, caplog):
+async def test_campaign_survives_an_exception_group_only_if_all_its_errors_are_recoverable(other, stranger, caplog):
     terms = []
 
     async def work(leadership):
@@ -164,7 +164,7 @@ async def test_an_exception_group_ends_only_the_term_if_all_its_members_would(ot
         assert "The campaign for a has failed for good" in caplog.text and "of the work" in caplog.text
 
 
-async def test_recipes_log_a_cancellation_and_the_end_of_their_block(other, caplog):
+async def test_cancelled_campaign_and_closed_view_are_logged(other, caplog):
     caplog.set_level(logging.INFO, "pyconsul")
     async with in_background(other.election("a").campaign(pyconsul.AsyncLeadership.sleep)), other.kv_view("a"):
         pass
@@ -241,7 +241,7 @@ async def test_blocking_work_that_is_queued_at_a_cancellation_or_the_end_of_its_
     assert begun == []
 
 
-async def test_blocking_work_does_not_begin_in_a_term_whose_end_the_event_loop_has_not_noticed(other, queue):
+async def test_to_thread_work_does_not_start_if_the_session_has_expired_unnoticed(other, queue):
     begun = []
 
     async def work(leadership):
@@ -261,7 +261,7 @@ async def test_blocking_work_does_not_begin_in_a_term_whose_end_the_event_loop_h
 
 
 @pytest.mark.parametrize("caller", ["cleanup", "fan-out"])
-async def test_blocking_work_that_is_called_after_its_term_warns_once_unless_it_races(other, queue, caplog, caller):
+async def test_to_thread_after_leadership_ends_warns_once_unless_it_raced_with_the_end(other, queue, caplog, caller):
     terms = []
 
     async def work(leadership):

@@ -120,7 +120,9 @@ def test_a_key_is_deleted_and_its_history_forgotten_in_one_step(client: pyconsul
     assert kv.keys() == [] and {each.key for each in kv.history("", recurse=True)} == {"c"}
 
 
-def test_values_that_were_not_kept_are_logged(client: pyconsul.Client, caplog: pytest.LogCaptureFixture) -> None:
+def test_historical_list_logs_a_warning_for_values_too_large_for_the_history(
+    client: pyconsul.Client, caplog: pytest.LogCaptureFixture
+) -> None:
     client.kv["certs/bundle"] = bytes(100_000)
     at = client.kv.list("certs/")[0].modify_index
     client.kv["certs/bundle"] = "small"
@@ -130,7 +132,7 @@ def test_values_that_were_not_kept_are_logged(client: pyconsul.Client, caplog: p
         client.kv.get("certs/bundle", at=at)
 
 
-def test_a_key_that_no_path_can_name_is_not_taken_for_another(client: pyconsul.Client) -> None:
+def test_key_with_empty_or_dot_segments_is_refused_instead_of_normalized(client: pyconsul.Client) -> None:
     client.kv["a/b"] = "precious"
     operations: list[Callable[[str], object]] = [
         lambda key: client.kv.put(key, "x"), client.kv.get, client.kv.delete, client.kv.delete_all, client.kv.list,
@@ -172,7 +174,7 @@ def test_a_lock_has_one_holder_at_a_time(client: pyconsul.Client) -> None:
     assert client.lock("deploy").acquire(0)
 
 
-def test_a_lock_leaves_other_keys_alone(client: pyconsul.Client) -> None:
+def test_lock_on_a_plain_or_semaphore_key_raises_conflict_error(client: pyconsul.Client) -> None:
     client.kv["data"] = "precious"
     with pytest.raises(ConflictError):
         client.lock("data").acquire()
@@ -196,7 +198,7 @@ def test_the_holder_of_a_lost_lock_is_notified_once(client: pyconsul.Client, kin
     assert told.empty()
 
 
-def test_a_holder_may_write_its_key_and_notices_when_that_is_taken(client: pyconsul.Client) -> None:
+def test_lock_survives_writes_to_its_key_and_is_lost_when_the_key_is_deleted(client: pyconsul.Client) -> None:
     told: queue.Queue[str] = queue.Queue()
     lock = client.lock("leader", on_lost=lambda: told.put("lost"))
     assert lock.acquire()
@@ -235,7 +237,7 @@ def test_a_lock_that_nobody_holds_can_be_removed(client: pyconsul.Client) -> Non
     assert client.kv.keys() == []
 
 
-def test_as_many_as_allowed_hold_a_semaphore(client: pyconsul.Client) -> None:
+def test_semaphore_admits_holders_only_up_to_its_limit(client: pyconsul.Client) -> None:
     with client.semaphore("workers", 2) as first, client.semaphore("workers", 2) as second:
         assert first.held and second.held
         assert not client.semaphore("workers", 2).acquire(0)
@@ -311,7 +313,7 @@ def test_tokens_are_created_listed_and_enforced() -> None:
                 client.kv["app/a"] = "2"
 
 
-async def test_the_async_client_has_the_same_behaviour(address: str) -> None:
+async def test_async_client_supports_keys_watches_locks_and_sessions(address: str) -> None:
     async with pyconsul.AsyncClient(address) as client:
         await client.kv.put("a", "1")
         assert await client.kv.get("a") == b"1"
@@ -327,7 +329,7 @@ async def test_the_async_client_has_the_same_behaviour(address: str) -> None:
         assert await client.leader()
 
 
-async def test_an_object_takes_its_lock_for_one_task(address: str) -> None:
+async def test_concurrent_acquire_on_one_lock_object_raises_runtime_error(address: str) -> None:
     async with pyconsul.AsyncClient(address) as client:
         lock = client.lock("deploy")
         results = await asyncio.gather(lock.acquire(), lock.acquire(), return_exceptions=True)
@@ -348,7 +350,7 @@ def test_an_exception_in_a_with_block_takes_precedence_over_errors_of_its_exit(m
             consul.fail_next(20)
 
 
-def test_only_texts_and_bytes_are_values(client: pyconsul.Client) -> None:
+def test_value_other_than_str_or_bytes_raises_type_error(client: pyconsul.Client) -> None:
     client.kv["a"] = "1"
     others: tuple[Any, ...] = (0, None, {}, False)
     for value in others:
@@ -367,13 +369,13 @@ def test_iteration_yields_all_keys(client: pyconsul.Client) -> None:
     assert dict(client.kv) == {"a/b": b"2", "b": b"1"}
 
 
-def test_a_lock_that_is_not_free_is_a_timeout(client: pyconsul.Client) -> None:
+def test_entering_a_held_lock_raises_not_acquired_which_is_a_timeout_error(client: pyconsul.Client) -> None:
     with client.lock("a"), pytest.raises(TimeoutError, match=r"^a was not free within 0 s$") as failed:
         client.lock("a", timeout_s=0).__enter__()
     assert isinstance(failed.value, pyconsul.NotAcquired)
 
 
-def test_what_the_package_offers_is_listed() -> None:
+def test_dir_of_the_package_lists_exactly_its_public_names() -> None:
     offered = [name for name in dir(pyconsul) if not name.startswith("_")]
     assert offered == sorted([*(name for name in pyconsul.__all__ if name != "__version__"), "testing"])
 
@@ -397,14 +399,14 @@ def test_errors_can_be_pickled() -> None:
 
 
 @pytest.mark.access_control
-def test_a_given_token_goes_before_the_file_of_the_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_explicit_token_overrides_consul_http_token_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "token").write_text("of the operator")
     monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(tmp_path / "token"))
     assert settings_of("", "").token == "of the operator"
     assert settings_of("", "mine").token == "mine"
 
 
-async def test_nothing_renews_a_lock_whose_return_was_interrupted(address: str) -> None:
+async def test_cancelled_lock_release_leaves_no_renewal_task_running(address: str) -> None:
     async with pyconsul.AsyncClient(address) as client:
         for steps in range(20):
             held, done = asyncio.Event(), asyncio.Event()
@@ -424,7 +426,7 @@ async def test_nothing_renews_a_lock_whose_return_was_interrupted(address: str) 
             assert asyncio.all_tasks() == {asyncio.current_task()}, steps
 
 
-async def test_an_address_that_cannot_work_is_an_error_of_the_client() -> None:
+async def test_invalid_address_raises_client_error() -> None:
     for address in ("ftp://a", "127.0.0.1:99999", "http://"):
         with pytest.raises(pyconsul.ClientError):
             async with pyconsul.AsyncClient(address, retry_s=0) as client:

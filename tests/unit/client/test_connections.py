@@ -52,7 +52,7 @@ def test_a_client_without_a_session_or_a_registration_needs_only_one_connection(
 
 @pytest.mark.parametrize("answer", [None, REFUSAL], ids=["failed", "refused"])
 @pytest.mark.parametrize("vital", [RENEWAL, HEARTBEAT, RELEASE], ids=["renewal", "heartbeat", "release"])
-def test_the_latest_working_connection_is_left_to_renewals_heartbeats_and_releases(vital, answer):
+def test_one_working_connection_is_reserved_for_renewals_heartbeats_and_releases(vital, answer):
     idle = Pool()
     assert idle.take(Call("PUT", "/v1/session/create", (), None, 10)) is None
     idle.put("working", READ, OK, 0)
@@ -200,7 +200,7 @@ async def test_a_renewal_gets_through_while_watches_use_up_the_agents_limit(agen
         await asyncio.wait(watches)
 
 
-async def test_background_work_leaves_the_blocking_client_a_connection_at_an_agent_that_refuses_more(agent):
+async def test_background_watch_does_not_take_the_sync_clients_idle_connection(agent):
     async def watch(transport):
         await transport.request(READ._replace(query=(("index", "5"),), timeout_s=60))
 

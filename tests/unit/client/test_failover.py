@@ -42,7 +42,7 @@ def test_after_a_write_with_an_unknown_outcome_only_the_next_request_fails_over(
 
 
 @pytest.mark.parametrize("path", ["agent/service/register", "session/create", "session/renew/1", "session/destroy/1"])
-def test_what_belongs_to_the_own_agent_never_fails_over(path):
+def test_agent_and_session_requests_never_fail_over(path):
     script = Script(REFUSED)
     with pytest.raises(pyconsul.RequestError):
         run(AsyncClient(AGENTS, transport=script).request("PUT", f"/v1/{path}"))
@@ -87,7 +87,7 @@ async def test_a_lock_is_released_at_once_although_the_agent_of_its_session_has_
 
 
 @pytest.mark.virtual_time
-async def test_a_leader_whose_agent_dies_leads_again_by_another():
+async def test_leader_whose_agent_dies_is_reelected_through_another_agent():
     agents, terms = SeveralAgents(), []
 
     async def work(leadership):
@@ -101,7 +101,7 @@ async def test_a_leader_whose_agent_dies_leads_again_by_another():
 
 
 @pytest.mark.virtual_time
-async def test_a_waiter_whose_token_has_sessions_only_at_the_first_agent_waits_for_it():
+async def test_lock_waits_for_the_first_agent_if_the_other_agents_deny_the_session():
     denied = pyconsul.PermissionDenied(403, b"Permission denied")
     agents = SeveralAgents(own=pyconsul.RequestError("refused", refused=True), second=denied, third=denied)
     lock = agents.client.lock("a")
@@ -112,12 +112,12 @@ async def test_a_waiter_whose_token_has_sessions_only_at_the_first_agent_waits_f
     await lock.release()
 
 
-def test_a_wrong_address_is_refused_before_it_is_needed():
+def test_invalid_fallback_address_is_refused_when_the_client_is_created():
     with pytest.raises(pyconsul.SettingsError):
         pyconsul.Client(["own:1", "ftp://second"])
 
 
-async def test_both_clients_write_and_follow_at_the_second_agent(tmp_path):
+async def test_sync_and_async_clients_use_the_second_agent_if_the_first_is_down(tmp_path):
     with server() as consul:
         addresses = [f"unix://{tmp_path}/gone", consul.url]
         with pyconsul.Client(addresses, retry_s=0) as client:

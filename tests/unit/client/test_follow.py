@@ -64,7 +64,7 @@ def follow(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> F
     return chosen
 
 
-def test_events_are_records(follow: Follow) -> None:
+def test_stream_events_are_parsed_into_typed_records_and_unknown_kinds_skipped(follow: Follow) -> None:
     names = {"Node": {"Node": "n1"}, "Service": {"ID": "web1", "Service": "web"}}
     row = {
         "Node": {"Node": "n1", "Address": "10.0.0.1"},
@@ -94,7 +94,9 @@ def test_events_are_records(follow: Follow) -> None:
     assert headers["x-consul-token"] == "secret"
 
 
-def test_it_resumes_after_the_last_complete_id(follow: Follow, caplog: pytest.LogCaptureFixture) -> None:
+def test_follow_reconnects_with_the_id_of_the_last_complete_event(
+    follow: Follow, caplog: pytest.LogCaptureFixture
+) -> None:
     with scripted_agent(
         body(change(4), change(5)[:-1]) + END,
         NO_LEADER,
@@ -119,7 +121,7 @@ def timelines(agent: ScriptedAgent) -> list[str]:
     return [target.partition("timeline=")[2] for target, _ in agent.requests]
 
 
-def test_it_resumes_in_the_last_timeline_that_it_was_told(follow: Follow) -> None:
+def test_follow_reconnects_with_the_last_received_timeline(follow: Follow) -> None:
     with scripted_agent(
         body(event("timeline", 3, Index=3, Timeline="one"), change(4)) + END,
         body(event("reset", 0, Reason="rebuilt"), event("end-of-snapshot", 2, Index=2, Timeline="two")) + END,
@@ -130,7 +132,7 @@ def test_it_resumes_in_the_last_timeline_that_it_was_told(follow: Follow) -> Non
     assert (agent.last_ids, timelines(agent)) == (["3", "4", "2"], ["", "one", "two"])
 
 
-def test_it_asks_for_a_reset_if_a_server_without_timelines_accepts_its_index(follow: Follow) -> None:
+def test_follow_restarts_from_index_0_if_the_server_does_not_confirm_the_timeline(follow: Follow) -> None:
     with scripted_agent(Open(body(change(4))), Open(body(event("reset", 0, Reason="asked")))) as agent:
         assert follow(agent.address, 1, index=3, timeline="one")[0].kind == "reset"
     assert agent.last_ids == ["3", "0"]
@@ -174,7 +176,7 @@ def test_a_stream_fails_over_to_other_agents(follow: Follow) -> None:
     assert local.requests[0][1]["x-consul-token"] == "secret"
 
 
-def test_a_reader_that_was_connected_waits_while_only_older_servers_are_left(follow: Follow) -> None:
+def test_connected_stream_retries_after_a_404_from_an_older_server(follow: Follow) -> None:
     with scripted_agent(body(change(1)) + END, refusal(404, b""), Open(body(change(2)))) as agent:
         assert [each.index for each in follow(agent.address, 2)] == [1, 2]
     assert agent.last_ids == [None, "1", "1"]
@@ -245,7 +247,7 @@ class Ended:
 
 
 @pytest.mark.parametrize("streams", [1, 100])
-def test_once_connected_it_retries_for_ever_with_backoff(streams: int) -> None:
+def test_follow_retries_for_ever_with_backoff_once_it_has_connected(streams: int) -> None:
     outage = Outage(streams)
     with pytest.raises(pyconsul.SettingsError, match="enough"):
         run(anext(pyconsul.AsyncClient(transport=outage).follow("")))
@@ -262,7 +264,7 @@ def test_the_first_connection_has_a_deadline(retry_s: float, addresses: list[str
     assert retry_s <= outage.time <= retry_s + 1 and (retry_s or len(outage.times) == 1 + len(addresses))
 
 
-def test_a_stream_that_begins_with_end_is_no_connection() -> None:
+def test_stream_that_starts_with_an_end_event_counts_as_a_failed_first_connection() -> None:
     """Agents refuse in this way if a proxy has replaced the User-Agent."""
     outage = Outage(100, event("end", None, Status=500, Error="No cluster leader"))
     with pytest.raises(pyconsul.StatusError, match="No cluster leader"):
@@ -271,7 +273,7 @@ def test_a_stream_that_begins_with_end_is_no_connection() -> None:
 
 
 @pytest.mark.parametrize("way", ["break", "close", "close the client", "interrupt"])
-def test_stopping_a_blocking_loop_closes_its_connection(way: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_stopping_a_sync_follow_iterator_closes_its_connection(way: str, caplog: pytest.LogCaptureFixture) -> None:
     with scripted_agent(Open(body(change(1)))) as agent, pyconsul.Client(agent.address) as client:
         events = client.follow("")
         next(events)
@@ -296,7 +298,9 @@ def test_stopping_a_blocking_loop_closes_its_connection(way: str, caplog: pytest
 
 
 @pytest.mark.parametrize("way", ["break", "close", "close the client", "cancel"])
-async def test_stopping_an_asynchronous_loop_closes_its_connection(way: str, caplog: pytest.LogCaptureFixture) -> None:
+async def test_stopping_an_async_follow_iterator_closes_its_connection(
+    way: str, caplog: pytest.LogCaptureFixture
+) -> None:
     with scripted_agent(Open(body(change(1)))) as agent:
         async with pyconsul.AsyncClient(agent.address) as client:
             events = client.follow("")

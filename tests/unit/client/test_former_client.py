@@ -22,7 +22,7 @@ def connect() -> Iterator[Callable[[], Client]]:
         yield lambda: Client(resolve({}, {"http-addr": address}))
 
 
-def test_the_former_client_sends_requests_and_raises_its_errors(connect: Callable[[], Client]) -> None:
+def test_client_api_of_version_0_1_still_sends_requests_and_raises_errors(connect: Callable[[], Client]) -> None:
     with connect() as client:
         assert client.put("/v1/kv/a b", (), b"x").body.strip() == b"true"
         answer = client.get("/v1/kv/a b", [("raw", "")])
@@ -55,7 +55,7 @@ def test_a_lock_excludes_others_and_tells_when_it_is_lost(connect: Callable[[], 
         client.get("/v1/kv/job/.lock")
 
 
-def test_a_signal_handler_can_end_the_wait(connect: Callable[[], Client]) -> None:
+def test_interrupt_ends_a_blocked_acquire_and_destroys_its_session(connect: Callable[[], Client]) -> None:
     first, second = (Lock(connect, "job", name, 0) for name in ("first", "second"))
     assert first.acquire(5)
     threading.Timer(0.1, second.interrupt).start()

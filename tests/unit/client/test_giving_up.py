@@ -91,7 +91,7 @@ async def test_prepare_outlasts_an_outage_that_is_shorter_than_retry_s(link):
 @each_block
 @pytest.mark.parametrize("fails", [lambda link: outage(link, 100), hang], ids=["refused", "hung"])
 @pytest.mark.parametrize("interruption", [Interruption, asyncio.CancelledError])
-async def test_an_interrupted_block_ends_within_about_five_seconds_in_an_outage(link, kind, fails, interruption):
+async def test_interrupted_lock_or_session_gives_up_cleanup_after_about_5_s_of_outage(link, kind, fails, interruption):
     with pytest.raises(interruption):
         async with BLOCKS[kind](link.client):
             fails(link)
@@ -99,7 +99,7 @@ async def test_an_interrupted_block_ends_within_about_five_seconds_in_an_outage(
     assert elapsed() < CLEANUP_S + HURRIED_S + 0.01
 
 
-async def test_an_interrupted_block_gets_its_five_seconds_although_another_has_just_given_up(link, other):
+async def test_outer_lock_gets_its_full_cleanup_time_after_an_inner_lock_has_given_up(link, other):
     with pytest.raises(Interruption):
         async with link.client.lock("a"), link.client.lock("b"):
             outage(link, 8)
@@ -128,7 +128,7 @@ async def test_a_cancelled_wait_for_a_lock_ends_within_five_seconds_in_an_outage
         pytest.param(Interruption, 0, 12, id="interruption of a session without a TTL"),
     ],
 )
-async def test_the_end_of_a_block_outlasts_an_outage_and_leaves_nothing(
+async def test_lock_and_session_cleanup_is_retried_through_a_short_outage(
     link, other, kind, raised, ttl_s, outage_seconds
 ):
     async with AsyncExitStack() as stack:

@@ -65,5 +65,5 @@ def test_a_refused_ttl_is_explained_in_seconds(client):
     ("prefix", "key"),
     [("a//b", "a/b/.lock"), ("jobs/./a.sh", "jobs/a.sh/.lock"), ("a/../b", "b/.lock"), (".", ".lock"), ("/", ".lock")],
 )
-def test_the_key_of_a_commands_lock_is_cleaned_as_in_consul(prefix, key):
+def test_lock_command_normalizes_its_key_path_as_consul_does(prefix, key):
     assert command_key(prefix) == key

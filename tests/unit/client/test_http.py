@@ -134,7 +134,7 @@ def test_a_write_or_a_partly_answered_request_is_not_repeated(serve: Serve, meth
         (b"SSH-2.0\r\n\r\n", 'net/http: HTTP/1.x transport connection broken: malformed HTTP response "SSH-2.0"'),
     ],
 )
-def test_broken_answers_have_a_reason(serve: Serve, answer: bytes, reason: str) -> None:
+def test_malformed_response_raises_request_error_with_the_reason(serve: Serve, answer: bytes, reason: str) -> None:
     address = serve([answer])
     client = Client(Settings(address))
     with pytest.raises(RequestError) as caught:
@@ -182,7 +182,7 @@ def test_an_aborted_request_ends(serve: Serve) -> None:
         next(pieces)
 
 
-def test_a_request_without_a_timeout_notices_a_lost_host() -> None:
+def test_connection_has_keepalive_and_a_tcp_user_timeout() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener, connect_tcp(*listener.getsockname()) as connection:
         assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         if sys.platform == "linux":
@@ -337,7 +337,7 @@ def test_urls_are_escaped_as_go_does() -> None:
 
 @settings(max_examples=200)
 @given(st.binary(max_size=80))
-def test_any_head_is_read_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_as_response_head_are_parsed_or_cleanly_refused(data: bytes) -> None:
     try:
         status, headers = _parse_head(data)
     except Failure:

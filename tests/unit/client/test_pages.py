@@ -32,7 +32,9 @@ def address() -> Iterator[str]:
 
 
 @pytest.mark.parametrize("paged", [100, 0, 2], ids=["pages", "no pages", "an older server takes over"])
-def test_each_key_comes_once(client: pyconsul.Client, paged: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_iteration_yields_each_key_once_with_or_without_server_side_paging(
+    client: pyconsul.Client, paged: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     entries, names = client.kv.list("p/"), client.kv.keys("p/", "/")
     for found, expected in (
         (client.kv.iter_entries("p/", page_size=1), entries),
@@ -62,7 +64,9 @@ def test_paging_tolerates_writes_between_pages(client: pyconsul.Client) -> None:
     assert [next(names), next(names)] == ["p/b", "p/d/2"]
 
 
-def test_pages_that_would_never_end_are_errors(client: pyconsul.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_page_size_0_or_a_cursor_that_does_not_advance_raises_an_error(
+    client: pyconsul.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with pytest.raises(ValueError, match="at least 1, not 0"):
         list(client.kv.iter_keys(page_size=0))
     monkeypatch.setattr(kv_pages, "replace", lambda info, next_after: replace(info, next_after=b"a"))

@@ -92,7 +92,7 @@ async def test_a_waiter_replaces_a_session_that_was_invalidated_unnoticed(link, 
         assert lock.held and elapsed() < 1
 
 
-async def test_a_ttl_that_servers_refuse_is_no_outage(other):
+async def test_invalid_session_ttl_fails_the_acquire_without_retries(other):
     with pytest.raises(pyconsul.StatusError, match="Invalid Session TTL"):
         await asyncio.wait_for(other.lock("a", ttl_s=1).acquire(), 1)
 
@@ -111,7 +111,7 @@ async def test_a_lock_whose_session_has_no_ttl_is_held_until_it_is_released_or_l
 # Elections
 
 
-async def test_work_is_cancelled_by_when_the_last_renewal_was_sent_while_the_next_hangs(link):
+async def test_leader_work_is_cancelled_12_s_after_the_last_successful_renewal_was_sent(link):
     one = Candidate(link.client)
     async with one.campaign:
         await one.elected()
@@ -179,7 +179,7 @@ async def test_an_error_of_the_work_ends_the_campaign_unless_it_is_an_outage(oth
     assert await election.leader() is None
 
 
-async def test_a_fenced_transaction_ends_only_the_term_and_any_other_the_campaign(link, other):
+async def test_failed_fencing_check_ends_the_term_and_other_txn_errors_end_the_campaign(link, other):
     async def work(leadership):
         if await other.kv.cas("first", "", 0):
             link.delay_seconds = 0.1  # it has not noticed yet
@@ -204,7 +204,7 @@ async def test_a_service_is_registered_again_with_its_reported_status(link, othe
     assert await other.services.find("web", passing=False) == []
 
 
-async def test_a_denial_by_an_agent_without_servers_does_not_end_a_registration(link, other, monkeypatch):
+async def test_service_registration_survives_403_from_an_agent_without_servers(link, other, monkeypatch):
     async def without_servers(call):
         return Answer(403, {}, b"Permission denied") if "/agent/" in call.path else Answer(500, {}, TEXTS[1])
 
@@ -228,7 +228,7 @@ async def test_an_ephemeral_key_expires_in_an_outage_and_comes_back(link, other)
 
 
 @pytest.mark.parametrize("seconds", [20, 100], ids=["the session survives", "the session expires"])
-async def test_an_ephemeral_key_comes_back_with_the_value_of_a_plain_write(link, other, seconds):
+async def test_ephemeral_key_is_restored_after_an_outage_with_its_last_written_value(link, other, seconds):
     async with link.client.ephemeral_key("a", "starting") as key:
         await other.kv.put("a", "ready")
         await asyncio.sleep(1)
@@ -238,7 +238,7 @@ async def test_an_ephemeral_key_comes_back_with_the_value_of_a_plain_write(link,
     assert await other.kv.get("a") is None
 
 
-async def test_only_an_ephemeral_key_waits_for_a_holder_that_has_written_it_and_neither_takes_a_plain_key(other):
+async def test_ephemeral_key_waits_for_a_held_rewritten_key_but_conflicts_with_a_plain_key(other):
     async with other.ephemeral_key("a"):
         await other.kv.put("a", "ready")
         with pytest.raises(pyconsul.NotAcquired):
@@ -332,7 +332,7 @@ async def within(recipe):
         lambda client: client.election("a").campaign(lambda leadership: leadership.sleep()),
     ],
 )
-async def test_a_revoked_token_ends_a_recipe_and_prevents_the_next(agent, has_streams, use):
+async def test_revoked_token_raises_permission_denied_in_running_and_new_recipes(agent, has_streams, use):
     await agent.with_acls()
     rules = [f'{kind}_prefix "" {{ policy = "write" }}' for kind in ("key", "session", "service", "node")]
     token = await agent.create_token("\n".join(rules))

@@ -51,7 +51,9 @@ def test_redirects_that_keep_the_method_are_followed(send: Send, agent: CannedAg
     assert send(method, "/v1/kv") == b"true"
 
 
-def test_the_refusal_names_both_paths(send: Send, agent: CannedAgent) -> None:
+def test_write_to_an_unclean_path_is_refused_naming_the_path_it_would_redirect_to(
+    send: Send, agent: CannedAgent
+) -> None:
     with pytest.raises(pyconsul.ClientError, match="agents take /v1/kv/app// for /v1/kv/app/, so"):
         send("DELETE", "/v1/kv/app//")
     assert agent.requests == []
@@ -62,7 +64,7 @@ def test_a_key_does_not_begin_with_a_slash(send: Send) -> None:
         send("PUT", "/v1/kv//a")
 
 
-def test_a_refusal_has_its_remedy_as_a_note(send: Send, agent: CannedAgent) -> None:
+def test_acl_disabled_error_has_a_note_on_how_to_enable_acls(send: Send, agent: CannedAgent) -> None:
     agent.says("PUT /v1/acl/bootstrap", b"ACL support disabled", 401)
     with pytest.raises(pyconsul.StatusError) as refused:
         send("PUT", "/v1/acl/bootstrap")

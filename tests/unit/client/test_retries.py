@@ -53,7 +53,7 @@ def test_retries_end_at_the_deadline() -> None:
     assert script.time == pytest.approx(15)
 
 
-def test_a_wait_for_the_agent_is_reported_once_and_early() -> None:
+def test_retrying_an_unreachable_agent_is_reported_once_within_a_second() -> None:
     told: list[tuple[float, str]] = []
     script = Script(REFUSED)
     requests = Requests(script, tell=lambda text: told.append((script.time, text)))
@@ -70,7 +70,7 @@ def test_reads_are_always_sent_again() -> None:
     assert script.calls[2].query == [("dc", "dc2")]
 
 
-def test_a_refusal_has_a_class_of_its_own() -> None:
+def test_status_403_raises_permission_denied() -> None:
     with pytest.raises(PermissionDenied, match="Permission denied"):
         write(Script(Answer(403, {}, b"Permission denied")))
 
@@ -111,7 +111,7 @@ def test_events_are_told_in_their_order() -> None:
     assert [run(events.__anext__()) for _ in rows[1:]] == [str(number).encode() for number in range(1, 12)]
 
 
-def test_no_time_left_is_not_taken_for_no_limit() -> None:
+def test_sub_millisecond_wait_sends_a_plain_read_instead_of_a_blocking_query() -> None:
     script = Script(TRUE)
     run(Requests(script).changed("/v1/kv/a", (), 5, 0.0004))
     assert script.calls[0].query == []
@@ -140,28 +140,28 @@ def test_a_waiter_whose_session_has_expired_creates_another() -> None:
     assert run(lock.acquire()) and lock.held and lock.session == "second"
 
 
-def test_a_session_waits_for_its_node_and_counts_its_ttl_from_the_last_attempt() -> None:
+def test_session_create_retries_a_missing_node_and_counts_the_ttl_from_the_last_attempt() -> None:
     script = Alone(*[Answer(500, {}, b"Missing node registration")] * 10, Answer(200, {}, b'{"ID":"1"}'))
     session = AsyncClient(transport=script).session()
     run(session.begin())
     assert script.time > 5 and session.remaining_s == pytest.approx(15)
 
 
-def test_a_lock_in_another_datacenter_does_not_wait_for_its_node() -> None:
+def test_lock_in_another_datacenter_fails_at_once_on_missing_node_registration() -> None:
     peers = [Answer(200, {}, each) for each in (b'["own:8300"]', b'["remote:8300"]')]
     script = Alone(Answer(500, {}, b"Missing node registration"), *peers)
     with pytest.raises(StatusError, match="use an agent in paris"):
         run(AsyncClient(datacenter="paris", transport=script).lock("a").acquire())
 
 
-def test_a_lock_waits_through_tls_errors_of_the_agent_but_not_through_its_own() -> None:
+def test_lock_retries_tls_errors_between_agent_and_server_but_not_the_clients_own() -> None:
     text = "x509: certificate signed by unknown authority"
     script = Alone(*[Answer(500, {}, f"rpc error getting client: {text}".encode())] * 100, RequestError(text))
     with pytest.raises(RequestError):
         run(AsyncClient(transport=script).lock("a").acquire())
 
 
-def test_an_agent_that_cannot_forget_is_not_asked_to_delete() -> None:
+def test_delete_with_forget_does_not_fall_back_to_a_plain_delete_at_an_old_agent() -> None:
     script = Script(Answer(404, {}, b"Invalid URL path"))
     with pytest.raises(StatusError, match="Nothing was deleted"):
         run(AsyncKv(Requests(script)).delete("a", forget=True))

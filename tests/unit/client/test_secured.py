@@ -43,7 +43,9 @@ async def address(tmp_path: Path) -> AsyncIterator[str]:
 @pytest.mark.parametrize(
     "names", [{"client_cert": "agent.pem"}, {"client_cert": "certificate.pem", "client_key": "key.pem"}]
 )
-async def test_both_clients_take_files(address: str, tmp_path: Path, names: dict[str, str]) -> None:
+async def test_sync_and_async_clients_connect_with_ca_and_client_certificate_files(
+    address: str, tmp_path: Path, names: dict[str, str]
+) -> None:
     files: dict[str, Any] = {argument: tmp_path / name for argument, name in {"ca_file": "ca.pem", **names}.items()}
     async with pyconsul.AsyncClient(address, **files) as client:
         assert await client.leader() == "10.0.0.1:8300"
@@ -51,7 +53,7 @@ async def test_both_clients_take_files(address: str, tmp_path: Path, names: dict
         assert await asyncio.to_thread(blocking.leader) == "10.0.0.1:8300"
 
 
-async def test_an_unknown_authority_has_a_remedy(address: str) -> None:
+async def test_unknown_ca_error_has_a_note_on_how_to_specify_the_ca(address: str) -> None:
     async with pyconsul.AsyncClient(address, retry_s=0) as client:
         with pytest.raises(pyconsul.RequestError) as failed:
             await client.leader()
@@ -62,13 +64,15 @@ async def test_an_unknown_authority_has_a_remedy(address: str) -> None:
         assert failed.value.__notes__ == [NAME_IT]
 
 
-def test_a_file_that_is_not_there_is_named(tmp_path: Path) -> None:
+def test_missing_ca_file_raises_settings_error_with_its_path(tmp_path: Path) -> None:
     with pytest.raises(pyconsul.SettingsError, match=r"Error loading CA File: open .*/none.pem: no such file"):
         pyconsul.Client("https://127.0.0.1:1", ca_file=tmp_path / "none.pem")
 
 
 @pytest.mark.parametrize(("host", "is_named"), [("0.0.0.0", True), ("127.0.0.1", False)])
-async def test_a_proxy_that_is_not_used_is_named(monkeypatch: pytest.MonkeyPatch, host: str, is_named: bool) -> None:
+async def test_connection_error_mentions_the_unused_http_proxy_except_for_loopback(
+    monkeypatch: pytest.MonkeyPatch, host: str, is_named: bool
+) -> None:
     monkeypatch.setenv("HTTP_PROXY", "127.0.0.1:2")
     monkeypatch.setenv("NO_PROXY", "other")
     async with pyconsul.AsyncClient(f"{host}:1", retry_s=0) as client:

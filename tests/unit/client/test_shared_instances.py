@@ -56,7 +56,7 @@ async def test_workers_that_end_together_deregister(link):
 
 
 @pytest.mark.parametrize(("leaves", "stays"), [(80, 81), (81, 80)])
-async def test_the_agent_soon_has_the_port_of_the_worker_that_stays(link, leaves, stays):
+async def test_remaining_worker_registers_its_own_port_when_another_exits(link, leaves, stays):
     workers = {port: await start(link, port) for port in (80, 81)}
     await workers[leaves].__aexit__(None)
     await asyncio.sleep(1)
@@ -64,7 +64,7 @@ async def test_the_agent_soon_has_the_port_of_the_worker_that_stays(link, leaves
     await workers[stays].__aexit__(None)
 
 
-async def test_the_last_report_of_a_worker_that_has_ended_is_soon_replaced(link):
+async def test_check_status_set_by_an_exited_worker_is_soon_replaced(link):
     old, new = await start(link), await start(link)
     await old.report("critical", "draining")
     await old.__aexit__(None)
@@ -89,7 +89,7 @@ async def test_a_worker_that_starts_during_the_deregistration_registers_after_it
     await new.__aexit__(None)
 
 
-async def test_registrations_of_one_process_do_not_take_turns(link, monkeypatch):
+async def test_two_registrations_of_one_instance_do_not_keep_overwriting_each_other(link, monkeypatch):
     workers, request, paths = [await start(link, port) for port in (80, 81)], link.request, []
     monkeypatch.setattr(link, "request", lambda call: (paths.append(call.path), request(call))[1])
     await asyncio.sleep(20)
@@ -99,7 +99,7 @@ async def test_registrations_of_one_process_do_not_take_turns(link, monkeypatch)
 
 @pytest.mark.parametrize("is_response_late", [False, True])
 @pytest.mark.parametrize(("leaves", "stays"), [(80, 81), (81, 80)])
-async def test_registrations_that_overtake_each_other_leave_no_port_behind(
+async def test_racing_registrations_end_with_the_port_of_the_remaining_worker(
     link, monkeypatch, leaves, stays, is_response_late
 ):
     request, delays = link.request, [0.2]
@@ -119,7 +119,7 @@ async def test_registrations_that_overtake_each_other_leave_no_port_behind(
     await workers[stays].__aexit__(None)
 
 
-async def test_a_takeover_that_fails_is_repeated(link, monkeypatch):
+async def test_failed_reregistration_by_the_remaining_worker_is_retried(link, monkeypatch):
     old, new, request, errors = await start(link, 80), await start(link, 81), link.request, [REFUSED]
 
     async def fails_once(call):
@@ -135,7 +135,7 @@ async def test_a_takeover_that_fails_is_repeated(link, monkeypatch):
 
 
 @pytest.mark.parametrize("removed", [slice(1), slice(1, 2), slice(2)])
-async def test_workers_find_each_other_again_after_their_files_were_removed(link, tmp_path, removed):
+async def test_workers_still_share_the_instance_after_their_lock_files_were_deleted(link, tmp_path, removed):
     old = await start(link)
     for path in sorted(tmp_path.iterdir())[removed]:
         path.unlink()
@@ -145,7 +145,7 @@ async def test_workers_find_each_other_again_after_their_files_were_removed(link
     await old.__aexit__(None)
 
 
-async def test_a_survivor_takes_over_although_a_cleaner_has_removed_the_files(link, tmp_path):
+async def test_remaining_worker_reregisters_even_after_the_lock_files_were_deleted(link, tmp_path):
     stays, leaves = await start(link, 80), await start(link, 81)
     for path in list(tmp_path.iterdir()):
         path.unlink()

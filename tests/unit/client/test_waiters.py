@@ -43,7 +43,7 @@ async def sessions(client):
 
 @pytest.mark.virtual_time
 @each_kind
-async def test_many_waiters_cause_the_requests_of_one_and_get_the_lock_in_order(link, other, make):
+async def test_many_lock_waiters_share_requests_and_acquire_in_arrival_order(link, other, make):
     order = []
 
     async def take(number):
@@ -125,7 +125,7 @@ async def test_a_waiter_gets_a_free_lock_although_the_request_of_the_one_ahead_h
 
 
 @pytest.mark.virtual_time
-async def test_a_session_that_still_has_the_key_does_not_wait_behind_those_that_wait_for_it(link):
+async def test_reacquire_skips_the_waiter_queue_if_its_session_still_holds_the_key(link):
     lock = pyconsul.AsyncLock(link.client._requests, "a", errors_max=0)
     await lock.acquire()
     waiter = asyncio.create_task(link.client.lock("a").acquire())

@@ -90,7 +90,7 @@ def test_compression_round_trip_over_table_resets(size: int) -> None:
 
 
 @pytest.mark.parametrize("literals", [0, 1, 254, 255, 256, 767, 3838, 3839, 3840, 5000])
-def test_other_encoders_may_clear_the_table_at_any_time_or_never(literals: int) -> None:
+def test_lzw_decompression_accepts_a_clear_code_at_any_table_size(literals: int) -> None:
     bits = count = 0
     for ending in (CLEAR, END):
         for number, code in enumerate([*b"x" * literals, ending]):
@@ -103,7 +103,9 @@ def test_other_encoders_may_clear_the_table_at_any_time_or_never(literals: int) 
 
 
 @given(st.binary(max_size=300), st.sampled_from([0, 1]), st.sampled_from([b"", b"blue"]), st.booleans())
-def test_sealed_packets_round_trip(payload: bytes, version: int, label: bytes, crc: bool) -> None:
+def test_encrypted_packets_round_trip_and_a_wrong_label_is_refused(
+    payload: bytes, version: int, label: bytes, crc: bool
+) -> None:
     security = sealed(version, label)
     data = p.encode_packet([UserMessage(payload).encode()], security, crc, compression=True)
     assert p.decode_packet(data, security).messages == [UserMessage(payload)]
@@ -112,7 +114,7 @@ def test_sealed_packets_round_trip(payload: bytes, version: int, label: bytes, c
 
 
 @pytest.mark.parametrize("version", [0, 1])
-def test_sealed_streams_round_trip(version: int) -> None:
+def test_encrypted_streams_round_trip_and_an_encryption_mismatch_is_refused(version: int) -> None:
     security = sealed(version, b"blue")
     data = encode_stream(Ping("a", 7).encode(), security, True, compression=True)
     assert StreamDecoder(security, initiator=True).feed(data) == Ping("a", 7)
@@ -128,7 +130,7 @@ def test_tags_round_trip_and_do_not_depend_on_order(tags: dict[str, str]) -> Non
     assert encode_tags(dict(reversed(tags.items()))) == encode_tags(tags)
 
 
-def test_wider_integers_new_strings_and_unknown_keys_are_accepted() -> None:
+def test_wide_msgpack_integers_str8_and_unknown_keys_are_accepted() -> None:
     body = b"\x84\xd9\x04Node\xd9\x01a\xa5SeqNo\xcf\0\0\0\0\0\0\0\x07\xa1x\xc0\xaaSourceAddr\xc4\x04\x7f\0\0\x01"
     assert p.decode_packet(b"\0" + body, plain()).messages == [Ping("a", 7, source_address=b"\x7f\0\0\x01")]
 
@@ -144,7 +146,7 @@ def test_a_cut_compound_yields_its_complete_parts() -> None:
     assert p.decode_packet(whole[:-1], plain()).messages == [Ping("a", 1)]
 
 
-def test_a_bad_part_does_not_take_the_others_along() -> None:
+def test_malformed_part_of_a_compound_message_does_not_drop_the_other_parts() -> None:
     packet = p.decode_packet(p.make_compound([b"\x63bad", Ping("b", 2).encode()]), plain())
     assert packet.messages == [Ping("b", 2)]
     assert len(packet.errors) == 1
@@ -176,7 +178,7 @@ CLAIMS = [
 
 @pytest.mark.gate
 @pytest.mark.parametrize("data", CLAIMS, ids=["lists", "short-lists", "bomb", "list", "map"])
-def test_announced_sizes_are_not_trusted(data) -> None:
+def test_huge_declared_sizes_are_refused_with_bounded_memory(data) -> None:
     data = data() if callable(data) else data
     tracemalloc.start()
     try:
@@ -212,7 +214,7 @@ def test_compression_within_wrappers_is_refused(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("size", [1_400, 16_000])
-def test_a_datagram_makes_no_more_work_than_it_has_bytes(size: int) -> None:
+def test_decompression_work_is_linear_in_the_datagram_size(size: int) -> None:
     data = bytes((COMPRESS,)) + pack({"Algo": 0, "Buf": clears(size)})
 
     def receive() -> None:
@@ -222,13 +224,13 @@ def test_a_datagram_makes_no_more_work_than_it_has_bytes(size: int) -> None:
     assert steps_of(receive) < 15 * size
 
 
-def test_a_stream_is_compressed_once() -> None:
+def test_doubly_compressed_stream_is_refused() -> None:
     message = p.add_compression(p.add_compression(Ping("a", 1).encode()))
     with pytest.raises(StreamError, match="within compression"):
         StreamDecoder(plain(), initiator=True).feed(message)
 
 
-def test_a_stream_may_not_unfold_to_much_more_than_it_has() -> None:
+def test_stream_with_an_excessive_compression_ratio_is_refused() -> None:
     """Four times as much is usual for a large state."""
     state = b"".join(index.to_bytes(2, "big") * 2 + bytes(12) for index in range(20_000))
     fair = p.add_compression(encode_user_stream(state))

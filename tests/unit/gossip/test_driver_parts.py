@@ -32,7 +32,7 @@ class FixedClock(SystemClock):
         return self.time
 
 
-def test_a_bounded_log_says_how_much_it_kept_back() -> None:
+def test_rate_limited_log_reports_the_number_of_suppressed_lines() -> None:
     clock = FixedClock()
     lines: list[str] = []
     log = RateLimitedLog(clock, lines.append, interval=10.0)
@@ -44,7 +44,7 @@ def test_a_bounded_log_says_how_much_it_kept_back() -> None:
     assert lines == ["bad", "worse (3 more were not logged)"]
 
 
-def test_a_bounded_log_may_write_some_lines_at_once() -> None:
+def test_rate_limited_log_allows_a_burst_of_lines() -> None:
     clock = FixedClock()
     lines: list[str] = []
     log = RateLimitedLog(clock, lines.append, interval=10.0, burst=2)
@@ -59,7 +59,7 @@ def test_log_lines_hold_no_control_characters() -> None:
     assert printable("a\nb\x1b[1m\udcff é") == "a\\nb\\x1b[1m\\udcff é"
 
 
-async def test_records_are_written_in_order_and_at_the_end(tmp_path: Path) -> None:
+async def test_snapshot_records_are_written_in_order_on_flush_and_close(tmp_path: Path) -> None:
     path = tmp_path / "snapshot"
     file, _ = MemberSnapshotFile.open(path)
     errors: list[str] = []
@@ -76,7 +76,7 @@ async def test_records_are_written_in_order_and_at_the_end(tmp_path: Path) -> No
     assert errors == []
 
 
-async def test_records_are_written_soon_by_themselves(tmp_path: Path) -> None:
+async def test_snapshot_records_are_written_without_an_explicit_flush(tmp_path: Path) -> None:
     path = tmp_path / "snapshot"
     file, _ = MemberSnapshotFile.open(path)
     writer = RecordWriter(file, 0.0, print)
@@ -124,7 +124,7 @@ class FullDisk(Files):
 
 
 @pytest.mark.storage
-async def test_a_full_disk_is_told_and_later_lines_are_written_again(tmp_path: Path) -> None:
+async def test_snapshot_writer_reports_a_full_disk_and_resumes_when_there_is_space(tmp_path: Path) -> None:
     path = tmp_path / "snapshot"
     disk = FullDisk()
     file, _ = MemberSnapshotFile.open(path, disk)
@@ -209,7 +209,9 @@ def member(name: str, status: int = NONE, **tags: str) -> Member:
         ([member("a", role="consul", build="1.16.1:a0c2f1b5", status=FAILED)], None),
     ],
 )
-def test_the_lan_pool_admits_only_fitting_members(members: list[Member], reason: str | None) -> None:
+def test_lan_merge_refuses_id_conflicts_other_datacenters_and_consul_servers(
+    members: list[Member], reason: str | None
+) -> None:
     assert lan_merge_check("me", "mine", "dc1")(members) == reason
 
 

@@ -56,7 +56,7 @@ def test_only_a_join_through_an_agent_of_consul_takes_two_exchanges(reply: tuple
         assert bench.core.stream_reply(bench.now, second.id, PushPull(True, reply)) is None
 
 
-def test_our_agents_take_the_sentinel_for_no_member_and_one_with_its_name_stays() -> None:
+def test_sentinel_in_a_push_pull_is_ignored_and_a_real_member_of_that_name_stays_alive() -> None:
     told, bench = server().state(to_stranger=True), server()
     assert bench.core.serve(bench.now, told) == bench.core.swim.state(True)
     assert set(bench.core.swim.nodes) == {"me"}
@@ -65,7 +65,7 @@ def test_our_agents_take_the_sentinel_for_no_member_and_one_with_its_name_stays(
     assert bench.node(SENTINEL).alive
 
 
-def test_a_push_pull_with_servers_of_consul_teaches_neither_side() -> None:
+def test_push_pull_that_lists_a_consul_server_exchanges_no_members() -> None:
     bench = server()
     assert bench.core.serve(bench.now, PushPull(False, (agent(1), agent(2, "consul")))) == NO_MEMBERS
     assert set(bench.core.swim.nodes) == {"me"}
@@ -83,7 +83,9 @@ def test_a_push_pull_with_servers_of_consul_teaches_neither_side() -> None:
         (join(agent(9), clock=5), False),  # its address is not allowed
     ],
 )
-def test_whose_join_is_doubtful(state: PushPull, doubtful: bool) -> None:
+def test_only_an_unknown_consul_agent_with_an_advanced_serf_clock_is_a_suspicious_joiner(
+    state: PushPull, doubtful: bool
+) -> None:
     bench = server(snapshot_lines=["alive: p3 10.0.0.3:8301"], allowed=lambda address: address != address_of(9))
     bench.hear(claim(agent(2)), claim(agent(4)))
     bench.core.serve(bench.now, PushPull(False, (agent(4, state=STATE_DEAD),)))
@@ -92,7 +94,7 @@ def test_whose_join_is_doubtful(state: PushPull, doubtful: bool) -> None:
     assert bench.core.doubtful_joiner(state) == ((state.nodes[0].address, 8301) if doubtful else None)
 
 
-def test_claims_alone_raise_no_warning_and_cause_few_reads() -> None:
+def test_unconfirmed_gossip_of_consul_servers_causes_no_warning_and_few_push_pulls() -> None:
     bench = server()
     for number in range(2, 100):
         bench.hear(claim(agent(number, "consul")))
@@ -107,7 +109,7 @@ def test_claims_alone_raise_no_warning_and_cause_few_reads() -> None:
     assert reads == LEADS_MAX * TRIES
 
 
-def test_the_warning_fits_into_a_header_with_its_remedy() -> None:
+def test_mixed_cluster_warning_is_shortened_to_the_header_limit_and_keeps_its_remedy() -> None:
     bench = server()
     others = [agent(n, "consul" if n < 9 else "node", name=f"{n}" * 80) for n in range(1, 200)]
     bench.hear(claim(others[0]))

@@ -6,7 +6,7 @@ from pyconsul.gossip.coordinate import VivaldiCoordinate
 from tests.unit.gossip.harness import Bench
 
 
-def test_only_claims_that_change_a_member_are_counted() -> None:
+def test_repeated_alive_message_does_not_increment_the_metrics() -> None:
     bench = Bench()
     metrics = bench.core.context.metrics
     for _ in range(2):

@@ -36,7 +36,7 @@ def test_members_are_not_encoded_again_for_each_that_joins(large: Bench) -> None
     assert steps_of(lambda: large.core.serve(large.now, PushPull(True, ()))) < 10 * MEMBERS
 
 
-def test_the_state_that_is_sent_follows_every_change(bench: Bench) -> None:
+def test_push_pull_state_reflects_each_change_of_a_member(bench: Bench) -> None:
     def told(name: str) -> tuple[int, int, bytes, bytes]:
         (node,) = (node for node in bench.state().nodes if node.name == name)
         return node.incarnation, node.state, node.address, node.meta
@@ -71,7 +71,7 @@ def test_joining_a_large_pool_checks_each_member_in_few_steps() -> None:
         (pack({"a": "b"}) + b"?", "b"),
     ],
 )
-def test_unusual_tags_are_read_too(encoded: bytes, value: str) -> None:
+def test_tags_with_invalid_utf8_nil_values_or_trailing_bytes_are_decoded(encoded: bytes, value: str) -> None:
     assert decode_tags(b"\xff" + encoded) == {"a": value}
 
 
@@ -86,7 +86,7 @@ def test_suspicions_that_end_together_are_handled_in_steps(large: Bench) -> None
     assert large.kinds() == ["member-failed"] * MEMBERS
 
 
-def test_the_last_living_member_is_found_in_one_pass(large: Bench) -> None:
+def test_random_node_selection_finds_the_only_live_member_in_linear_time(large: Bench) -> None:
     fail_all(large)
     large.meet(1)
     swim = large.core.swim

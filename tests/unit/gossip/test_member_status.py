@@ -27,7 +27,9 @@ def member_with(status: int, **fields: Any) -> Member:
         (LEFT, True, "ignore"),
     ],
 )
-def test_leave_intent_is_judged_by_time_and_status(status: int, announced_dead: bool, at_equal_time: str) -> None:
+def test_leave_intent_is_accepted_if_newer_ignored_if_older_and_ties_depend_on_status(
+    status: int, announced_dead: bool, at_equal_time: str
+) -> None:
     member = member_with(status, announced_dead=announced_dead)
     assert [judge_leave_intent(member, ltime, False) for ltime in LTIMES] == ["ignore", at_equal_time, "accept"]
     assert [judge_leave_intent(member, ltime, True) for ltime in LTIMES] == ["ignore", "refute", "refute"]
@@ -42,7 +44,7 @@ def test_leave_intent_is_judged_by_time_and_status(status: int, announced_dead: 
         (LEFT, [LATER], []),
     ],
 )
-def test_join_intent_is_accepted_by_time_status_and_source(
+def test_join_intent_must_be_newer_and_from_a_push_pull_cannot_revive_a_left_member(
     status: int, first_hand: list[int], from_push_pull: list[int]
 ) -> None:
     member = member_with(status)

@@ -42,7 +42,7 @@ def test_a_small_member_list_is_merged_at_once(bench: Bench) -> None:
     assert bench.member("host-3").status_ltime == 7
 
 
-def test_states_that_come_together_share_the_time(bench: Bench) -> None:
+def test_small_state_is_merged_without_waiting_for_a_large_merge_in_progress(bench: Bench) -> None:
     bench.core.serve(bench.now, crowd(1000))
     bench.core.serve(bench.now, crowd(100, first=5000))
     for _ in range(2):

@@ -87,7 +87,7 @@ def log_of(bench: Bench) -> str:
 
 
 @pytest.mark.parametrize("sign", ["none", "late ack", "ack by TCP", "refutation"])
-def test_any_sign_of_life_in_the_last_round_keeps_a_server_at_its_address(bench: Bench, sign: str) -> None:
+def test_server_address_is_not_replaced_if_the_old_address_acks_or_refutes_in_time(bench: Bench, sign: str) -> None:
     claim_the_server(bench)
     [ping] = [ping for address, ping in bench.sent(Ping) if address == SERVER.address]
     let_the_rival_ack(bench, FAILED_ROUNDS - 1)
@@ -101,14 +101,14 @@ def test_any_sign_of_life_in_the_last_round_keeps_a_server_at_its_address(bench:
     assert bench.member("p1").address == (RIVAL if sign == "none" else SERVER).address
 
 
-def test_the_probes_of_an_old_address_end_if_no_witness_replies(bench: Bench) -> None:
+def test_address_change_is_given_up_if_no_member_confirms_that_the_old_address_is_dead(bench: Bench) -> None:
     bench.meet(2)
     claim_the_server(bench)
     let_the_rival_ack(bench, ROUNDS_MAX)
     assert "other members do not confirm" in log_of(bench)
 
 
-def test_a_move_causes_a_warning_if_another_datacenter_runs_consul(bench: Bench) -> None:
+def test_server_address_change_logs_a_warning_if_another_datacenter_runs_consul(bench: Bench) -> None:
     bench.hear(Alive(1, "far.dc2", address_of(9), 8301, encode_tags({"role": "consul", "dc": "dc2"}), VERSIONS))
     claim_the_server(bench)
     assert "far.dc2 runs Consul" in log_of(bench) and "Not accepting" not in log_of(bench)

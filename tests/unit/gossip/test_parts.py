@@ -42,7 +42,7 @@ def test_the_bounds_of_the_suspicion_timeout_follow_the_cluster_size(
     assert bounds(timings, members) == pytest.approx(expected)  # type: ignore[arg-type]
 
 
-def test_confirmations_bring_the_deadline_nearer() -> None:
+def test_independent_confirmations_shorten_the_suspicion_timeout() -> None:
     suspicion = Suspicion("a", 2, 4.0, 24.0, now=100.0)
     assert suspicion.deadline == 124.0
     assert not suspicion.confirm("a")
@@ -82,7 +82,7 @@ def queue_of(members: int = 3) -> tuple[BroadcastQueue, list[int]]:
     return BroadcastQueue(4, lambda: members, finished.append, size_max=10_000), finished
 
 
-def test_the_bytes_that_wait_are_bounded() -> None:
+def test_broadcast_queue_drops_messages_beyond_its_byte_limit() -> None:
     queue, finished = queue_of()
     for number in range(30):
         queue.push(bytes(1000), token=number)
@@ -90,14 +90,14 @@ def test_the_bytes_that_wait_are_bounded() -> None:
     assert len(finished) == 20
 
 
-def test_a_message_is_sent_up_to_the_limit_then_reported() -> None:
+def test_broadcast_is_reported_finished_at_the_retransmit_limit() -> None:
     queue, finished = queue_of()
     queue.push(b"hello", token=5)
     assert [queue.fetch(2, 100) for _ in range(5)] == [[b"hello"]] * 4 + [[]]
     assert finished == [5] and len(queue) == 0
 
 
-def test_a_newer_message_of_a_name_replaces_the_older() -> None:
+def test_queued_broadcast_is_replaced_by_a_newer_broadcast_with_the_same_name() -> None:
     queue, finished = queue_of()
     queue.push(b"old", "n", token=1)
     queue.push(b"new", "n")
@@ -107,7 +107,7 @@ def test_a_newer_message_of_a_name_replaces_the_older() -> None:
     assert sorted(queue.fetch(2, 100)) == [b"event", b"event", b"new"]
 
 
-def test_the_longest_that_fits_goes_first_and_the_least_sent_before_the_rest() -> None:
+def test_broadcast_queue_prefers_the_least_sent_then_the_longest_message_that_fits() -> None:
     queue, _ = queue_of()
     for message in (b"a" * 10, b"b" * 50, b"c" * 30, b"d" * 30):
         queue.push(message)
@@ -116,7 +116,7 @@ def test_the_longest_that_fits_goes_first_and_the_least_sent_before_the_rest() -
 
 
 @given(st.lists(st.integers(1, 60), max_size=40), st.integers(0, 200), st.integers(1, 3))
-def test_fetch_never_exceeds_its_limit_and_wastes_no_room(sizes: list[int], limit: int, overhead: int) -> None:
+def test_broadcast_fetch_fills_but_never_exceeds_the_size_limit(sizes: list[int], limit: int, overhead: int) -> None:
     queue, _ = queue_of()
     for index, size in enumerate(sizes):
         queue.push(bytes((index,)) * size)
@@ -129,7 +129,7 @@ def test_fetch_never_exceeds_its_limit_and_wastes_no_room(sizes: list[int], limi
     assert not left or left[0] + overhead > limit - used
 
 
-def test_pruning_drops_what_was_sent_most() -> None:
+def test_pruning_the_broadcast_queue_drops_the_most_transmitted_message() -> None:
     queue, finished = queue_of()
     queue.push(b"sent", token=9)
     queue.fetch(2, 100)
@@ -192,7 +192,7 @@ def test_coordinates_survive_encoding_and_decoding() -> None:
 # --- member snapshot --------------------------------------------------------------------------------------------------
 
 
-def test_replay_folds_lines() -> None:
+def test_snapshot_replay_restores_members_clock_and_leave_and_skips_invalid_lines() -> None:
     lines = [
         "alive: a b 1.2.3.4:1",
         "alive: c [::1]:2",
@@ -209,7 +209,7 @@ def test_replay_folds_lines() -> None:
     assert replay(["clock: -1", "clock: x", "alive: x"], False) == Restored({})
 
 
-def test_replay_ignores_truncated_addresses() -> None:
+def test_snapshot_replay_ignores_truncated_addresses() -> None:
     """A power cut can damage lines. Resolving them as host names would delay the join of the valid addresses."""
     broken = [
         "\0" * 9,
@@ -227,11 +227,11 @@ def test_replay_ignores_truncated_addresses() -> None:
 
 
 @given(st.lists(st.text(max_size=40)))
-def test_replay_accepts_any_lines(lines: list[str]) -> None:
+def test_snapshot_replay_does_not_raise_on_arbitrary_lines(lines: list[str]) -> None:
     replay(lines, False)
 
 
-def test_the_file_is_rewritten_when_it_has_grown() -> None:
+def test_member_snapshot_is_compacted_when_it_has_grown() -> None:
     context = GossipContext(seeded_random(1))
     recorder = Recorder(context, Restored({}), 0)
     recorder.alive("a", "1.2.3.4:1")
@@ -245,7 +245,7 @@ def test_the_file_is_rewritten_when_it_has_grown() -> None:
     assert replay(lines, False) == Restored({"a": "1.2.3.4:1"}, 19_998)
 
 
-def test_the_file_keeps_lines_and_survives_a_torn_end(tmp_path: Path) -> None:
+def test_member_snapshot_file_keeps_complete_lines_and_drops_a_torn_last_line(tmp_path: Path) -> None:
     path = tmp_path / "serf" / "local.snapshot"
     file, lines = MemberSnapshotFile.open(path)
     assert lines == []

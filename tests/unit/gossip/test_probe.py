@@ -44,7 +44,7 @@ def test_a_timely_ack_ends_the_probe() -> None:
     assert ping.node in bench.core.serf.coordinates.others
 
 
-def test_after_the_first_time_out_others_and_tcp_are_tried() -> None:
+def test_direct_ping_timeout_triggers_indirect_pings_and_a_tcp_ping() -> None:
     bench, ping = probing(1, 2, 3, 4, 5)
     bench.advance(0.49)
     assert not bench.sent(IndirectPing)
@@ -99,7 +99,7 @@ def test_a_failed_probe_without_relays_lowers_the_local_health_by_one() -> None:
     assert bench.core.swim.awareness.score == 1
 
 
-def test_a_suspect_is_told_what_it_is_suspected_of() -> None:
+def test_probe_of_a_suspect_member_includes_the_suspect_message() -> None:
     bench = Bench(QUIET)
     bench.meet(1)
     bench.hear(Suspect(1, "p1", "p9"))
@@ -109,14 +109,14 @@ def test_a_suspect_is_told_what_it_is_suspected_of() -> None:
     assert [claim.sender for _, claim in bench.sent(Suspect)][:1] == ["me"]
 
 
-def test_strange_acks_are_ignored() -> None:
+def test_ack_with_an_unknown_sequence_number_is_ignored() -> None:
     bench, ping = probing(1, 2)
     bench.hear(Ack(ping.seq + 1000), Nack(ping.seq + 1000))
     bench.advance(1.01)
     assert bench.node(ping.node).state == STATE_SUSPECT
 
 
-def test_an_unhealthy_member_waits_longer() -> None:
+def test_probe_takes_longer_to_fail_when_local_health_is_degraded() -> None:
     bench = Bench(QUIET)
     bench.meet(1)
     bench.core.swim.awareness.apply(2)
@@ -186,7 +186,7 @@ def test_relays_under_way_are_bounded(bench: Bench) -> None:
     assert bench.sent(Ping)
 
 
-def test_a_ping_by_tcp_is_answered_for_us_only(bench: Bench) -> None:
+def test_tcp_ping_is_acked_only_if_addressed_to_the_local_node(bench: Bench) -> None:
     assert bench.core.serve(bench.now, Ping("me", 4)) == Ack(4).encode()
     assert bench.core.serve(bench.now, Ping("other", 4)) is None
 
@@ -215,7 +215,7 @@ def test_everybody_is_probed_once_per_round() -> None:
     assert len(probed) >= 10
 
 
-def test_a_dead_member_that_pings_is_told_what_is_said_of_it(bench: Bench) -> None:
+def test_ping_from_a_dead_member_is_answered_with_its_dead_message(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(Dead(1, "p1", "p9"))
     bench.forget()

@@ -58,7 +58,7 @@ def test_a_member_that_left_meanwhile_is_forgotten_without_a_retry() -> None:
     assert tried(bench) == set()
 
 
-def test_a_leave_before_a_return_does_not_count() -> None:
+def test_leave_intent_older_than_a_join_intent_does_not_stop_reconnect_attempts() -> None:
     bench = restarted(f"alive: {P1}")
     bench.hear_serf(JoinIntent(7, "p1"))
     bench.hear_serf(LeaveIntent(6, "p1"))
@@ -114,7 +114,7 @@ def test_the_last_record_of_a_member_wins() -> None:
     assert replay([*lines, "leave"], False) == Restored({}, has_left=True)
 
 
-def test_members_are_synced_and_clocks_are_not() -> None:
+def test_snapshot_fsyncs_member_records_but_not_clock_records() -> None:
     """If a crash lost the known members, gossip would stay split after a restart during a partition."""
     context = GossipContext(seeded_random(1))
     recorder = Recorder(context, Restored({}), 0)
@@ -131,7 +131,7 @@ def test_members_are_synced_and_clocks_are_not() -> None:
     ]  # fmt: skip
 
 
-def test_a_rewritten_file_has_those_that_failed_too() -> None:
+def test_compacted_snapshot_keeps_failed_members() -> None:
     context = GossipContext(seeded_random(1))
     recorder = Recorder(context, Restored({"p1": "10.0.0.1:8301"}, failed={"p2": "10.0.0.2:8301"}), 1 << 20)
     recorder.clock(9)
@@ -153,7 +153,9 @@ def test_a_rewritten_file_has_those_that_failed_too() -> None:
         ("", None),
     ],
 )
-def test_endpoints_are_addresses_with_a_port(text: str, endpoint: tuple[bytes, int] | None) -> None:
+def test_parse_endpoint_accepts_only_an_ip_address_with_a_valid_port(
+    text: str, endpoint: tuple[bytes, int] | None
+) -> None:
     assert parse_endpoint(text) == endpoint
 
 

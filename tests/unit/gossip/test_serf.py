@@ -73,7 +73,7 @@ def test_old_intents_do_not_count(bench: Bench) -> None:
     assert bench.member("p1").status == ALIVE
 
 
-def test_a_return_after_a_leave_that_only_others_saw_is_announced(bench: Bench) -> None:
+def test_join_intent_after_a_buffered_leave_intent_emits_a_member_update(bench: Bench) -> None:
     bench.hear_serf(LeaveIntent(7, "p1"))
     bench.meet(1)
     assert bench.member("p1").status == LEAVING
@@ -90,7 +90,7 @@ def test_intents_for_unknown_members_are_buffered(bench: Bench) -> None:
     assert (bench.member("p2").status, bench.member("p2").status_ltime) == (ALIVE, 8)
 
 
-def test_intents_witness_the_clock_and_travel_on_once(bench: Bench) -> None:
+def test_intent_advances_the_lamport_clock_and_its_duplicate_is_not_rebroadcast(bench: Bench) -> None:
     bench.meet(1)
     bench.hear_serf(JoinIntent(41, "p1"))
     assert bench.core.serf.clock.time == 42
@@ -100,7 +100,7 @@ def test_intents_witness_the_clock_and_travel_on_once(bench: Bench) -> None:
     assert len(queue) == before
 
 
-def test_we_refute_that_we_leave(bench: Bench) -> None:
+def test_leave_intent_about_the_local_node_is_refuted(bench: Bench) -> None:
     bench.meet(1)
     bench.hear_serf(LeaveIntent(20, "me"))
     assert bench.member("me").status == ALIVE
@@ -177,7 +177,7 @@ def test_a_crash_stays_a_failure_when_a_peer_that_missed_the_return_says_left(be
     assert (bench.member("p1").status, bench.member("p1").status_ltime) == (FAILED, ltime)
 
 
-def test_a_leave_is_not_passed_on_with_the_time_of_a_return_that_we_missed(bench: Bench) -> None:
+def test_left_member_keeps_its_leave_ltime_when_a_push_pull_has_a_later_ltime(bench: Bench) -> None:
     """If the member has crashed since its return, Consul's agents would take the crash for a leave."""
     bench.meet(1)
     bench.hear_serf(LeaveIntent(17, "p1"))
@@ -187,7 +187,7 @@ def test_a_leave_is_not_passed_on_with_the_time_of_a_return_that_we_missed(bench
     assert (state.left_members, state.status_ltimes["p1"]) == (("p1",), 17)
 
 
-def test_of_two_intents_at_one_time_the_members_own_counts(bench: Bench) -> None:
+def test_join_intent_beats_a_leave_intent_with_the_same_ltime(bench: Bench) -> None:
     """If the first intent with a Lamport time won, a running server could count as leaving and stay out of Raft."""
     bench.meet(1)
     bench.hear_serf(LeaveIntent(17, "p1"))
@@ -197,7 +197,7 @@ def test_of_two_intents_at_one_time_the_members_own_counts(bench: Bench) -> None
     assert bench.member("p1").status == ALIVE
 
 
-def test_a_members_own_intent_wins_also_before_it_is_known(bench: Bench) -> None:
+def test_buffered_join_intent_beats_a_leave_intent_with_the_same_ltime(bench: Bench) -> None:
     bench.hear_serf(LeaveIntent(17, "p1"))
     bench.hear_serf(JoinIntent(17, "p1"))
     bench.hear_serf(LeaveIntent(17, "p1"))
@@ -205,7 +205,7 @@ def test_a_members_own_intent_wins_also_before_it_is_known(bench: Bench) -> None
     assert (bench.member("p1").status, bench.member("p1").status_ltime) == (ALIVE, 17)
 
 
-def test_we_refute_that_we_leave_at_the_time_at_which_we_said_that_we_stay(bench: Bench) -> None:
+def test_leave_intent_with_the_ltime_of_the_last_refutation_is_refuted_once(bench: Bench) -> None:
     """Two that tell of our leaving, and the second did not hear what we answered to the first."""
     bench.meet(1)
     bench.hear_serf(LeaveIntent(20, "me"))
@@ -218,7 +218,7 @@ def test_we_refute_that_we_leave_at_the_time_at_which_we_said_that_we_stay(bench
     assert JoinIntent(22, "me") in bench.sent_serf(JoinIntent)
 
 
-def test_a_leave_heard_from_a_state_is_no_newer_than_its_refutation(bench: Bench) -> None:
+def test_leave_learned_by_push_pull_keeps_its_ltime_so_a_later_refutation_wins(bench: Bench) -> None:
     """p1 was told to leave at 11 and refuted that at 12, which our first push/pull partner has missed. If the leave got
     the later Lamport time, a running server would count as leaving and stay out of Raft.
     """
@@ -229,7 +229,7 @@ def test_a_leave_heard_from_a_state_is_no_newer_than_its_refutation(bench: Bench
     assert (bench.member("p1").status, bench.member("p1").status_ltime) == (ALIVE, 12)
 
 
-def test_those_who_agree_that_a_member_left_do_not_make_it_newer_by_saying_so(bench: Bench) -> None:
+def test_merging_an_already_known_leave_does_not_advance_its_ltime(bench: Bench) -> None:
     bench.meet(1)
     bench.hear_serf(LeaveIntent(30, "p1"))
     bench.hear(Dead(1, "p1", "p1"))
@@ -238,7 +238,7 @@ def test_those_who_agree_that_a_member_left_do_not_make_it_newer_by_saying_so(be
     assert (bench.member("p1").status_ltime, bench.core.serf.clock.time) == (30, clock)
 
 
-def test_a_member_that_is_told_to_leave_and_stays_is_told_again(bench: Bench) -> None:
+def test_leave_intent_is_rebroadcast_for_a_member_stuck_in_leaving(bench: Bench) -> None:
     """It may not have heard it, and only its answer ends that it is taken for leaving."""
     bench.meet(1, 2)
     bench.hear_serf(LeaveIntent(30, "p1"))
@@ -252,7 +252,7 @@ def test_a_member_that_is_told_to_leave_and_stays_is_told_again(bench: Bench) ->
     assert set(bench.sent_serf(LeaveIntent)) == {LeaveIntent(30, "p1")}
 
 
-def test_a_pruned_member_that_contradicts_too_late_is_a_member_again(bench: Bench) -> None:
+def test_pruned_member_rejoins_after_a_late_refutation(bench: Bench) -> None:
     """Otherwise a running server that was pruned by mistake would stay unknown, and out of Raft."""
     bench.meet(1, 2)
     bench.hear_serf(LeaveIntent(30, "p1", prune=True))
@@ -275,7 +275,7 @@ def test_a_rejoining_member_is_alive_again(bench: Bench) -> None:
     assert bench.kinds()[-1] == "member-join"
 
 
-def test_force_leave_of_a_failed_member(bench: Bench) -> None:
+def test_force_leave_marks_a_failed_member_as_left_and_prune_removes_it(bench: Bench) -> None:
     bench.meet(1, 2)
     bench.hear(Dead(1, "p1", "p2"))
     assert bench.core.serf.force_leave("p1", prune=False) is not None
@@ -388,6 +388,6 @@ def test_a_state_with_nil_slots_is_accepted(bench: Bench) -> None:
     assert bench.core.serf.clock.time == 2
 
 
-def test_a_push_pull_answer_is_our_state_before_the_merge(bench: Bench) -> None:
+def test_push_pull_is_answered_with_the_local_state(bench: Bench) -> None:
     bench.meet(1)
     assert bench.core.serve(bench.now, PushPull(True, ())) == bench.core.swim.state(True)

@@ -33,7 +33,7 @@ def user_events(bench: Bench) -> list[tuple[str, bytes]]:
     return [(event.name, event.payload) for event in bench.events if event.kind == "user"]
 
 
-def test_an_event_of_ours_is_delivered_and_told(bench: Bench) -> None:
+def test_fired_event_is_delivered_locally_and_broadcast(bench: Bench) -> None:
     bench.meet(1)
     bench.core.serf.fire_event("deploy", b"1")
     bench.forget()
@@ -147,7 +147,7 @@ def test_query_responses_of_other_members_are_relayed(bench: Bench) -> None:
     assert bench.sent_serf(QueryResponse) == [answer]
 
 
-def test_our_own_query_collects_first_answers_until_its_end(bench: Bench) -> None:
+def test_sent_query_collects_one_response_per_member_until_its_timeout(bench: Bench) -> None:
     bench.meet(1, 2)
     query_id = bench.core.serf.queries.send("load", b"", QueryOptions(want_acks=True, timeout=2.0))
     bench.take()
@@ -163,14 +163,14 @@ def test_our_own_query_collects_first_answers_until_its_end(bench: Bench) -> Non
     assert len([effect for effect in bench.other if isinstance(effect, QueryReply)]) == 2
 
 
-def test_default_timeout_is_that_of_the_reference(bench: Bench) -> None:
+def test_default_query_timeout_grows_with_the_cluster_size(bench: Bench) -> None:
     bench.meet(*range(1, 9))
     assert bench.core.serf.queries.default_timeout() == pytest.approx(3.2)
     bench.meet(9)
     assert bench.core.serf.queries.default_timeout() == pytest.approx(6.4)
 
 
-def test_conflict_queries_are_answered_by_those_who_know(bench: Bench) -> None:
+def test_conflict_query_returns_the_known_member_unless_it_names_the_local_node(bench: Bench) -> None:
     bench.meet(1)
     bench.forget()
     bench.hear_serf(query(name="_serf_conflict", payload=b"p1", id=1))
@@ -243,7 +243,7 @@ def test_a_long_key_list_is_cut(bench: Bench) -> None:
 # --- restarts ---------------------------------------------------------------------------------------------------------
 
 
-def test_a_restart_continues_clocks_and_knows_whom_to_ask() -> None:
+def test_restart_restores_lamport_clocks_and_peers_from_the_snapshot() -> None:
     lines = ["alive: p 1 10.0.0.1:8301", "alive: me 10.0.0.200:8301", "clock: 5", "event-clock: 6", "query-clock: 7"]
     bench = Bench(snapshot_lines=lines)
     serf = bench.core.serf

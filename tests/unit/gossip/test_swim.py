@@ -41,7 +41,7 @@ def test_a_new_member_is_added_and_broadcast(bench: Bench) -> None:
     assert {message.node for _, message in bench.sent(Alive)} >= {"p1", "p2"}
 
 
-def test_the_same_claim_again_changes_nothing(bench: Bench) -> None:
+def test_duplicate_alive_message_emits_no_event(bench: Bench) -> None:
     bench.meet(1)
     bench.forget()
     bench.meet(1)
@@ -166,7 +166,7 @@ def test_a_name_may_be_taken_over_when_its_owner_left_or_is_dead_for_long(bench:
     assert (bench.node("p2").address, bench.node("p2").state) == (address_of(78), STATE_ALIVE)
 
 
-def test_mapped_addresses_are_relayed_as_they_came(bench: Bench) -> None:
+def test_ipv4_mapped_addresses_are_gossiped_unchanged(bench: Bench) -> None:
     mapped = bytes(10) + b"\xff\xff" + address_of(1)
     bench.hear(alive(1, address=mapped))
     assert bench.member("p1").address_text == "10.0.0.1"
@@ -194,7 +194,7 @@ def state(number: int, incarnation: int, status: int, versions: bytes = VERSIONS
     return NodeState(f"p{number}", address_of(number), 8301, b"\xff\x80", incarnation, status, versions)
 
 
-def test_a_merge_only_suspects_whom_the_other_thinks_dead(bench: Bench) -> None:
+def test_member_listed_as_dead_in_a_push_pull_becomes_only_suspect(bench: Bench) -> None:
     bench.meet(1, 2, 3)
     nodes = (state(1, 1, STATE_DEAD), state(2, 1, STATE_LEFT), state(4, 3, STATE_ALIVE), state(5, 1, STATE_DEAD))
     bench.core.serve(bench.now, PushPull(False, nodes))
@@ -212,7 +212,7 @@ def test_incompatible_versions_stop_a_merge(bench: Bench) -> None:
     assert "p3" not in bench.core.swim.nodes
 
 
-def test_the_merge_hook_vetoes_joins_only() -> None:
+def test_merge_check_rejects_a_whole_join_but_only_the_offending_member_otherwise() -> None:
     bench = Bench(merge_check=lambda members: "no" if any(member.name == "p2" for member in members) else None)
     nodes = (state(1, 1, STATE_ALIVE), state(2, 1, STATE_ALIVE))
     with pytest.raises(PeerError, match=r"^no$"):
@@ -222,7 +222,7 @@ def test_the_merge_hook_vetoes_joins_only() -> None:
     assert set(bench.core.swim.nodes) == {"me", "p1"}
 
 
-def test_leaving_is_told_as_dead_by_ourselves(bench: Bench) -> None:
+def test_leave_is_broadcast_as_a_dead_message_from_the_node_itself(bench: Bench) -> None:
     bench.meet(1)
     bench.core.context.enter(bench.now)
     token = bench.core.swim.leave()
@@ -255,7 +255,7 @@ def test_an_accuser_that_missed_the_refutation_is_told_of_it(bench: Bench) -> No
     assert bench.kinds() == []
 
 
-def test_an_outdated_death_that_another_passes_on_is_not_answered(bench: Bench) -> None:
+def test_stale_dead_message_relayed_by_a_third_member_gets_no_alive_reply(bench: Bench) -> None:
     bench.meet(1, 2, 3)
     bench.meet(2, incarnation=4)
     bench.forget()
@@ -263,7 +263,7 @@ def test_an_outdated_death_that_another_passes_on_is_not_answered(bench: Bench) 
     assert bench.sent(Alive) == []
 
 
-def test_a_stranger_without_incarnation_is_not_taken_for_alive(bench: Bench) -> None:
+def test_alive_message_with_incarnation_0_causes_no_join_event(bench: Bench) -> None:
     bench.forget()
     bench.hear(alive(1, 0))
     assert bench.kinds() == []

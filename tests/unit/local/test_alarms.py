@@ -18,7 +18,7 @@ STEPS = st.lists(
 
 
 @given(STEPS)
-def test_alarms_agree_with_a_table_of_the_earliest_times(steps: list[tuple[str, str, int]]) -> None:
+def test_timer_heap_returns_due_ids_in_order_like_a_simple_reference_model(steps: list[tuple[str, str, int]]) -> None:
     alarms, table = TimerHeap(), dict[str, int]()
     for what, id_, time in steps:
         if what == "set":

@@ -53,7 +53,7 @@ def test_an_alias_is_as_good_as_the_worst_check_of_its_service() -> None:
     assert told()[0] == CRITICAL, "checks of the node count"
 
 
-def test_an_alias_of_an_alias_follows_at_once_and_a_circle_ends() -> None:
+def test_chained_aliases_update_at_once_and_a_cycle_keeps_its_output_bounded() -> None:
     here = state()
     here.add_service(service("c"), [ttl("c", service_id="c", status=PASSING)], 0.0)
     here.add_service(service("a"), [], 0.0)
@@ -71,7 +71,7 @@ def test_an_alias_of_an_alias_follows_at_once_and_a_circle_ends() -> None:
     assert len(here.checks["a"].record.output) < 5000
 
 
-def test_a_report_costs_nothing_for_the_aliases_of_other_services() -> None:
+def test_check_update_does_not_reevaluate_aliases_of_other_services() -> None:
     here = state()
     here.add_check(ttl("node", status=PASSING), 0.0)
     for name in map(str, range(500)):
@@ -101,7 +101,9 @@ FOLLOWS = {"a": "b", "b": "c", "c": "d"}
 
 
 @given(st.lists(STEPS, min_size=10, max_size=60))
-def test_no_alias_stays_outdated(steps: list[tuple[str, str, str, str, str, bool]]) -> None:
+def test_alias_checks_match_their_targets_after_any_sequence_of_changes(
+    steps: list[tuple[str, str, str, str, str, bool]],
+) -> None:
     here = state()
     for what, owner, check_id, status, output, looks in steps:
         check, is_there = here.checks.get(check_id), owner in here.services

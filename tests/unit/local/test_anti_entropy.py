@@ -22,7 +22,7 @@ def alias(check_id: str, of: str, **more: str) -> CheckDefinition:
     return CheckDefinition(check_id=check_id, name=check_id, alias_service=of, **more)
 
 
-async def test_what_is_registered_is_in_the_catalog_when_the_call_returns() -> None:
+async def test_local_change_is_in_the_catalog_when_the_call_returns() -> None:
     replicated = Replicated()
     here = local(replicated)
     await here.register_service(service(), [ttl()])
@@ -35,7 +35,7 @@ async def test_what_is_registered_is_in_the_catalog_when_the_call_returns() -> N
     assert replicated.services() == {} and replicated.statuses() == {}
 
 
-async def test_names_that_dns_cannot_say_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
+async def test_service_name_that_is_invalid_in_dns_logs_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level("DEBUG"):
         for name, tags in (("web", ["v1"]), ("web_1", ["v 1"]), ("w" * 64, [])):
             await LocalBackend().local.register_service(Service("local", name, name, tags), [])
@@ -44,7 +44,7 @@ async def test_names_that_dns_cannot_say_are_warned_of(caplog: pytest.LogCapture
     assert found[0][1].startswith('Service name "web_1" will not be discoverable via DNS due to invalid characters')
 
 
-async def test_an_alias_is_in_the_catalog_with_the_change_that_it_follows() -> None:
+async def test_alias_check_is_synced_together_with_its_targets_status_change() -> None:
     replicated = Replicated()
     here = local(replicated)
     await here.register_service(service(), [ttl()])
@@ -98,7 +98,7 @@ async def test_a_change_without_a_leader_is_synced_later() -> None:
 
 
 @pytest.mark.access_control
-async def test_a_change_that_its_token_may_not_make_blocks_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_change_denied_by_acls_does_not_block_the_sync_of_other_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     replicated = Replicated()
     here = local(replicated)
     secrets = {"web": "reads", "db": "writes"}
@@ -175,7 +175,9 @@ async def test_tags_may_be_overridden_in_the_catalog() -> None:
     assert await here.sync.sync_full() and not replicated.written
 
 
-async def test_having_no_servers_is_an_error_only_after_the_time_for_a_join(caplog: pytest.LogCaptureFixture) -> None:
+async def test_missing_servers_are_logged_as_an_error_only_after_a_startup_grace_period(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     clock = WallClock()
     here = local(Replicated(), clock=clock)
     here.sync.read = AsyncMock(side_effect=NoServersError)

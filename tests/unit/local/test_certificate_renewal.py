@@ -73,7 +73,7 @@ async def refusing() -> AsyncIterator[FailingCa]:
     await ca.cache.stop()
 
 
-async def test_a_refusal_ends_the_renewal_until_the_next_request(
+async def test_acl_denial_suspends_renewal_until_the_certificate_is_requested_again(
     refusing: FailingCa, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert await refusing.requests_within(600) == 1 and "WARNING" not in caplog.text
@@ -84,14 +84,14 @@ async def test_a_refusal_ends_the_renewal_until_the_next_request(
     await asyncio.wait_for(renewed.wait(), 120)
 
 
-async def test_a_refusal_is_retried_while_a_query_waits(refusing: FailingCa) -> None:
+async def test_denied_renewal_is_retried_while_a_blocking_query_watches_the_certificate(refusing: FailingCa) -> None:
     waiting = refusing.cache.watch("web", lambda: None)
     assert await refusing.requests_within(300) > 2 and waiting.active
     waiting.cancel()
     assert await refusing.requests_within(600) <= 1
 
 
-async def test_an_outage_is_always_retried(refusing: FailingCa) -> None:
+async def test_renewal_is_retried_while_there_is_no_leader(refusing: FailingCa) -> None:
     refusing.error = NoLeaderError()
     assert await refusing.requests_within(300) > 2
 

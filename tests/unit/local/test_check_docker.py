@@ -75,7 +75,7 @@ async def test_the_exit_code_is_the_status(code: str, status: str) -> None:
 
 
 @pytest.mark.usefixtures("engine")
-async def test_what_the_engine_refuses_is_told() -> None:
+async def test_docker_api_error_or_missing_exit_code_is_critical_with_the_cause() -> None:
     status, output = await run_docker(CheckDefinition(docker_container_id="none", script_args=["0"]), LONG_S)
     assert status == CRITICAL and output.startswith("exec failed for container none: status 404: ")
     status, output = await run_docker(CheckDefinition(docker_container_id="db 1", script_args=["lost"]), LONG_S)

@@ -16,7 +16,7 @@ from tests.unit.local.listening import LONG_S, OK, listening, serving
 @pytest.mark.parametrize(
     ("code", "status"), [("200 OK", PASSING), ("299 X", PASSING), ("429 Slow", WARNING), ("500 Broken", CRITICAL)]
 )
-async def test_the_status_code_decides(code: str, status: str) -> None:
+async def test_http_2xx_is_passing_429_is_warning_and_500_is_critical(code: str, status: str) -> None:
     async with serving(f"HTTP/1.1 {code}\r\nContent-Length: 2\r\n\r\nhi".encode()) as (address, _):
         output = f"HTTP GET http://{address}/: {code} Output: hi"
         assert await run_http(CheckDefinition(http=f"http://{address}/"), LONG_S) == (status, output)
@@ -33,7 +33,7 @@ async def test_the_status_code_decides(code: str, status: str) -> None:
         pytest.param("HEAD", OK + b"Content-Length: 2\r\n\r\nhi", id="a body nobody asked for"),
     ],
 )
-async def test_nothing_after_the_status_makes_a_check_critical(method: str, answer: bytes) -> None:
+async def test_http_2xx_passes_despite_a_malformed_body_or_a_long_header(method: str, answer: bytes) -> None:
     async with serving(answer) as (address, _):
         definition = CheckDefinition(http=f"http://{address}", method=method)
         assert (await run_http(definition, LONG_S))[0] == PASSING

@@ -117,7 +117,7 @@ async def test_a_grpc_check_decodes_a_zone_and_tells_a_port_from_a_socket_name(
     assert connected.call_args.args[0] == dialled
 
 
-async def test_a_ping_is_answered() -> None:
+async def test_h2ping_check_passes_when_the_server_answers() -> None:
     async with serving() as address:
         definition = CheckDefinition(h2ping=address, h2ping_use_tls=False)
         assert await run_h2ping(definition, LONG_S) == (PASSING, "HTTP2 ping was successful")

@@ -166,7 +166,7 @@ async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pyt
     assert caplog.records[0].message == "failed to take the result of a check"
 
 
-async def test_the_runner_follows_changes_of_the_checks() -> None:
+async def test_runner_restarts_a_check_only_when_its_definition_changes() -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 
     async def report(check_id: str, status: str, output: str, is_early: bool) -> None:

@@ -39,7 +39,7 @@ async def test_a_udp_check_passes_on_a_reply(listener: socket.socket) -> None:
 
 
 @pytest.mark.virtual_time
-async def test_silence_passes_and_a_refusal_does_not(listener: socket.socket) -> None:
+async def test_udp_check_passes_on_a_timeout_and_is_critical_on_connection_refused(listener: socket.socket) -> None:
     address = address_of(listener)
     assert await run_udp(CheckDefinition(udp=address), 0.05) == (PASSING, f"UDP connect {address}: Success")
     listener.close()
@@ -67,7 +67,7 @@ async def test_a_port_may_be_given_by_its_service_name(monkeypatch: pytest.Monke
         assert await run_tcp(CheckDefinition(tcp=":PostgreSQL"), 60) == (PASSING, "TCP connect :PostgreSQL: Success")
 
 
-async def test_a_silent_address_does_not_hide_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_tcp_check_tries_the_next_resolved_address_when_the_first_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     connect = addresses._connect
 
     async def look_up(*_: object, **__: object) -> list[tuple[object, ...]]:

@@ -28,7 +28,7 @@ async def tell_the_client_its_name(reader: asyncio.StreamReader, writer: asyncio
     writer.write(b"HTTP/1.1 200 OK\r\n\r\n" + writer.get_extra_info("peercert")["subjectAltName"][0][1].encode())
 
 
-async def test_the_certificate_follows_reloads_and_renewals(tmp_path: Path) -> None:
+async def test_https_check_presents_the_agents_current_certificate_after_reload_or_renewal(tmp_path: Path) -> None:
     authority, ca, own = create_ca(1, "consul", "", "", []), tmp_path / "ca.pem", tmp_path / "own.pem"
     ca.write_bytes(authority.certificate_pem)
     own.write_text(issue(authority, "first"))

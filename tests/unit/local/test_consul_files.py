@@ -77,7 +77,7 @@ def test_the_services_and_checks_in_consuls_files_are_loaded(folder: Path) -> No
     assert (report.check_id, report.status, report.output, report.until) == ("t", PASSING, "fine", 1797997553.0)
 
 
-def test_what_is_registered_anew_counts_and_consuls_file_stays(folder: Path) -> None:
+def test_reregistration_overrides_consuls_file_without_deleting_it(folder: Path) -> None:
     files = LocalFiles(folder)
     files.save_service(Service("here", "s1", "shop", port=81), "new")
     assert {service.id: service.port for service in files.load()[0]} == {"s1": 81, "s1-sidecar-proxy": 80}
@@ -86,7 +86,7 @@ def test_what_is_registered_anew_counts_and_consuls_file_stays(folder: Path) -> 
 
 
 @pytest.mark.parametrize("hashed", [hashlib.sha256, hashlib.md5])
-def test_what_is_deregistered_does_not_come_back(folder: Path, hashed: Any) -> None:
+def test_deregistration_also_deletes_consuls_service_file(folder: Path, hashed: Any) -> None:
     """Consul 1.10 and older have other names."""
     path = keep(folder / "services", "old", of_service("old", "old"), hashed)
     files = LocalFiles(folder)
@@ -96,7 +96,7 @@ def test_what_is_deregistered_does_not_come_back(folder: Path, hashed: Any) -> N
     assert "old" not in {service.id for service in files.load()[0]} and not path.exists()
 
 
-def test_a_damaged_file_is_named_once_and_stays(folder: Path) -> None:
+def test_damaged_consul_file_is_reported_once_and_left_in_place(folder: Path) -> None:
     path = keep(folder / "services", "bad", {"Service": {"ID": "bad", "Port": "80"}})
     files, content = LocalFiles(folder), path.read_bytes()
     assert len(files.load()[0]) == 2 and list(files.damaged) == [path]
@@ -104,7 +104,7 @@ def test_a_damaged_file_is_named_once_and_stays(folder: Path) -> None:
     assert len(files.load()[0]) == 2 and not files.damaged
 
 
-def test_consuls_file_does_not_come_back_for_a_damaged_one_of_ours(folder: Path) -> None:
+def test_damaged_service_file_does_not_fall_back_to_consuls_older_file(folder: Path) -> None:
     files = LocalFiles(folder)
     files.save_service(next(each for each in files.load()[0] if each.id == "s1"))
     [ours] = (folder / "services").glob("*.json")

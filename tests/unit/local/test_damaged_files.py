@@ -72,7 +72,7 @@ async def test_a_service_whose_check_is_lost_is_critical_until_it_is_registered(
     assert await agent.register("web") == await agent.start() == {"web", "db"}
 
 
-async def test_the_service_is_not_healthy_between_two_writes(
+async def test_service_with_a_damaged_check_file_is_never_briefly_healthy_during_sync(
     agent: AgentOnDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await agent.here.update_ttl("of-web", CRITICAL, "")
@@ -89,7 +89,7 @@ async def test_the_service_is_not_healthy_between_two_writes(
     assert set(agent.catalog.statuses()) == {"of-db", "new"}
 
 
-async def test_registering_the_lost_check_is_enough(agent: AgentOnDisk) -> None:
+async def test_service_is_healthy_again_once_its_lost_check_is_registered(agent: AgentOnDisk) -> None:
     agent.file("checks", "of-web").write_bytes(b"")
     await agent.start()
     await agent.here.register_check(passing("another", "web"))
@@ -100,7 +100,7 @@ async def test_registering_the_lost_check_is_enough(agent: AgentOnDisk) -> None:
 
 @pytest.mark.parametrize(("service_id", "left"), [("web", {"db"}), ("given", {"web", "db"}), ("", set())])
 @pytest.mark.parametrize("is_old", [False, True])
-async def test_lost_maintenance_lasts_until_it_is_switched_off(
+async def test_maintenance_with_a_damaged_file_stays_on_until_disabled(
     agent: AgentOnDisk, service_id: str, left: set[str], is_old: bool
 ) -> None:
     given: list[tuple[Service, list[CheckDefinition]]] = [(service("given"), [])] if service_id == "given" else []
@@ -114,14 +114,14 @@ async def test_lost_maintenance_lasts_until_it_is_switched_off(
     assert agent.healthy() == await agent.start(given) == everything
 
 
-async def test_all_services_are_critical_if_the_lost_check_may_be_anybodys(agent: AgentOnDisk) -> None:
+async def test_all_services_are_critical_if_the_owner_of_a_damaged_check_is_unknown(agent: AgentOnDisk) -> None:
     shutil.rmtree(agent.folder / "checks" / "owners")
     agent.file("checks", "of-web").write_bytes(b"")
     assert await agent.start() == await agent.start() == set()
     assert await agent.register("db") == {"db"}
 
 
-async def test_a_damaged_stand_in_is_replaced_too(agent: AgentOnDisk) -> None:
+async def test_service_stays_critical_if_its_placeholder_check_is_damaged_too(agent: AgentOnDisk) -> None:
     check_id = "of-web"
     for _ in range(2):
         agent.file("checks", check_id).write_bytes(b"")
@@ -129,14 +129,14 @@ async def test_a_damaged_stand_in_is_replaced_too(agent: AgentOnDisk) -> None:
         [check_id] = [each.record.check_id for each in agent.here.state.checks_of("web")]
 
 
-async def test_a_service_that_is_lost_with_its_check_takes_no_other_along(agent: AgentOnDisk, damage: Damage) -> None:
+async def test_damaged_service_and_check_files_do_not_affect_other_services(agent: AgentOnDisk, damage: Damage) -> None:
     damage(agent.file("services", "web"))
     damage(agent.file("checks", "of-web"))
     assert await agent.start() == {"db"} and set(agent.catalog.services()) == {"db"}
     assert await agent.register("web") == await agent.start() == {"web", "db"}
 
 
-async def test_a_lost_service_comes_back_with_its_maintenance_and_configured_checks(agent: AgentOnDisk) -> None:
+async def test_service_with_a_damaged_file_regains_maintenance_and_checks_on_reregistration(agent: AgentOnDisk) -> None:
     await agent.here.set_maintenance("web", True, "")
     agent.file("services", "web").write_bytes(b"")
     configured = [ttl("given", 1e6)]
@@ -145,7 +145,9 @@ async def test_a_lost_service_comes_back_with_its_maintenance_and_configured_che
     assert set(agent.catalog.statuses()) == {"of-db", "of-web", "given", "_service_maintenance:web"}
 
 
-async def test_a_lost_update_is_critical_until_the_next(agent: AgentOnDisk, damage: Damage) -> None:
+async def test_ttl_check_with_a_damaged_state_file_is_critical_until_the_next_update(
+    agent: AgentOnDisk, damage: Damage
+) -> None:
     await agent.here.update_ttl("of-web", CRITICAL, "")
     damage(agent.file("checks/state", "of-web"))
     assert await agent.start() == await agent.start() == {"db"}
@@ -164,7 +166,7 @@ async def test_a_newer_or_unreadable_file_stops_the_start_and_stays(agent: Agent
     assert not list(agent.folder.rglob("*.damaged"))
 
 
-async def test_a_damaged_check_stays_until_its_stand_in_is_saved(agent: AgentOnDisk) -> None:
+async def test_damaged_check_file_is_kept_until_its_placeholder_check_is_persisted(agent: AgentOnDisk) -> None:
     path = agent.file("checks", "of-web")
     path.write_bytes(b"")
     with full_disk():
@@ -173,7 +175,7 @@ async def test_a_damaged_check_stays_until_its_stand_in_is_saved(agent: AgentOnD
     assert not path.exists() and await agent.start() == {"db"}
 
 
-async def test_a_failure_and_a_drain_reach_the_catalog_with_a_full_disk(agent: AgentOnDisk) -> None:
+async def test_critical_status_and_maintenance_reach_the_catalog_despite_a_full_disk(agent: AgentOnDisk) -> None:
     await agent.here.update_ttl("of-web", PASSING, "")
     with full_disk():
         with pytest.raises(DiskFullError):
@@ -216,7 +218,9 @@ async def test_a_deregistration_reaches_the_catalog_with_a_broken_disk(agent: Ag
     assert set(agent.catalog.services()) == {"db"}
 
 
-async def test_lost_tokens_do_not_bring_back_those_that_they_replaced(tmp_path: Path, damage: Damage) -> None:
+async def test_damaged_token_file_disables_the_configured_default_and_recovery_tokens(
+    tmp_path: Path, damage: Damage
+) -> None:
     configured = AgentTokens(default="mighty", agent="own", agent_recovery="leaked")
     await AgentTokenStore(configured, tmp_path).set("default", "modest")
     damage(tmp_path / FILE)

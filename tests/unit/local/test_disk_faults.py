@@ -51,7 +51,9 @@ async def until(condition: Callable[[], bool]) -> None:
     assert await poll_until(condition, 30, SystemClock(), 0.001)
 
 
-async def test_results_pass_a_registration_that_waits_for_the_disk(agent: AgentOnDisk, disk: threading.Event) -> None:
+async def test_check_results_are_synced_while_a_registration_waits_for_a_stalled_disk(
+    agent: AgentOnDisk, disk: threading.Event
+) -> None:
     here = agent.here
     await here.register_check(ttl("short", 60, "api", status=PASSING))
     disk.clear()
@@ -70,7 +72,9 @@ async def test_results_pass_a_registration_that_waits_for_the_disk(agent: AgentO
     assert not here.sync.problem() and agent.healthy() == await agent.start() == {"new"}
 
 
-async def test_a_busy_disk_delays_the_reply_to_a_worse_status_only(agent: AgentOnDisk, disk: threading.Event) -> None:
+async def test_ttl_update_waits_for_a_busy_disk_only_if_the_status_gets_worse(
+    agent: AgentOnDisk, disk: threading.Event
+) -> None:
     disk.clear()
     await agent.here._report("of-api", CRITICAL, "")
     agent.clock.passed += file_writer.PATIENCE_SECONDS
@@ -84,7 +88,9 @@ async def test_a_busy_disk_delays_the_reply_to_a_worse_status_only(agent: AgentO
     assert await agent.start() == {"web"}
 
 
-async def test_a_drain_takes_effect_before_the_disk_has_it(agent: AgentOnDisk, disk: threading.Event) -> None:
+async def test_deregistration_and_maintenance_reach_the_catalog_before_they_are_persisted(
+    agent: AgentOnDisk, disk: threading.Event
+) -> None:
     disk.clear()
     changes = agent.here.deregister_service("web"), agent.here.set_maintenance("db", True, "")
     waiting = [asyncio.ensure_future(each) for each in changes]
@@ -120,7 +126,7 @@ async def test_a_registration_whose_caller_hangs_up_is_synced(agent: AgentOnDisk
     assert "new" in agent.healthy()
 
 
-async def test_what_a_passing_error_has_refused_is_saved_later(agent: AgentOnDisk) -> None:
+async def test_changes_are_persisted_later_after_a_transient_io_error(agent: AgentOnDisk) -> None:
     here = agent.here
     with mock.patch.object(Files, "remove", side_effect=BROKEN), mock.patch.object(Files, "rename", side_effect=BROKEN):
         for change in (
@@ -135,7 +141,7 @@ async def test_what_a_passing_error_has_refused_is_saved_later(agent: AgentOnDis
     assert not here.sync.problem() and await agent.start() == {"api"}
 
 
-async def test_tokens_are_saved_after_a_passing_error(tmp_path: Path, disk: threading.Event) -> None:
+async def test_token_store_saves_again_after_a_transient_io_error(tmp_path: Path, disk: threading.Event) -> None:
     tokens, again = AgentTokenStore(None, tmp_path), AgentTokenStore(None, tmp_path)
     with mock.patch.object(Files, "write", side_effect=BROKEN), pytest.raises(StorageError):
         await tokens.set("default", "first")
@@ -143,7 +149,9 @@ async def test_tokens_are_saved_after_a_passing_error(tmp_path: Path, disk: thre
     assert not again.load() and again.default == "second"
 
 
-async def test_maintenance_survives_a_restart_without_room_for_a_name(tmp_path: Path, disk: threading.Event) -> None:
+async def test_maintenance_survives_a_restart_on_a_disk_too_full_to_create_files(
+    tmp_path: Path, disk: threading.Event
+) -> None:
     agent, given, create = AgentOnDisk(tmp_path), [(service(), [])], Files.create
     reserve, full = tmp_path / "checks" / "state" / RESERVE, OSError(errno.ENOSPC, "No space left on device")
 
@@ -166,7 +174,7 @@ async def test_maintenance_survives_a_restart_without_room_for_a_name(tmp_path: 
     assert reserve.exists()
 
 
-async def test_many_checks_are_synced_concurrently_and_their_folders_once(agent: AgentOnDisk) -> None:
+async def test_many_check_files_are_fsynced_concurrently_and_each_folder_only_once(agent: AgentOnDisk) -> None:
     pairs, calls = threading.Barrier(2, timeout=30), itertools.count()
     Files.sync.side_effect = lambda _: next(calls) < 2 and pairs.wait()
     Files.sync_dir.reset_mock()

@@ -79,7 +79,7 @@ async def test_a_file_of_a_newer_version_is_not_taken_for_an_old_one(tmp_path: P
         files.load()
 
 
-async def test_a_service_of_the_files_keeps_what_was_added_over_http(tmp_path: Path) -> None:
+async def test_configured_service_keeps_checks_added_over_http_across_a_restart(tmp_path: Path) -> None:
     replicated, files, given = Replicated(), LocalFiles(tmp_path), [(service(), [ttl("given", 1e6)])]
     here = local(replicated, files)
     await here.load()
@@ -109,7 +109,7 @@ async def test_stored_services_move_to_the_new_name_of_their_node(tmp_path: Path
 
 @pytest.mark.storage
 @pytest.mark.parametrize("refused", ["service", "check"])
-async def test_a_registration_that_the_disk_refuses_is_not_there(
+async def test_new_registration_is_rolled_back_if_the_disk_is_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, refused: str
 ) -> None:
     replicated, files = Replicated(), LocalFiles(tmp_path)
@@ -171,7 +171,7 @@ def record(here: LocalServices, check_id: str) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("away_s", [590.0, 601.0])
-async def test_a_report_counts_after_a_restart_for_as_long_as_its_ttl(tmp_path: Path, away_s: float) -> None:
+async def test_ttl_status_is_restored_after_a_restart_only_if_it_has_not_expired(tmp_path: Path, away_s: float) -> None:
     clock, files = WallClock(), LocalFiles(tmp_path)
     here = local(Replicated(), files, clock)
     await here.configure([(service(), [ttl("given", 600), ttl("hopeful", 600, status=WARNING)])], [])
@@ -192,7 +192,7 @@ async def test_a_report_counts_after_a_restart_for_as_long_as_its_ttl(tmp_path: 
     assert again.state.next_deadline() is not None, "the TTL begins anew"
 
 
-async def test_reports_go_with_their_checks(tmp_path: Path) -> None:
+async def test_persisted_ttl_status_is_deleted_with_its_check(tmp_path: Path) -> None:
     clock, files = WallClock(), LocalFiles(tmp_path)
     here = local(Replicated(), files, clock)
     await here.configure([(service(), [ttl("given", 600)])], [ttl("lost", 600, service_id="")])
@@ -212,7 +212,7 @@ async def test_reports_go_with_their_checks(tmp_path: Path) -> None:
     assert record(again, "given") == (CRITICAL, ""), "it was away: nothing is known of it"
 
 
-async def test_a_report_of_a_check_that_has_become_another_kind_is_nothing(tmp_path: Path) -> None:
+async def test_persisted_ttl_status_is_ignored_if_the_check_has_changed_its_type(tmp_path: Path) -> None:
     clock, files = WallClock(), LocalFiles(tmp_path)
     here = local(Replicated(), files, clock)
     await here.configure([], [ttl("c", 600, service_id="")])
@@ -251,7 +251,9 @@ async def test_a_client_that_hangs_up_leaves_no_change_half_done(tmp_path: Path)
 
 
 @pytest.mark.storage
-async def test_a_broken_disk_keeps_no_service_in_the_catalog(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_critical_service_is_deregistered_from_the_catalog_despite_a_broken_disk(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     clock, replicated = WallClock(), Replicated()
     here = local(replicated, LocalFiles(tmp_path), clock)
     short = ttl(seconds=1, deregister_after_ns=60 * 10**9)
@@ -272,7 +274,7 @@ async def test_a_broken_disk_keeps_no_service_in_the_catalog(tmp_path: Path, cap
 
 
 @pytest.mark.storage
-async def test_what_files_give_is_replaced_whole_and_not_kept_on_the_disk(tmp_path: Path) -> None:
+async def test_configured_services_are_replaced_on_reload_and_not_persisted(tmp_path: Path) -> None:
     replicated, files = Replicated(), LocalFiles(tmp_path)
     here = local(replicated, files)
     await here.register_service(service("http", "http"), [])
@@ -287,7 +289,7 @@ async def test_what_files_give_is_replaced_whole_and_not_kept_on_the_disk(tmp_pa
     assert [each.id for each in services] == ["http"] and checks == []
 
 
-async def test_a_check_whose_service_has_another_id_keeps_its_status() -> None:
+async def test_check_keeps_its_status_when_a_reload_changes_its_service_id() -> None:
     here = local(Replicated())
     await here.configure([(service("old"), [ttl("c", service_id="old")])], [])
     await here.update_ttl("c", PASSING, "fine")
@@ -295,7 +297,7 @@ async def test_a_check_whose_service_has_another_id_keeps_its_status() -> None:
     assert record(here, "c") == (PASSING, "fine")
 
 
-async def test_a_service_of_the_files_that_http_takes_over_stays(tmp_path: Path) -> None:
+async def test_service_reregistered_over_http_survives_its_removal_from_the_config(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     here = local(Replicated(), files)
     await here.configure([(service(), [])], [])
@@ -307,7 +309,7 @@ async def test_a_service_of_the_files_that_http_takes_over_stays(tmp_path: Path)
     assert here.state.services["web"].port == 80 and files.load()[0] == [], "files come first for the same id"
 
 
-async def test_a_check_without_its_service_leaves_everything_as_it_was() -> None:
+async def test_reload_with_a_check_of_an_unknown_service_fails_and_changes_nothing() -> None:
     here = local(Replicated())
     await here.configure([(service(), [])], [])
     with pytest.raises(CallerError, match="Failed to register check 'c': ServiceID \"web\" does not exist"):
@@ -315,7 +317,7 @@ async def test_a_check_without_its_service_leaves_everything_as_it_was() -> None
     assert set(here.state.services) == {"web"}
 
 
-async def test_agents_of_large_clusters_compare_less_often() -> None:
+async def test_full_sync_interval_grows_with_the_cluster_size() -> None:
     pauses = []
     for size in (1, 128, 129, 5000):
         here = local(Replicated())

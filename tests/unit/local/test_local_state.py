@@ -48,7 +48,7 @@ def test_a_check_that_is_registered_again_keeps_its_status() -> None:
     assert (record.status, record.output, record.notes) == (WARNING, "hot", "new")
 
 
-def test_a_check_that_expires_again_and_again_says_so_once_and_writes_nothing() -> None:
+def test_repeated_ttl_expiry_leaves_the_output_unchanged_and_needs_no_sync() -> None:
     here = state()
     here.add_service(service(), [ttl()], 0)
     here.update_ttl("c", PASSING, "fine", 1)
@@ -61,7 +61,7 @@ def test_a_check_that_expires_again_and_again_says_so_once_and_writes_nothing() 
     assert here.checks["c"].record == expired and not here.has_changes
 
 
-def test_a_registration_does_not_make_a_new_output_urgent() -> None:
+def test_reregistration_does_not_hasten_the_sync_of_deferred_output() -> None:
     here = state()
     here.add_service(service(), [ttl()], 0)
     here.update_ttl("c", PASSING, "", 0)
@@ -75,7 +75,7 @@ def test_a_registration_does_not_make_a_new_output_urgent() -> None:
     assert here.dirty_checks == {"c"}
 
 
-def test_a_status_is_urgent_and_an_output_alone_is_not() -> None:
+def test_status_change_is_synced_at_once_but_an_output_change_is_deferred() -> None:
     here = state()
     here.add_service(service(), [ttl(seconds=1e6)], 0.0)
     here.dirty_services.clear()
@@ -92,7 +92,7 @@ def test_a_status_is_urgent_and_an_output_alone_is_not() -> None:
     assert here.next_deadline() == here.checks["c"].deadline, "nothing more is due while it cannot be written"
 
 
-def test_why_a_check_fails_from_the_start_is_urgent() -> None:
+def test_first_output_of_an_initially_critical_check_is_synced_at_once() -> None:
     here = state()
     here.add_service(service(), [ttl(seconds=1e6)], 0.0)
     here.forget_changes()
@@ -104,7 +104,7 @@ def test_why_a_check_fails_from_the_start_is_urgent() -> None:
     assert not here.has_changes
 
 
-def test_checks_go_with_their_service_and_maintenance_too() -> None:
+def test_removing_a_service_removes_its_checks_and_its_maintenance() -> None:
     here = state()
     here.add_service(service(), [ttl()], 0.0)
     here.set_maintenance("web", True, "", 0.0)
@@ -128,7 +128,7 @@ def test_a_check_needs_its_service() -> None:
         state().add_check(ttl(service_id="none"), 0.0)
 
 
-def test_services_that_are_critical_for_long_are_overdue() -> None:
+def test_service_is_due_for_deregistration_after_its_critical_timeout() -> None:
     here = state()
     here.add_service(service(), [ttl(seconds=1e6, deregister_after_ns=1)], -1000.0)  # a minute at least
     assert here.overdue_services(0.0) == [], "nobody has told that it is critical"
@@ -143,7 +143,7 @@ def test_services_that_are_critical_for_long_are_overdue() -> None:
     assert here.overdue_services(185.0) == [], "it came back, so it has its time again"
 
 
-def test_events_are_for_services_by_id() -> None:
+def test_tags_by_service_is_keyed_by_service_id() -> None:
     here = state()
     here.add_service(service("1", tags=["a"]), [], 0.0)
     here.add_service(service("2", tags=["b"]), [], 0.0)

@@ -85,7 +85,7 @@ async def test_checks_begin_to_run_some_at_a_time():
     assert sum(new) >= 2 * MANY and max(new) < MANY / 2
 
 
-async def test_a_reload_looks_only_for_the_files_of_what_comes_or_goes(tmp_path, monkeypatch):
+async def test_reload_touches_only_the_files_of_added_or_removed_services(tmp_path, monkeypatch):
     files, removed = LocalFiles(tmp_path), []
     here = local(files)
     await here.configure(many(3, ttl_ns=SECOND), [])
@@ -95,7 +95,7 @@ async def test_a_reload_looks_only_for_the_files_of_what_comes_or_goes(tmp_path,
     assert sorted(removed) == ["web0", "web0", "web3", "web3"]
 
 
-async def test_the_cost_of_finding_a_change_does_not_grow_with_earlier_ones():
+async def test_dirty_sets_shrink_to_their_empty_size_after_a_large_sync():
     here = local()
     await here.configure(many(ttl_ns=SECOND), [])
     assert await here.sync.sync_full()

@@ -96,13 +96,13 @@ async def test_the_node_is_written_only_if_it_differs_from_the_catalog(there: No
     assert await planned(here, NODE) == [Register(NODE)] * is_written
 
 
-async def test_no_map_and_an_empty_one_are_the_same() -> None:
+async def test_none_and_empty_node_meta_or_tagged_addresses_count_as_in_sync() -> None:
     replicated, here = Replicated(changed(meta=None, tagged_addresses=None)), state()
     await mark_differences(here, changed(meta={}, tagged_addresses={}), replicated.store.catalog)
     assert not here.has_changes
 
 
-async def test_a_node_that_is_missing_is_left_to_the_leader() -> None:
+async def test_agent_does_not_register_its_node_if_the_catalog_lacks_it() -> None:
     here = state()
     here.dirty_node = True
     await mark_differences(here, NODE, Store().catalog)
@@ -125,7 +125,7 @@ def test_a_change_of_the_node_during_the_write_is_written_afterwards() -> None:
     assert here.dirty_node
 
 
-async def test_a_full_comparison_brings_the_node_in_line_and_changes_nothing_after_that() -> None:
+async def test_full_sync_corrects_the_node_and_a_second_sync_writes_nothing() -> None:
     replicated = Replicated(changed(meta={}, tagged_addresses=None))
     agent = Agent(replicated)
     assert await agent.local.sync.sync_full()
@@ -134,7 +134,7 @@ async def test_a_full_comparison_brings_the_node_in_line_and_changes_nothing_aft
     assert replicated.written == [Register(NODE)]
 
 
-async def test_new_metadata_is_written_at_once_and_made_up_for_without_a_leader(
+async def test_node_meta_change_is_synced_at_once_or_when_a_leader_is_back(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     replicated = Replicated(NODE)

@@ -31,7 +31,7 @@ async def test_a_persisted_token_is_readable_by_its_owner_only(tmp_path: Path) -
     assert again.now == AgentTokens(default="set", replication="new")
 
 
-async def test_a_reload_forgets_what_is_not_kept() -> None:
+async def test_reload_discards_tokens_set_at_runtime_without_persistence() -> None:
     tokens = AgentTokenStore(AgentTokens(agent="old"))
     await tokens.set("agent", "set")
     await tokens.set("default", "set")
@@ -49,14 +49,14 @@ async def test_several_tokens_can_be_set_concurrently(tmp_path: Path) -> None:
         assert again.now == AgentTokens(default=secret, agent=secret, replication=secret)
 
 
-def test_a_token_of_a_newer_version_is_left_alone(tmp_path: Path) -> None:
+def test_unknown_token_type_in_the_token_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"default": "a", "dns": "b"}')
     tokens = AgentTokenStore(AgentTokens(), tmp_path)
     tokens.load()
     assert tokens.now == AgentTokens(default="a")
 
 
-def test_a_file_of_another_format_is_named_without_its_content(tmp_path: Path) -> None:
+def test_malformed_token_file_raises_an_error_with_its_name_but_no_secret(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"default": ["secret"]}')
     with pytest.raises(StorageError, match=FILE) as raised:
         AgentTokenStore(AgentTokens(), tmp_path).load()

@@ -90,7 +90,7 @@ def test_a_power_cut_keeps_what_is_acknowledged_and_no_service_without_its_check
             assert not services or (checks == CHECKS and (reports or changes is not DEREGISTRATION))
 
 
-def test_the_owners_of_acknowledged_checks_survive_a_power_cut(disk: WatchedDisk) -> None:
+def test_check_owner_files_survive_a_power_cut_after_registration(disk: WatchedDisk) -> None:
     LocalFiles(DATA, disk).apply(REGISTRATION)
     disk.memory.crash()
     assert len(disk.memory.names(DATA / "checks" / "owners")) == len(CHECKS)
@@ -119,7 +119,7 @@ def test_any_failed_step_refuses_the_registration_and_leaves_no_file(
     assert not any(map(disk.memory.names, FOLDERS))
 
 
-def test_a_slow_disk_gets_the_independent_syncs_of_a_registration_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_independent_fsyncs_of_a_registration_run_concurrently_on_a_slow_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(persistence, "monotonic", mock.Mock(side_effect=itertools.count(step=0.01)))
     disk = WatchedDisk()
     files = LocalFiles(DATA, disk)

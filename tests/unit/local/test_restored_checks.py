@@ -108,7 +108,7 @@ async def test_no_stored_status_counts_after_a_leave_or_a_reboot(host, way, stor
 
 
 @pytest.mark.parametrize("way", WAYS_DOWN)
-async def test_a_service_that_has_come_back_is_never_critical_in_the_catalog(host, way):
+async def test_healthy_service_is_never_critical_in_the_catalog_after_a_leave_or_reboot(host, way):
     await host.with_healthy(probed(success_before_passing=3), probed("d"))
     await host.restart(way)
     await asyncio.sleep(0.1)
@@ -136,7 +136,7 @@ async def test_a_service_that_restarts_together_with_its_agent_keeps_its_status(
     assert (host.status(), host.announced()) == (PASSING, [])
 
 
-async def test_after_a_long_stop_a_check_keeps_its_status_until_an_early_result(host):
+async def test_after_a_long_stop_a_check_keeps_its_status_until_its_startup_probe_ends(host):
     await host.with_healthy(probed(failures_before_critical=3))
     host.result, host.probe_seconds = CRITICAL, 5.0
     await host.restart("long stop")
@@ -155,7 +155,7 @@ async def test_a_kept_status_ends_only_after_as_many_failures_as_the_check_needs
     assert len(host.runs["c"]) == 3
 
 
-async def test_an_early_failure_costs_a_service_that_is_still_starting_nothing(host):
+async def test_failed_startup_probe_neither_deregisters_a_service_nor_delays_its_recovery(host):
     await host.with_healthy(probed(success_before_passing=3, deregister_after_ns=60 * SECOND))
     host.result = CRITICAL
     await host.restart("reboot")
@@ -179,7 +179,7 @@ async def test_a_status_from_a_configuration_file_lasts_until_the_first_regular_
     assert host.catalog.statuses() == {"c": CRITICAL}
 
 
-async def test_only_a_few_early_runs_go_on_at_once(host):
+async def test_startup_probes_run_with_limited_concurrency(host):
     await host.start(configured=[(service(), [probed(f"c{n}") for n in range(1000)])])
     await asyncio.sleep(2)
     times = sorted(runs[0] for runs in host.runs.values())
@@ -187,7 +187,7 @@ async def test_only_a_few_early_runs_go_on_at_once(host):
     assert list(host.catalog.statuses().values()) == [PASSING] * 1000
 
 
-async def test_checks_that_hang_hold_up_other_early_runs_only_briefly(host):
+async def test_hanging_checks_delay_other_startup_probes_only_briefly(host):
     host.probe_seconds = 30.0
     await host.start(configured=[(service(), [probed(f"c{n}") for n in range(100)])])
     await asyncio.sleep(5)
@@ -195,7 +195,7 @@ async def test_checks_that_hang_hold_up_other_early_runs_only_briefly(host):
 
 
 @pytest.mark.parametrize("content", [None, "", '{"boot_id": 1}'])
-async def test_no_record_counts_as_a_quick_restart_and_a_damaged_one_as_a_long_stop(host, content, caplog):
+async def test_missing_last_run_file_means_a_quick_restart_and_a_damaged_file_a_long_stop(host, content, caplog):
     await host.with_healthy(probed())
     await host.agent.stop()
     path = host.folder / last_run.NAME

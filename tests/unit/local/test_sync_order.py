@@ -99,7 +99,7 @@ async def test_a_service_that_the_catalog_has_lost_returns_with_its_failing_chec
     assert not any(catalog.seen)
 
 
-async def test_a_row_stays_while_another_spelling_needs_it() -> None:
+async def test_deregistration_keeps_a_service_whose_id_differs_only_in_case() -> None:
     here = local(catalog := WatchedCatalog())
     for id_ in ("web", "WEB"):
         await here.register_service(service(id_), [])
@@ -131,7 +131,7 @@ async def test_a_check_is_written_with_its_service_only_if_its_own_token_may() -
     assert set(catalog.statuses()) == {"writes"} and not any(catalog.seen)
 
 
-async def test_many_checks_need_few_writes_and_the_first_has_the_failing_one() -> None:
+async def test_many_checks_are_synced_in_batches_with_the_failing_check_first() -> None:
     here = local(catalog := WatchedCatalog())
     checks = [ttl(f"c{number}", status=PASSING) for number in range(CHECKS_PER_WRITE)]
     await here.register_service(service(), [*checks, ttl("last")])
@@ -152,7 +152,7 @@ async def test_a_planned_removal_is_dropped_if_the_service_is_back() -> None:
     assert all("old" in each for each in catalog.seen) and catalog.passing() == {"old", "new"}
 
 
-async def test_a_result_and_a_deregistration_overtake_the_reload_of_another_service() -> None:
+async def test_check_result_and_deregistration_are_synced_ahead_of_a_large_reload() -> None:
     class BusyCatalog(WatchedCatalog):
         async def write(self, command: Command[bool]) -> bool:
             has_begun.set()
@@ -202,7 +202,7 @@ async def test_under_a_rate_limit_a_deregistration_does_not_wait_for_the_turns_o
 
 
 @pytest.mark.parametrize(("name", "expected"), [("db", {"stays"}), ("web", {"leaves", "a", "stays"})])
-async def test_under_a_rate_limit_a_removal_waits_only_for_a_result_that_keeps_its_service_alive(
+async def test_rate_limited_deregistration_waits_only_for_a_passing_result_of_the_same_service(
     name: str, expected: set[str]
 ) -> None:
     here = local(catalog := WatchedCatalog())
@@ -216,7 +216,7 @@ async def test_under_a_rate_limit_a_removal_waits_only_for_a_result_that_keeps_i
     assert catalog.passing() == expected
 
 
-async def test_under_a_rate_limit_a_removal_waits_for_a_successor_that_has_had_its_turn() -> None:
+async def test_rate_limited_deregistration_waits_until_the_replacement_instance_is_passing() -> None:
     here = local(catalog := WatchedCatalog())
     for id_, name in (("blue", "web"), ("flaps", "db")):
         await here.register_service(service(id_, name), [ttl(id_, service_id=id_, status=PASSING)])

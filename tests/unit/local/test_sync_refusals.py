@@ -54,7 +54,9 @@ async def sync_in_every_way(here: LocalServices) -> None:
     ],
     ids=["other ID", "same host", "other case", "clone", "clone of a suspect", "clone on the same host", "no ID"],
 )
-async def test_a_newcomer_leaves_the_live_node_alone(holder: dict[str, str], rivals: list[str]) -> None:
+async def test_agent_writes_nothing_if_another_live_agent_owns_its_node_name(
+    holder: dict[str, str], rivals: list[str]
+) -> None:
     replicated = held_by(**holder)
     here = local(replicated)
     here.sync.ownership.rivals = lambda: rivals
@@ -66,7 +68,7 @@ async def test_a_newcomer_leaves_the_live_node_alone(holder: dict[str, str], riv
 
 
 @pytest.mark.parametrize("rivals", [[], ["10.0.0.2:8301"]])
-async def test_another_address_is_no_rival_while_the_servers_know_the_agent(rivals: list[str]) -> None:
+async def test_agent_syncs_despite_another_catalog_address_if_servers_confirm_its_name(rivals: list[str]) -> None:
     replicated = held_by(id="", address="here.example.test")
     here = local(replicated)
     here.sync.ownership.rivals, here.sync.ownership.holds_name = lambda: rivals, mock.AsyncMock(return_value=True)
@@ -88,7 +90,7 @@ async def test_an_agent_that_has_announced_its_leave_does_not_revive_its_node() 
 
 
 @pytest.mark.access_control
-async def test_gossip_decides_where_the_token_sees_no_node() -> None:
+async def test_name_conflict_in_gossip_blocks_the_sync_if_the_node_is_not_visible() -> None:
     replicated = Replicated()
     replicated.apply(Deregister("here"))
     replicated.written.clear()
@@ -99,7 +101,9 @@ async def test_gossip_decides_where_the_token_sees_no_node() -> None:
 
 
 @pytest.mark.parametrize("error", [ApplyError("Node name here is reserved"), EXPIRED])
-async def test_a_refusal_of_the_node_ends_the_sync(error: Exception, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sync_stops_if_the_node_registration_is_refused(
+    error: Exception, monkeypatch: pytest.MonkeyPatch
+) -> None:
     replicated = held_by(CRITICAL, id=OTHER_ID)
 
     async def write(command: Command[bool]) -> bool:
@@ -112,7 +116,7 @@ async def test_a_refusal_of_the_node_ends_the_sync(error: Exception, monkeypatch
     assert here.sync.problem() == str(error)
 
 
-async def test_the_node_of_a_failed_agent_is_taken_over_first() -> None:
+async def test_sync_takes_over_a_failed_agents_node_before_writing_services() -> None:
     replicated = held_by(id=OTHER_ID, address="10.0.0.2")
     here = local(replicated)
     await here.register_service(service(), [])
@@ -124,7 +128,7 @@ async def test_the_node_of_a_failed_agent_is_taken_over_first() -> None:
 
 
 @pytest.mark.parametrize("rival", ["10.0.0.2:8301", "10.0.0.1:9301"])
-async def test_the_owner_goes_on_beside_a_rival(rival: str) -> None:
+async def test_owner_of_a_node_name_keeps_syncing_when_another_agent_claims_it(rival: str) -> None:
     replicated = Replicated()
     here = local(replicated)
     assert await here.sync.sync_full()
@@ -133,7 +137,7 @@ async def test_the_owner_goes_on_beside_a_rival(rival: str) -> None:
     assert set(replicated.services()) == {"web"} and not here.sync.ownership.is_left_out
 
 
-async def test_an_agent_that_has_lost_its_name_stops_at_once() -> None:
+async def test_agent_stops_syncing_once_another_agent_has_taken_over_its_node_name() -> None:
     replicated = Replicated()
     here = local(replicated)
     assert await here.sync.sync_full()
@@ -144,7 +148,9 @@ async def test_an_agent_that_has_lost_its_name_stops_at_once() -> None:
 
 
 @pytest.mark.access_control
-async def test_an_expired_token_is_a_problem_until_the_change_is_written(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_expired_token_is_reported_as_a_sync_error_until_the_catalog_is_in_sync(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     replicated, told = Replicated(), list[bool]()
     here = local(replicated)
     here.sync.status.on_refused = told.append
@@ -180,7 +186,7 @@ async def test_services_sync_with_their_tokens_after_the_agents_has_expired(monk
 
 
 @pytest.mark.parametrize("error", [EXPIRED, ApplyError("no room"), NoLeaderError(), RateLimitError()], ids=repr)
-async def test_only_the_service_that_is_not_written_has_a_problem(
+async def test_sync_error_is_reported_only_for_the_service_whose_write_failed(
     monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
     replicated = Replicated()
@@ -197,7 +203,7 @@ async def test_only_the_service_that_is_not_written_has_a_problem(
     assert not here.sync.problem_of("db"), "a change that has not been tried yet is no problem"
 
 
-async def test_a_missing_leader_is_a_problem_once_it_lasts() -> None:
+async def test_lasting_absence_of_a_leader_is_reported_as_a_sync_error() -> None:
     replicated, clock = Replicated(), WallClock()
     here = local(replicated, clock=clock)
     replicated.leader = False
@@ -209,7 +215,7 @@ async def test_a_missing_leader_is_a_problem_once_it_lasts() -> None:
     assert await here.sync.sync_full() and not here.sync.status.is_failing
 
 
-async def test_a_write_without_a_reply_is_a_problem_once_it_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_long_unanswered_catalog_write_is_reported_as_a_sync_error(monkeypatch: pytest.MonkeyPatch) -> None:
     replicated, clock, problems = Replicated(), WallClock(), list[str]()
     here = local(replicated, clock=clock)
 
@@ -222,7 +228,7 @@ async def test_a_write_without_a_reply_is_a_problem_once_it_lasts(monkeypatch: p
     assert problems == ["a write to the catalog gets no reply"] and not here.sync.problem()
 
 
-async def test_a_read_that_a_sick_server_holds_moves_to_the_leader() -> None:
+async def test_sync_read_stuck_at_an_unhealthy_local_server_moves_to_the_leader() -> None:
     own, leader, watchers, is_sick = mock.Mock(), held_by(), list[Callable[[], None]](), False
 
     def watch(changed: Callable[[], None]) -> Callable[[], None]:

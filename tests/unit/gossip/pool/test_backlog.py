@@ -56,7 +56,7 @@ async def test_a_full_backlog_drops_work() -> None:
     assert done == ["at once", "waits", "has no size"]
 
 
-async def test_work_that_makes_work_keeps_its_order() -> None:
+async def test_item_added_by_a_handler_is_handled_after_the_current_item() -> None:
     done: list[int] = []
 
     def handle(item: int) -> None:

@@ -18,7 +18,7 @@ from tests.support.faults import raise_once
 from tests.unit.gossip.harness import Bench
 
 
-async def test_a_late_timer_waits_for_the_acks_that_have_arrived() -> None:
+async def test_received_datagrams_are_processed_before_an_overdue_timer() -> None:
     clock, order, ticked = SetClock(0.0), list[str](), asyncio.Event()
 
     def receive(*_: object) -> None:

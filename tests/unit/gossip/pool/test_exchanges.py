@@ -74,14 +74,14 @@ async def answers_to(core: Core, messages: list[PushPull | Ping]) -> list[bytes]
 
 
 @pytest.mark.parametrize("join", [True, False])
-async def test_the_event_loop_goes_on_between_answers_with_all_members(join: bool) -> None:
+async def test_each_push_pull_reply_runs_in_its_own_event_loop_iteration(join: bool) -> None:
     core = Core()
     answers = await answers_to(core, [PushPull(join, ())] * 10)
     assert answers == [core.swim.state(join)] * 10
     assert len({iteration for _, iteration in core.answered}) == 10
 
 
-async def test_a_ping_does_not_wait_for_those_answers() -> None:
+async def test_tcp_ping_is_answered_before_queued_push_pull_requests() -> None:
     core = Core()
     await answers_to(core, [*[PushPull(True, ())] * 5, Ping("me", 4)])
     assert [kind for kind, _ in core.answered] == [Ping, *[PushPull] * 5]

@@ -29,7 +29,7 @@ OWN, OTHER = "127.0.0.2", "127.0.0.3"
         ("0.0.0.0", 9301, "127.0.0.1", {9301, 8301}, [9301, 8301], 1, []),
     ],
 )
-async def test_an_address_without_a_port_gets_our_own_and_then_the_default(
+async def test_join_without_a_port_tries_the_agents_own_port_then_the_default(
     bind: str, own_port: int, address: str, answering: set[int], tried: list[int], joined: int, failed: list[int]
 ) -> None:
     ports: list[int] = []
