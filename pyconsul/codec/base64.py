@@ -1,4 +1,4 @@
-"""Standard base64 with padding, decoded as Go does, with the offset of the first error."""
+"""Decodes standard, padded base64 as Go does, including Go's error message with the offset of the first error."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _ALPHABET = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
 
 def decode_base64(text: str) -> bytes:
-    """Skips line feeds and carriage returns. Raises DecodeError with Go's message."""
+    """Decodes base64, skipping line feeds and carriage returns. Raises DecodeError with Go's message if invalid."""
     data = text.encode("utf-8", "surrogatepass")
     try:
         stripped = data.translate(None, b"\r\n")
@@ -20,7 +20,10 @@ def decode_base64(text: str) -> bytes:
 
 
 def _error_offset(data: bytes) -> int:
-    """The offset that Go reports: an invalid byte, a misplaced ``=``, data after the padding, a truncated group."""
+    """Returns the offset at which Go reports an error in invalid base64.
+
+    The error is an invalid byte, a misplaced ``=``, data after the padding, or a truncated group.
+    """
     rest = data.lstrip(_ALPHABET + b"\r\n")
     in_group = len(data.removesuffix(rest).translate(None, b"\r\n")) % 4
     if not rest:

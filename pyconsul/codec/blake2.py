@@ -1,6 +1,7 @@
-"""BLAKE2b for checksums and derived IDs, also in FIPS mode.
+"""Provides BLAKE2b for checksums and derived IDs, even on systems in FIPS mode.
 
-There, Red Hat's ``hashlib`` has OpenSSL's variant, with one digest size only. Stored hashes need Python's own.
+In FIPS mode, Red Hat's ``hashlib`` uses OpenSSL's BLAKE2b, which has only one digest size. The stored hashes have other
+sizes, so they need Python's built-in implementation.
 """
 
 from __future__ import annotations
@@ -14,5 +15,5 @@ with suppress(ImportError):
 
 
 def blake2b(data: bytes = b"", *, digest_size: int) -> hashlib.blake2b:
-    """Raises TypeError or ValueError if this Python forbids it."""
+    """Returns a BLAKE2b hash object. Raises TypeError or ValueError if this build of Python forbids the hash."""
     return _blake2b(data, digest_size=digest_size, usedforsecurity=False)

@@ -11,7 +11,10 @@ _has_invalid = re.compile(r"[^A-Za-z0-9-]").search
 
 
 def dns_label_warning(what: str, name: str) -> str:
-    """Consul's warning for the name; empty for a valid label. ``what``: the kind of name."""
+    """Returns Consul's warning for a name that is not a valid DNS label, or "" for a valid one.
+
+    ``what`` begins the message, and says what kind of name it is.
+    """
     if _has_invalid(name):
         why = "invalid characters. Valid characters include all alpha-numerics and dashes."
     elif not 0 < len(name) <= LABEL_BYTES_MAX:

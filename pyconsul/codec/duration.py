@@ -13,7 +13,7 @@ HOUR = 60 * MINUTE
 
 
 def parse_duration(text: str) -> int:
-    """Returns nanoseconds. Raises DecodeError with Go's message."""
+    """Parses a duration such as ``1m30s`` into nanoseconds. Raises DecodeError with Go's message if it is invalid."""
     try:
         return go_numbers.parse_duration(text)
     except ValueError as error:
@@ -21,7 +21,7 @@ def parse_duration(text: str) -> int:
 
 
 def format_duration(duration_ns: int) -> str:
-    """Go's normal form: ``1h0m0s``, ``1.5s``, ``250ms``, ``0s``."""
+    """Formats nanoseconds as Go prints a duration: ``1h0m0s``, ``1.5s``, ``250ms``, ``0s``."""
     if duration_ns == 0:
         return "0s"
     sign, left = ("-", -duration_ns) if duration_ns < 0 else ("", duration_ns)

@@ -49,7 +49,7 @@ class Match(NamedTuple):
 
 
 class Group(NamedTuple):
-    """A conjunction (``all``) or a disjunction."""
+    """Several expressions joined by ``and`` if ``all`` is true, and by ``or`` otherwise."""
 
     all: bool
     parts: tuple[Expression, ...]
@@ -63,7 +63,7 @@ Expression = Union[Match, Group, Not]  # noqa: UP007
 
 
 def parse(text: str) -> Expression:
-    """Raises DecodeError, with the position."""
+    """Parses a filter expression into a syntax tree. Raises DecodeError with the position of a syntax error."""
     if len(text) > EXPRESSION_MAX:
         raise OverBudgetError(f"the expression has {len(text)} characters, at most {EXPRESSION_MAX} are allowed")
     parser = _Parser(text)
@@ -76,14 +76,14 @@ def parse(text: str) -> Expression:
 
 
 class _Parser:
-    """A recursive-descent parser. ``at``: the current position."""
+    """A recursive-descent parser for filter expressions. ``at`` is the current position in the text."""
 
     def __init__(self, text: str) -> None:
         self._text = text
         self.at = 0
 
     def error(self, what: str, rule: str = "", at: int | None = None) -> DecodeError:
-        """An error with line and column, counted from 1, and the offset in bytes."""
+        """Returns a syntax error that gives the line and column, counted from 1, and the offset in bytes."""
         before = self._text[: self.at if at is None else at]
         line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
         offset = len(before.encode("utf-8", "surrogateescape"))
@@ -152,7 +152,7 @@ class _Parser:
         return Match(path, EMPTY, bool(found["full"]))
 
     def _selector(self) -> tuple[str, ...]:
-        """Empty if there is none."""
+        """Parses a selector such as ``Meta.rack`` into its parts. Returns an empty tuple if none starts here."""
         found = self._take(_identifier)
         if found is None:
             return ()
@@ -213,12 +213,12 @@ class _Parser:
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:
-    """The bytes that a Go escape sequence stands for. Raises ValueError if it is invalid."""
+    """Returns the bytes that a Go escape sequence stands for. Raises ValueError if the sequence is invalid."""
     byte, short, long, octal, letter = found.groups()
     if byte or octal:
         return bytes([int(byte, 16) if byte else int(octal, 8)])
     if short or long:
-        return chr(int(short or long, 16)).encode()  # a surrogate is a UnicodeEncodeError, which is a ValueError
+        return chr(int(short or long, 16)).encode()  # Encoding a surrogate raises UnicodeEncodeError, a ValueError.
     if letter not in (b"", None) and letter[0] in _ESCAPES:
         return bytes([_ESCAPES[letter[0]]])
     raise ValueError

@@ -1,7 +1,8 @@
-"""Derives a record's form in each format from its table of fields: JSON, Consul's MessagePack and protobuf.
+"""Derives a record's encoders and decoders for JSON, Consul's MessagePack and protobuf from one table of fields.
 
-Snapshot archives and RPC use the same MessagePack. It has the fields of JSON, but times, durations and bytes have
-another type there. A field that is missing counts as empty, and one that a later version has added is skipped.
+Snapshot archives and RPC use the same MessagePack encoding. It has the same fields as JSON, but other types for times,
+durations and bytes. When decoding, a missing field counts as empty, and a field that a later version has added is
+skipped.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ from pyconsul.errors import DecodeError
 R = TypeVar("R", bound=msgspec.Struct)
 
 NOT_IN_PROTOBUF = 0
-"""The number of a field that Consul's protobuf message does not have."""
+"""The value of ``Field.number`` for a field that Consul's protobuf message does not have."""
 
 
 class FieldTable(tuple[Field, ...], Generic[R]):
-    """A record's fields in JSON, in their order, and the converters that follow from them. ``table_of`` makes one.
+    """The fields of a record type in JSON order, with the converters derived from them. Create one with ``table_of``.
 
     Each converter is compiled when it is first used, because lists and archives may have millions of records.
     """
@@ -38,7 +39,10 @@ class FieldTable(tuple[Field, ...], Generic[R]):
         return table
 
     def view(self, without: Collection[str] = (), **changes: dict[str, Any]) -> FieldTable[R]:
-        """The table as one endpoint has it: ``without`` some fields, and with ``changes`` to others, both by name."""
+        """Returns a variant of this table, for an endpoint that serializes the record differently.
+
+        ``without`` names the fields to leave out. ``changes`` maps field names to the ``Field`` attributes to override.
+        """
         unknown = {*without, *changes} - {field.name for field in self}
         if unknown:
             raise TypeError(f"the table of {self.record.__name__} has no field {min(unknown)}")
@@ -47,16 +51,19 @@ class FieldTable(tuple[Field, ...], Generic[R]):
 
     @cached_property
     def serialize(self) -> Converter:
-        """From a record to its JSON value."""
+        """The function that converts a record to its JSON value."""
         return serializer(self.record.__name__, self)
 
     @cached_property
     def to_msgpack(self) -> Converter:
-        """From a record to a dict."""
+        """The function that converts a record to a dict, to be encoded as Consul's MessagePack."""
         return _msgpack_converter((*self, *self.msgpack_only), like_json=False)
 
     def from_msgpack(self, value: Any, **others: Any) -> R:
-        """The record in a MessagePack map. ``others``: attributes that the table does not carry. Raises DecodeError."""
+        """Builds a record from a decoded MessagePack map. Raises DecodeError if a value is invalid.
+
+        ``others`` supplies the record's attributes that have no field in this table.
+        """
         given: dict[Any, Any] = an_object(value)
         decode = self._from_bytes if type(next(iter(given), None)) is bytes else self._from_texts
         try:
@@ -74,7 +81,11 @@ class FieldTable(tuple[Field, ...], Generic[R]):
         return self._compile_decoder(str)
 
     def _compile_decoder(self, key: Callable[[str], str | bytes]) -> Callable[..., Any]:
-        """A function of the map's ``get``, with a keyword argument for each attribute that the table lacks."""
+        """Generates the function that builds a record from a MessagePack map.
+
+        That function takes the map's ``get`` method, and a keyword argument for each attribute that has no field in the
+        table. ``key`` converts a field name to the type of the map's keys.
+        """
         zeros = {field.name: _zero(field) for field in msgspec.structs.fields(self.record)}
         names = {"record": self.record, **{f"zero_{name}": zero for name, zero in zeros.items()}}
         values = {}
@@ -93,7 +104,10 @@ class FieldTable(tuple[Field, ...], Generic[R]):
 
 
 def reply_converter(fields: Iterable[Field]) -> Converter:
-    """From a record to a dict for an RPC reply. As in JSON, an empty field is left out or has its ``empty`` value."""
+    """Returns a function that converts a record to a dict for an RPC reply.
+
+    As in JSON, an empty field is omitted or replaced with ``Field.empty``, according to its declaration.
+    """
     return _msgpack_converter(fields, like_json=True)
 
 
@@ -118,9 +132,10 @@ def _msgpack_converter(fields: Iterable[Field], like_json: bool) -> Converter:
 def table_of(
     record: type[R], *fields: Field, msgpack_only: Iterable[Field] = (), not_carried: Collection[str] = ()
 ) -> FieldTable[R]:
-    """Declares the table of a record. Raises TypeError unless the two have the same fields.
+    """Declares the field table of a record type. Raises TypeError unless the fields match the record's attributes.
 
-    ``not_carried``: attributes that the formats have outside of the record, or that are computed from others.
+    ``not_carried`` names the attributes that need no field, because they are serialized outside the record or computed
+    from other attributes.
     """
     table, name = FieldTable(record, fields, msgpack_only), record.__name__
     carried = {each for field in (*table, *table.msgpack_only) for each in (field.attribute, *field.split) if each}
@@ -136,7 +151,7 @@ def table_of(
 
 
 def records_of(table: FieldTable[Any], strict: bool = True, go: str = "") -> Kind:
-    """A list of records inside of another record. From a request, each is read as a dict of attributes."""
+    """Returns the field type for a list of nested records. In a request, each is parsed into a dict of attributes."""
     return list_of(nested(*table, strict=strict, go=go))._replace(
         serialize=lambda records: records and list(map(table.serialize, records)),
         to_msgpack=lambda records: records and list(map(table.to_msgpack, records)),
@@ -145,7 +160,10 @@ def records_of(table: FieldTable[Any], strict: bool = True, go: str = "") -> Kin
 
 
 def none_if_empty(kind: Kind) -> Kind:
-    """An object that is stored as None if all its fields are ``omit`` and empty. Go sends such objects, too."""
+    """Returns a variant of an object's field type that decodes an empty MessagePack object as None.
+
+    An object is empty if all its fields are empty and marked ``omit``. Go sends such objects instead of omitting them.
+    """
     to_json = msgpack_to_json(kind.inner)
     return kind._replace(from_msgpack=lambda value: kind.read(found) if (found := to_json(value)) else None)
 
@@ -156,17 +174,20 @@ def _decoder(kind: Kind) -> Converter:
 
 
 def _zero(field: msgspec.structs.FieldInfo) -> Any:
-    """The default of an attribute, or else Go's zero value. Records share it, since nobody changes their values."""
+    """Returns the default of a record's attribute, or else Go's zero value for its type.
+
+    Records can share the returned object, because their values are never mutated.
+    """
     if not field.required:
         return field.default_factory() if field.default is msgspec.NODEFAULT else field.default
     return None if isinstance(field.type, UnionType) else (get_origin(field.type) or field.type)()
 
 
-# Between JSON and MessagePack, without making records
+# Direct conversion between JSON and MessagePack, without building records
 
 
 def msgpack_to_json(fields: Iterable[Field]) -> Converter:
-    """The function that turns a MessagePack map into the JSON object with these fields. It raises DecodeError."""
+    """Returns a function that converts a MessagePack map to a JSON object with these fields, or raises DecodeError."""
     plan = [(field.name, field.name.encode(), _to_json(field.kind), field) for field in fields if field.in_responses]
 
     def convert(value: Any) -> Any:
@@ -190,7 +211,7 @@ def _to_json(kind: Kind) -> Converter:
 
 
 def json_to_msgpack(fields: Iterable[Field]) -> Converter:
-    """The function that turns a JSON object with these fields into a MessagePack map. It changes its argument."""
+    """Returns a function that converts a JSON object with these fields to a MessagePack map, in place."""
     plan = [(field.name, _to_msgpack(field.kind)) for field in fields if _differs(field.kind)]
 
     def convert(value: Any) -> Any:
@@ -213,7 +234,7 @@ def _differs(kind: Kind) -> bool:
 
 
 def _for_each(kind: Kind, convert: Converter) -> Converter:
-    """Applies the converter of an object to a value of this kind, which may be a list or map of such objects."""
+    """Extends the converter of one object to a list or map of such objects, if ``kind`` is a list or map."""
     if kind.in_files == "objects":
         return lambda value: [convert(item) for item in a_list(value)]
     if kind.in_files == "named":
@@ -225,7 +246,10 @@ def _for_each(kind: Kind, convert: Converter) -> Converter:
 
 
 def protobuf_message(fields: Iterable[Field]) -> protobuf.Kind:
-    """Writes a JSON object with these fields as a message. Raises TypeError for a field that cannot be written."""
+    """Returns an encoder that writes a JSON object with these fields as a protobuf message.
+
+    Raises TypeError if a field lacks a unique protobuf number or a protobuf encoder.
+    """
     parts: dict[int, tuple[str, int, protobuf.Kind]] = {}
     messages: dict[int, list[Field]] = {}
     for field in fields:

@@ -1,5 +1,7 @@
-"""Fields and their kinds. A table of fields reads JSON, serializes it, describes both to OpenAPI, and defines the keys
-in configuration files. ``field_table`` derives MessagePack and protobuf from it.
+"""Describes the fields of API records (``Field``) and their types (``Kind``), once for all formats.
+
+One table of fields drives the parsing and serializing of JSON, the OpenAPI schemas of both, and the keys in
+configuration files. ``field_table`` derives MessagePack and protobuf from the same table.
 
 All readers raise DecodeError with the messages of Go's decoder.
 """
@@ -32,52 +34,61 @@ Predicate = Callable[[Any], bool]
 
 
 class Kind(NamedTuple):
-    """The type of a field, and its form in each format. A converter that is None leaves the value as it is."""
+    """The type of a field, with its converters for each format. Unless noted, None means that none is needed."""
 
     read: Converter
-    """From JSON in a request."""
+    """Validates a JSON value from a request, and converts it to the stored value."""
     schema: Schema
-    """For OpenAPI."""
+    """The OpenAPI schema of the value."""
     in_files: str = "any"
-    """Its type in configuration files."""
+    """The name of the value's type in configuration files, such as "string" or "duration"."""
     inner: tuple[Field, ...] = ()
     """The fields of an object, or of each object in a list or map."""
     serialize: Converter | None = None
-    """To JSON in a response."""
+    """Converts the stored value to its JSON value in a response."""
     null_counts: bool = False
-    """null is a value of its own. Otherwise it is as if the field was left out."""
+    """Whether a JSON null is passed to ``read``. Otherwise a null field is treated as absent."""
     to_msgpack: Converter | None = None
     from_msgpack: Converter | None = None
-    """None: by way of JSON and ``read``."""
+    """Converts a MessagePack value to the stored value. If None, it is converted to JSON and passed to ``read``."""
     json_to_msgpack: Converter | None = None
     msgpack_to_json: Converter | None = None
-    """RPC replies are made of JSON responses, and the other way round. Objects are converted by ``inner``."""
+    """The direct converters by which JSON responses become RPC replies, and the reverse.
+
+    Objects need none, because they are converted field by field through ``inner``.
+    """
     to_protobuf: protobuf.Kind | None = None
-    """From the JSON value. Objects are written by ``inner``."""
+    """Encodes the JSON value as protobuf. Objects need no encoder: they are encoded through their ``inner`` fields."""
 
 
 class Field(NamedTuple):
-    """One row of a table."""
+    """The declaration of one field of a record: its names, its type, and how it is serialized."""
 
     name: str
-    """In JSON and MessagePack."""
+    """The field's name in JSON and MessagePack."""
     attribute: str
-    """Of the record. Empty: the field is accepted and not stored."""
+    """The record's attribute that stores the value. If empty, the field is accepted but not stored."""
     kind: Kind
     number: int | tuple[int, int] | None = None
-    """In protobuf, or ``NOT_IN_PROTOBUF``. A pair is the number of a nested message and the number in there."""
+    """The protobuf field number, or ``NOT_IN_PROTOBUF``.
+
+    A pair gives the number of a nested message, and the field's number within that message.
+    """
     omit: bool = False
-    """Left out of JSON while it is empty."""
+    """Whether the field is left out of JSON if its value is empty."""
     null: bool = False
-    """null while it is empty."""
+    """Whether an empty value is serialized as null."""
     empty: Any = None
-    """Serialized in place of a value that is empty or not stored."""
+    """The value to serialize if the field is empty or not stored."""
     underscored: bool = False
-    """The agent's own endpoints accept the name of configuration files (``tls_server_name``), too."""
+    """Whether the agent's endpoints also accept the snake_case name of configuration files (``tls_server_name``)."""
     read_only: bool = False
-    """The server sets it. In a request it is accepted and ignored."""
+    """Whether only the server sets the field. A value in a request is then accepted and ignored."""
     split: tuple[str, ...] = ()
-    """The attributes that store the inner fields of an object. ``attribute`` is then a property that joins them."""
+    """The record's attributes that store the fields of a nested object separately, if it is stored that way.
+
+    ``attribute`` then names a property that assembles the object.
+    """
 
     @property
     def in_responses(self) -> bool:
@@ -91,13 +102,16 @@ class Field(NamedTuple):
 
 @cache
 def snake_case(name: str) -> str:
-    """``DNSNodeTTL`` is ``dns_node_ttl``."""
+    """Converts a CamelCase name to snake_case: ``DNSNodeTTL`` becomes ``dns_node_ttl``."""
     return _word_begins.sub("_", name).lower()
 
 
 class WrongTypeError(DecodeError):
-    """A JSON value of another type than the field takes. ``holder``, ``path``: the object that has the field, and the
-    path to it. ``in_named``: the outermost object so far has a name.
+    """The error for a JSON value of the wrong type, with the message of Go's decoder.
+
+    ``holder`` is the name of the Go struct that has the field, and ``path`` the dotted path to the field. Both are
+    filled in as the error propagates through the enclosing objects. ``in_named`` says whether the outermost object so
+    far has a Go type name.
     """
 
     def __init__(self, given: str, wanted: str, holder: str = "", path: str = "", in_named: bool = False) -> None:
@@ -111,10 +125,11 @@ class WrongTypeError(DecodeError):
 
 
 class Reader:
-    """Reads JSON objects: names match in any case of letters, of one given twice the last counts.
+    """A parser of JSON objects with the given fields. Names are case-insensitive, and the last duplicate wins.
 
-    ``strict``: unknown names are errors. ``underscored``: the agent's own endpoints read it. ``go``: what Consul calls
-    the object, for messages; nothing for one that is called Alias there while it is read.
+    With ``strict``, unknown names are errors. With ``underscored``, the fields marked so also accept their snake_case
+    names, as the agent's endpoints require. ``go`` is the object's Go type in Consul, for error messages. It is empty
+    if Consul decodes the object through a type named ``Alias``.
     """
 
     def __init__(self, fields: Iterable[Field], strict: bool = True, underscored: bool = False, go: str = "") -> None:
@@ -127,7 +142,7 @@ class Reader:
             self._by_name |= {field.in_files: field for field in self.fields if field.underscored}
 
     def __call__(self, value: Any) -> dict[str, Any]:
-        """The values of the fields that were given, by attribute; null is an object without fields."""
+        """Parses a JSON object into a dict of the given values by attribute name. Null counts as an empty object."""
         found: dict[str, Any] = {}
         for name, item in an_object(value, self.type).items():
             field = self._by_name.get(name.lower())
@@ -144,7 +159,7 @@ class Reader:
         return found
 
     def _named(self, error: WrongTypeError, field: str) -> WrongTypeError:
-        """The same error as Go's decoder reports it for a whole object: with the path to the value."""
+        """Returns the type error with ``field`` prepended to its path, as Go reports it for the enclosing object."""
         path = field if self._go else f"Alias.{field}"
         holder = self._go
         if error.path:
@@ -155,9 +170,9 @@ class Reader:
 
 
 def serializer(name: str, fields: Iterable[Field]) -> Converter:
-    """The function that turns a record into its JSON value: a Struct, which is encoded faster than a dict.
+    """Returns a function that converts a record to its JSON value: a Struct, which is encoded faster than a dict.
 
-    It is compiled from the table, because a list of services is made of thousands of records.
+    The function is generated code, for speed: a list of services has thousands of records.
     """
     fields = [field for field in fields if field.in_responses]
     shape = msgspec.defstruct(name, [(field.name, object) for field in fields], gc=False)
@@ -178,25 +193,28 @@ def serializer(name: str, fields: Iterable[Field]) -> Converter:
 
 
 def as_dict(serialized: Any) -> dict[str, Any]:
-    """A copy of what a serializer returned, which may be changed."""
+    """Copies the Struct that a serializer returned into a dict that the caller may modify."""
     found: dict[str, Any] = msgspec.to_builtins(serialized)
     return found
 
 
 def reordered(fields: Iterable[Field], names: str) -> tuple[Field, ...]:
-    """The fields with these names in this order, then all others. For views in which Consul has another order."""
+    """Returns the fields in the order of the space-separated ``names``, followed by all other fields.
+
+    This serves the responses in which Consul orders a record's fields differently.
+    """
     rank = {name: at for at, name in enumerate(names.split())}
     return tuple(sorted(fields, key=lambda field: rank.get(field.name, len(rank))))
 
 
 def nested(*fields: Field, strict: bool = True, underscored: bool = False, go: str = "") -> Kind:
-    """An object with a table of its own."""
+    """Returns the field type of a nested object with the given fields. The options are those of ``Reader``."""
     schema = {"type": "object", "properties": properties(fields)}
     return Kind(Reader(fields, strict, underscored, go), schema, "object", fields)
 
 
 def list_of(kind: Kind) -> Kind:
-    """A list of objects."""
+    """Returns the field type of a list of objects of type ``kind``."""
     return Kind(
         lambda value: [kind.read(item) for item in a_list(value)],
         {"type": "array", "items": kind.schema},
@@ -206,7 +224,7 @@ def list_of(kind: Kind) -> Kind:
 
 
 def or_null(kind: Kind) -> Kind:
-    """null is a value of its own."""
+    """Makes a field type nullable: a JSON null is read as None, instead of being treated as an absent field."""
     return kind._replace(
         read=lambda value: None if value is None else kind.read(value),
         schema={"oneOf": [kind.schema, {"type": "null"}]},
@@ -215,12 +233,12 @@ def or_null(kind: Kind) -> Kind:
 
 
 def properties(fields: Iterable[Field]) -> Schema:
-    """The OpenAPI schemas of the fields of a request body."""
+    """Returns the OpenAPI schemas of a request body's fields, by field name."""
     return {field.name: field.kind.schema for field in fields if field.kind.schema}
 
 
 def response_schema(fields: Iterable[Field]) -> Schema:
-    """The OpenAPI schema of a record in a response."""
+    """Returns the OpenAPI schema of a record in a response."""
     found, required = {}, []
     for field in fields:
         if field.in_responses:
@@ -233,7 +251,7 @@ def response_schema(fields: Iterable[Field]) -> Schema:
     return {"type": "object", "properties": found, "required": required}
 
 
-# Values
+# Parsers and type checks for single values
 
 
 def an_object(value: Any, wanted: str = "object") -> dict[str, Any]:
@@ -275,7 +293,7 @@ def _unsigned(value: Any) -> int:
 
 
 def _bytes(value: Any) -> bytes:
-    """Base64, or an array of numbers."""
+    """Parses bytes from JSON, where they are a base64 string or an array of numbers."""
     if not isinstance(value, list):
         return decode_base64(_text(value))
     for item in value:
@@ -302,12 +320,12 @@ def _texts(value: Any) -> list[str]:
 
 
 def a_map(value: Any, wanted: str = "object") -> dict[str, Any]:
-    """An object whose names are anybody's. They are in order, as Go's maps are written."""
+    """Parses a JSON object with arbitrary keys. The keys are sorted, because Go serializes maps in sorted order."""
     return dict(sorted(an_object(value, wanted).items()))
 
 
 def free(value: Any) -> Any:
-    """Anything, with all objects in it as maps."""
+    """Returns an arbitrary JSON value with the keys of all its objects sorted, as Go serializes maps."""
     if isinstance(value, dict):
         return {name: free(item) for name, item in sorted(value.items())}
     return [free(item) for item in value] if isinstance(value, list) else value
@@ -322,14 +340,14 @@ def _lists(value: Any) -> dict[str, list[str]]:
 
 
 class SparseMap(dict[Any, Any]):
-    """An object from Consul. A field that is missing is None, as it is empty in Go."""
+    """A decoded object from Consul that returns None for a missing field, which Go would treat as empty."""
 
     def __missing__(self, name: Any) -> None:
         return None
 
 
 def as_json(value: Any) -> Any:
-    """A MessagePack value with valid text in place of its strings.
+    """Converts a decoded MessagePack value to a JSON value, by turning all its strings into valid Unicode text.
 
     Consul's MessagePack has one type for text and bytes. It arrives as ``bytes`` from archives, and from RPC as ``str``
     with a surrogate for each byte that is not UTF-8.
@@ -344,7 +362,7 @@ def as_json(value: Any) -> Any:
 
 
 def binary(value: Any) -> bytes:
-    """The bytes of a MessagePack string."""
+    """Returns the original bytes of a MessagePack string, whether it was decoded as ``bytes`` or as ``str``."""
     return value if isinstance(value, bytes) else _text(value).encode("utf-8", "surrogateescape")
 
 
@@ -355,7 +373,8 @@ def _msgpack_text(value: Any) -> str:
 def _wrong_type(value: Any, wanted: str) -> WrongTypeError:
     kinds = {dict: "object", list: "array", str: "string", bytes: "string", bool: "bool", type(None): "null"}
     given = kinds.get(type(value), "number")
-    if given == "number" and wanted in ("int", "uint8", "uint64"):  # a fraction, or out of range
+    # The number has a fraction or is out of range, so the message shows it.
+    if given == "number" and wanted in ("int", "uint8", "uint64"):
         given = f"number {value}"
     return WrongTypeError(given, wanted)
 
@@ -366,7 +385,7 @@ _OBJECT: Schema = {"type": "object"}
 TEXT = Kind(_text, _TEXT, "string", from_msgpack=_msgpack_text, to_protobuf=protobuf.text)
 FLAG = Kind(_flag, {"type": "boolean"}, "bool", from_msgpack=_flag, to_protobuf=protobuf.integer)
 INTEGER = Kind(_integer, {"type": "integer"}, "int", from_msgpack=_integer, to_protobuf=protobuf.integer)
-"""64 bits with sign."""
+"""A signed 64-bit integer."""
 UNSIGNED = INTEGER._replace(read=_unsigned, from_msgpack=_unsigned)
 NUMBER = Kind(_number, {"type": "number"}, "float64")
 NANOSECONDS = Kind(_duration, _TEXT, "duration", to_protobuf=protobuf.duration)
@@ -376,7 +395,7 @@ DURATION = NANOSECONDS._replace(
     json_to_msgpack=_duration,
     msgpack_to_json=lambda value: format_duration(_duration(as_json(value))),
 )
-"""The same, in JSON as a text."""
+"""A duration that is parsed like ``NANOSECONDS``, but serialized to JSON as a string such as ``1m30s``."""
 BYTES = Kind(
     _bytes,
     {"type": "string", "contentEncoding": "base64"},
@@ -385,7 +404,7 @@ BYTES = Kind(
     msgpack_to_json=lambda value: b64encode(binary(value)).decode(),
 )
 TEXTS = Kind(_texts, {"type": "array", "items": _TEXT}, "strings", to_protobuf=protobuf.each(protobuf.text))
-"""Null items count as empty texts."""
+"""A list of strings. Null items are read as empty strings."""
 NUMBERS = Kind(lambda value: [_number(item) for item in a_list(value)], {"type": "array", "items": NUMBER.schema})
 TEXT_MAP = Kind(
     _text_map, {"type": "object", "additionalProperties": _TEXT}, "map", to_protobuf=protobuf.map_of(protobuf.text)
@@ -396,7 +415,7 @@ LISTS = Kind(
     "lists",
     to_protobuf=protobuf.map_of(protobuf.message(("", 1, protobuf.each(protobuf.text)))),
 )
-"""Lists of texts by name."""
+"""A map from strings to lists of strings."""
 OBJECT = Kind(lambda value: free(an_object(value, "map[string]interface {}")), _OBJECT, to_protobuf=protobuf.free)
-"""Stored as it is given, but for the order of names."""
+"""An arbitrary JSON object. It is stored unchanged, except that its keys are sorted."""
 ANY = Kind(lambda value: value, {})

@@ -13,18 +13,18 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError, OverBudgetError
 
 PROGRAMS_MAX = 10_000
-"""The most instructions of all regular expressions in one filter."""
+"""The limit on the total size of one filter's compiled regular expressions, in RE2 instructions."""
 
 TEXT, NUMBER, FLAG = "string", "integer", "boolean"
 
 
 def compile_filter(text: str, fields: tuple[Field, ...]) -> Predicate:
-    """See Filters.compile."""
+    """Compiles a filter expression to a predicate on records with these fields. Raises DecodeError if invalid."""
     return compile_expression(parse(text), fields)
 
 
 def compile_expression(expression: Expression, fields: tuple[Field, ...]) -> Predicate:
-    """The same for a parsed expression."""
+    """Compiles an already parsed filter expression to a predicate on records with these fields."""
     return _Compiler(fields).test(expression)
 
 
@@ -41,7 +41,7 @@ class _Compiler:
         return _combined(tuple(self.test(part) for part in expression.parts), expression.all)
 
     def _in_object(self, match: Match, at: int, fields: tuple[Field, ...]) -> Predicate:
-        """The predicate for an object, selecting its field ``match.path[at]``."""
+        """Compiles a comparison to a predicate on an object, which descends into the field ``match.path[at]``."""
         for field in reversed(fields):
             if field.name == match.path[at]:
                 if _can_be_selected(field):
@@ -50,7 +50,7 @@ class _Compiler:
         raise _not_valid(match, at)
 
     def _in_value(self, match: Match, at: int, schema: Schema, inner: tuple[Field, ...]) -> Predicate:
-        """The predicate for a value that the first ``at`` parts of the path have selected."""
+        """Compiles a comparison to a predicate on the value that the first ``at`` parts of its selector lead to."""
         if at == len(match.path):
             return self._comparison(match, schema)
         if schema["type"] == "array" and inner:
@@ -106,7 +106,10 @@ def _search(pattern: Pattern) -> Predicate:
 
 
 def _can_be_selected(field: Field) -> bool:
-    """Excludes Raft indexes, fields that are not serialized, and objects without a schema."""
+    """Returns whether a filter may refer to the field.
+
+    Raft indexes, fields that are not serialized, and objects without a schema cannot be selected.
+    """
     schema = field.kind.schema
     known = schema.get("type") != "object" or field.kind.inner or "additionalProperties" in schema
     return bool(known and field.in_responses and not field.name.endswith("Index"))

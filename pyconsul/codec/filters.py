@@ -14,19 +14,22 @@ CACHED_MAX = 32
 
 
 def always_empty(*names: str) -> tuple[Field, ...]:
-    """Selectors for what only cluster peering or Consul Enterprise sets. They replace earlier fields of these names."""
+    """Returns filter fields that are always empty, for data that only cluster peering or Consul Enterprise sets.
+
+    In a table, these fields override earlier fields of the same names.
+    """
     return tuple(Field(name, "", TEXT, empty="") for name in names)
 
 
 class Filters:
-    """The filters of one kind of record. ``compile`` has an LRU cache."""
+    """A compiler of filter expressions for one type of record, with an LRU cache of the compiled predicates."""
 
     def __init__(self, fields: Iterable[Field]) -> None:
         self._fields = tuple(fields)
         self._cached = lru_cache(CACHED_MAX)(self._compiled)
 
     def compile(self, text: str) -> Predicate:
-        """Returns the expression's predicate. Raises DecodeError."""
+        """Compiles a filter expression to a predicate on records. Raises DecodeError if the expression is invalid."""
         return self._cached(text)
 
     def _compiled(self, text: str) -> Predicate:

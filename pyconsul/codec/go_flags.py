@@ -26,11 +26,11 @@ BOOL = "bool"
 INT = "int"
 UINT = "uint"
 DURATION = "duration"
-"""Given as ``5s``; the value is in nanoseconds."""
+"""The type of a flag that takes a duration such as ``5s``. The parsed value is in nanoseconds."""
 STRINGS = "list"
-"""May be repeated; the value is a list in the order given."""
+"""The type of a repeatable string flag. The parsed value is a list, in the order given."""
 PAIRS = "map"
-"""May be repeated; each time one ``key=value`` (or another separator); the value is a dict."""
+"""The type of a repeatable flag that takes ``key=value``, or another separator. The parsed value is a dict."""
 
 
 class FlagError(ConfigError):
@@ -44,7 +44,7 @@ class UnknownFlagError(FlagError):
 
 
 class FlagValueError(FlagError):
-    """The value of a flag is no number or duration. ``type_``: the type of the flag."""
+    """The error for a flag whose value is not a valid number or duration. ``type_`` is the type of the flag."""
 
     def __init__(self, name: str, type_: str, text: str, reason: str) -> None:
         super().__init__(f"invalid value {quote(text)} for flag -{name}: {reason}")
@@ -54,18 +54,18 @@ class FlagValueError(FlagError):
 
 
 class HelpRequested(FlagError):
-    """``-h`` or ``-help`` where no such flag is defined."""
+    """Raised for ``-h`` or ``-help`` if the command defines no flag of that name."""
 
     def __init__(self) -> None:
         super().__init__("flag: help requested")
 
 
 class Flag:
-    """The declaration of one flag.
+    """The declaration of one command-line flag.
 
-    ``default``: None for ``optional`` flags, which distinguish "not given" from any value, and whose errors are those
-    of Go's ``strconv`` rather than ``parse error``. ``separator``: between key and value of a PAIRS flag. ``into``:
-    makes this flag an alias of another of the same type, so that both share one value or list.
+    An ``optional`` flag has the default None, which distinguishes "not given" from any value. Its error messages are
+    those of Go's ``strconv`` rather than ``parse error``. ``separator`` stands between the key and value of a PAIRS
+    flag. ``into`` makes this flag an alias of another of the same type, so that both share one value or list.
     """
 
     __slots__ = ("default", "help", "into", "name", "optional", "separator", "type", "value_name")
@@ -95,7 +95,7 @@ class Flag:
         return f"Flag(-{self.name} {self.type})"
 
     def initial(self) -> FlagValue:
-        """The value when the flag is not given; lists and dicts are fresh."""
+        """Returns the value that the flag has if it is not given. A default list or dict is copied."""
         if isinstance(self.default, list):
             return list(self.default)
         if isinstance(self.default, dict):
@@ -103,7 +103,7 @@ class Flag:
         return self.default
 
     def default_text(self) -> str:
-        """The default for help texts; empty when it is the zero value of the type or absent."""
+        """Formats the default for the help text. Returns "" if there is none, or if it is the type's zero value."""
         if self.default is None or self.default == _ZERO[self.type]:
             return ""
         if self.type == DURATION and isinstance(self.default, int):
@@ -139,7 +139,7 @@ class ParsedFlags:
         return value if isinstance(value, bool) else _wrong_type(name, value)
 
     def integer(self, name: str) -> int:
-        """The value of an INT, UINT or DURATION (nanoseconds) flag."""
+        """Returns the value of an INT, UINT or DURATION flag. A duration is in nanoseconds."""
         value = self.values[name]
         return value if isinstance(value, int) and not isinstance(value, bool) else _wrong_type(name, value)
 
@@ -152,7 +152,7 @@ class ParsedFlags:
         return value if isinstance(value, dict) else _wrong_type(name, value)
 
     def optional(self, name: str) -> FlagValue:
-        """The value of any flag, None when an optional one was not given."""
+        """Returns the value of a flag of any type, or None for an optional flag that was not given."""
         return self.values[name]
 
 
@@ -177,9 +177,10 @@ class FlagSet:
         return self._by_name.get(name)
 
     def parse(self, words: Sequence[str], *, anywhere: bool = False) -> ParsedFlags:
-        """``anywhere``: flags may also follow arguments, which Go does not allow.
+        """Parses a command line into flag values and positional arguments.
 
-        Raises FlagError; nothing of the command line is used then.
+        With ``anywhere``, flags may also follow arguments, which Go does not allow. Raises FlagError at the first
+        invalid flag, without any partial result.
         """
         values: dict[str, FlagValue] = {flag.name: flag.initial() for flag in self}
         given: set[str] = set()
@@ -229,7 +230,7 @@ def _boolean(flag: Flag, text: str) -> bool:
 
 
 def _value(flag: Flag, text: str, earlier: FlagValue) -> FlagValue:
-    """The value of a flag that takes one. ``earlier``: what a list or map flag has collected so far."""
+    """Parses the value of a non-boolean flag. ``earlier`` is what a list or map flag has collected so far."""
     if flag.type == STRING:
         return text
     if flag.type == STRINGS:

@@ -16,7 +16,7 @@ _START, _PRIME, _MASK = 0xCBF29CE484222325, 0x100000001B3, 2**64 - 1
 
 
 def fnv(data: bytes) -> int:
-    """FNV-1 with 64 bits."""
+    """Returns the 64-bit FNV-1 hash of the data."""
     found = _START
     for byte in data:
         found = (found * _PRIME & _MASK) ^ byte
@@ -73,7 +73,7 @@ def map_of(item: Hasher) -> Hasher:
 
 
 def structure(type_name: str, **fields: Hasher) -> Hasher:
-    """``fields`` by their names in JSON, which are those in Go."""
+    """Returns the hasher of a Go struct. ``fields`` has a hasher for each field, by its name in both JSON and Go."""
     beginning, names = text(type_name), {name: text(name) for name in fields}
 
     def hashed(value: dict[str, Any] | None) -> int:
@@ -86,5 +86,5 @@ def structure(type_name: str, **fields: Hasher) -> Hasher:
 
 
 def pointer(target: Hasher) -> Hasher:
-    """Hashes a pointer, which may be nil."""
+    """Returns the hasher of a Go pointer, which may be nil, to a value that ``target`` hashes."""
     return lambda value: integer(0) if value is None else target(value)

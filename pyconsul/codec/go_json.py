@@ -15,7 +15,7 @@ from pyconsul.codec.text import describe, line_and_column
 
 END = "unexpected end of JSON input"
 DEPTH_MAX = 200
-"""Deeper nesting is refused before it can exhaust the stack."""
+"""The maximum nesting depth of JSON. Deeper input is rejected before it can exhaust the stack."""
 TOO_DEEP = "exceeded max depth"
 
 _WORDS = {"t": "true", "f": "false", "n": "null"}
@@ -28,12 +28,12 @@ _hex_digits = re.compile(r"[0-9a-fA-F]{0,4}")
 
 
 def explain(error: JSONDecodeError) -> str:
-    """Go's message for the error that ``json`` raised; END if the text is truncated."""
+    """Translates an error of Python's JSON decoder into Go's message, which is ``END`` for truncated input."""
     return _locate_error(error)[0]
 
 
 def explain_with_position(error: JSONDecodeError) -> str:
-    """The same, with the line and column on a second line."""
+    """Translates an error of Python's JSON decoder into Go's message, with the line and column on a second line."""
     return with_position(*_locate_error(error), error.doc)
 
 
@@ -60,7 +60,7 @@ def _hint(message: str, text: str, at: int) -> str:
 
 
 def _locate_error(error: JSONDecodeError) -> tuple[str, int]:
-    """Go's message and the offset."""
+    """Returns the message and the offset that Go would report for an error of Python's JSON decoder."""
     text, at, what = error.doc, error.pos, error.msg
     if what.startswith("Unterminated string"):
         return END, len(text)
@@ -96,7 +96,11 @@ def _no_value(text: str, at: int) -> tuple[str, int]:
 
 
 def _after_value(text: str, at: int, where: str) -> tuple[str, int]:
-    """Python stops at the longest valid number; Go reports the invalid character within it."""
+    """Returns Go's message and offset for an unexpected character after a JSON value.
+
+    In a malformed number such as ``1.x``, Python stops after the longest valid number, while Go reports the invalid
+    character within the number.
+    """
     number = _number_before(text, at)
     if number is not None and text[at : at + 1] == "." and not (number[1] or number[2]):
         return _error_at(text, at + 1, "after decimal point in numeric literal")
@@ -111,7 +115,7 @@ def _number_before(text: str, at: int) -> re.Match[str] | None:
 
 
 def _innermost(text: str, at: int) -> str:
-    """Go's term for an item of the innermost open object or array."""
+    """Returns Go's term for an item of the innermost object or array that is open at offset ``at``."""
     opened: list[str] = []
     for found in _bracket.finditer(text, 0, at):
         if found[1]:
@@ -122,7 +126,7 @@ def _innermost(text: str, at: int) -> str:
 
 
 def match_end(pattern: re.Pattern[str], text: str, at: int) -> int:
-    """The end of the pattern's match at ``at``; ``at`` if there is none."""
+    """Returns the offset at which the pattern's match from ``at`` ends, or ``at`` if the pattern does not match."""
     found = pattern.match(text, at)
     return at if found is None else found.end()
 
@@ -134,30 +138,30 @@ def _error_at(text: str, at: int, where: str) -> tuple[str, int]:
 
 
 def unexpected(char: str, where: str) -> str:
-    """Go's message for an unexpected character."""
-    # Go looks at bytes and shows the first one of a character.
+    """Returns Go's message for an unexpected character in JSON."""
+    # Go scans bytes, so its message shows only the first byte of a multi-byte character.
     letter = chr(char.encode("utf-8", "surrogateescape")[0])
     shown = {"'": "\\'", '"': '"'}.get(letter) or quote(letter)[1:-1]
     return f"invalid character '{shown}' {where}"
 
 
 def constant_with_position(name: str, text: str) -> str:
-    """The message of ``constant``, with the position of the first occurrence."""
+    """Returns Go's error message for ``NaN`` or ``Infinity``, with the position of its first occurrence in ``text``."""
     at = next(found.start(1) for found in _constant.finditer(text) if found[1] == name)
     return with_position(constant(name), at, text)
 
 
 def constant(name: str) -> str:
-    """Go's message for ``NaN``, ``Infinity`` and ``-Infinity``, which Python accepts as numbers."""
+    """Returns Go's error message for ``NaN``, ``Infinity`` or ``-Infinity``, which Python accepts as numbers."""
     return f"invalid character '{name.lstrip('-')[0]}' " + (
         "in numeric literal" if name.startswith("-") else "looking for beginning of value"
     )
 
 
 def without_strings(text: str, strings_max: int = -1) -> str:
-    """Strips all strings, leaving brackets, commas, colons, numbers and literals. Linear for any text.
+    """Removes the strings from JSON text in linear time, leaving brackets, commas, colons, numbers and literals.
 
-    ``strings_max``: the text after this many strings is left as it is.
+    If ``strings_max`` is given, at most that many strings are removed.
     """
     return "".join(text.replace(r"\\", "").replace(r"\"", "").split('"', 2 * strings_max)[::2])
 
@@ -166,7 +170,10 @@ _LEVELS = {"[": 1, "{": 1, "]": -1, "}": -1}
 
 
 def is_too_deep(text: str) -> bool:
-    """Whether lists and objects are nested deeper than DEPTH_MAX. Linear, and quick for texts with few of them."""
+    """Returns whether the JSON text nests lists and objects deeper than DEPTH_MAX.
+
+    The check takes linear time, and has a fast path for text with few brackets.
+    """
     if text.count("[") + text.count("{") <= DEPTH_MAX:
         return False
     brackets = _no_brackets.sub("", without_strings(text))

@@ -37,7 +37,7 @@ class RangeError(ValueError):
 
 
 def parse_bool(text: str) -> bool:
-    """``strconv.ParseBool``."""
+    """Parses a boolean as Go's ``strconv.ParseBool`` does."""
     if text in TRUE_WORDS:
         return True
     if text in FALSE_WORDS:
@@ -46,7 +46,7 @@ def parse_bool(text: str) -> bool:
 
 
 def parse_int(text: str) -> int:
-    """``strconv.Atoi``: decimal digits with an optional sign, 64 bits."""
+    """Parses a signed 64-bit decimal integer as Go's ``strconv.Atoi`` does."""
     digits = text[1:] if text[:1] in ("+", "-") else text
     if not digits or not _all_in(digits, _DIGITS):
         raise ValueError(f"strconv.Atoi: parsing {quote(text)}: invalid syntax")
@@ -58,7 +58,7 @@ def parse_int(text: str) -> int:
 
 
 def parse_uint(text: str) -> int:
-    """``strconv.ParseUint`` with base 10 and 64 bits."""
+    """Parses an unsigned 64-bit decimal integer as Go's ``strconv.ParseUint`` does."""
     if not text or not _all_in(text, _DIGITS):
         raise ValueError(f"strconv.ParseUint: parsing {quote(text)}: invalid syntax")
     value = _bounded(text, 10)
@@ -68,7 +68,10 @@ def parse_uint(text: str) -> int:
 
 
 def parse_int_literal(text: str, *, signed: bool) -> int:
-    """``strconv.ParseInt``/``ParseUint`` with base 0: ``0x``, ``0o``, ``0b``, a leading ``0`` for octal, and ``_``."""
+    """Parses an integer literal as Go's ``strconv.ParseInt`` or ``ParseUint`` does with base 0.
+
+    It accepts the prefixes ``0x``, ``0o`` and ``0b``, a leading ``0`` for octal, and ``_`` between digits.
+    """
     function = "ParseInt" if signed else "ParseUint"
     sign = text[:1] if signed and text[:1] in ("+", "-") else ""
     digits = text[len(sign) :]
@@ -93,7 +96,7 @@ def parse_int_literal(text: str, *, signed: bool) -> int:
 
 
 def parse_duration(text: str) -> int:
-    """``time.ParseDuration``: ``1h5m``, ``300ms``, ``-1.5h``; nanoseconds."""
+    """Parses a duration (``1h5m``, ``300ms``, ``-1.5h``) into nanoseconds, as Go's ``time.ParseDuration`` does."""
     rest = text[1:] if text[:1] in ("+", "-") else text
     if rest == "0":
         return 0
@@ -113,18 +116,19 @@ def parse_duration(text: str) -> int:
 
 
 def _terms(duration: str) -> list[bytes]:
-    """Splits where a number follows the last letter of a unit, without a step of Python for each character."""
+    """Splits a duration into its terms (``1h5m`` into ``1h`` and ``5m``), without a slow loop over its characters."""
     data = duration.encode("utf-8", "surrogatepass")
     if duration.lstrip(_DIGITS) in UNITS_NS:
         return [data]
     for last in filter(data.__contains__, b"hms"):
         for first in filter(data.__contains__, b".0123456789"):
-            data = data.replace(b"%c%c" % (last, first), b"%c\xff%c" % (last, first))  # UTF-8 never has this byte
+            # 0xFF is a safe separator, because UTF-8 never contains this byte.
+            data = data.replace(b"%c%c" % (last, first), b"%c\xff%c" % (last, first))
     return data.split(b"\xff")
 
 
 def _term_ns(term: str, duration: str) -> int:
-    """The value of a number with its unit. ``duration``: for messages."""
+    """Converts one term such as ``1.5h`` to nanoseconds. ``duration`` is the whole text, for error messages."""
     whole, unit = _digits(term)
     fraction = ""
     if unit[:1] == ".":
@@ -167,7 +171,10 @@ def _all_in(text: str, alphabet: str) -> bool:
 
 
 def _bounded(digits: str, base: int) -> int:
-    """The number, or something above 64 bits when it is longer than any such number; never quadratic work."""
+    """Converts digits to an integer, but returns 2**64 if there are too many digits for any 64-bit number.
+
+    This avoids the quadratic time that ``int`` needs for very long input.
+    """
     digits = digits.lstrip("0")
     if len(digits) > 64:
         return UINT64_MAX + 1

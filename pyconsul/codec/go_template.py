@@ -20,7 +20,7 @@ TEXT_MAX = 4096
 DEPTH_MAX = 32
 STEPS_MAX = 10_000
 LENGTH_MAX = 65_536
-"""Of any string or list, also the output."""
+"""The maximum length of any string or list that a template produces, including its output."""
 
 _SPACE = " \t\r\n"
 _COMMENT = re.compile(r"/\*.*?\*/([ \t\r\n]-)?\}\}", re.DOTALL)
@@ -35,7 +35,11 @@ _ENDS_COMMAND = ("|", ")", "close")
 
 
 class Function(NamedTuple):
-    """``parameters``: their types. With ``more``, any number of further arguments of any type may follow."""
+    """A function that templates can call.
+
+    ``parameters`` has the types of its parameters. With ``more``, any number of further arguments of any type may
+    follow.
+    """
 
     call: Callable[..., Any]
     parameters: tuple[type, ...] = ()
@@ -48,7 +52,7 @@ class _Token(NamedTuple):
 
 
 class _Operand(NamedTuple):
-    """``kind``: ``constant``, ``dot``, ``variable``, ``function`` or ``pipeline``."""
+    """A term in a template command. ``kind`` is ``constant``, ``dot``, ``variable``, ``function`` or ``pipeline``."""
 
     kind: str
     value: Any = None
@@ -62,7 +66,7 @@ class _Pipeline(NamedTuple):
 
 
 class _Block(NamedTuple):
-    """``keyword``: ``if``, ``with`` or ``range``."""
+    """An ``if``, ``with`` or ``range`` block of a template, with its body and its ``else`` branch."""
 
     keyword: str
     pipeline: _Pipeline
@@ -71,7 +75,7 @@ class _Block(NamedTuple):
 
 
 class _Jump(NamedTuple):
-    """``keyword``: ``break`` or ``continue``."""
+    """A ``break`` or ``continue`` action in a template."""
 
     keyword: str
 
@@ -80,7 +84,10 @@ _Node = str | _Pipeline | _Block | _Jump
 
 
 def render(text: str, functions: Mapping[str, Function], data: object) -> str:
-    """The output of a template, with ``data`` as its dot. Raises DecodeError, and what the functions raise."""
+    """Renders a template, with ``data`` as the initial value of ``.``.
+
+    Raises DecodeError for an invalid template. Exceptions from ``functions`` propagate.
+    """
     if len(text) > TEXT_MAX:
         raise DecodeError(f"longer than {TEXT_MAX} characters")
     known = {**BUILTINS, **functions}
@@ -93,7 +100,10 @@ def render(text: str, functions: Mapping[str, Function], data: object) -> str:
 
 
 def _tokens(text: str) -> Iterator[_Token]:
-    """Each action ends with a token ``close``. The kind of a sign is its text."""
+    """Splits a template into tokens.
+
+    Each ``{{ … }}`` action ends with a token of kind ``close``. For punctuation, the token's kind equals its text.
+    """
     at, trims = 0, False
     while True:
         begin = text.find("{{", at)
@@ -130,7 +140,7 @@ class _Parser:
         self._functions = functions
 
     def nodes(self, depth: int, in_range: bool) -> tuple[list[_Node], str]:
-        """The nodes up to ``else``, ``end`` or the end of the text, and that keyword."""
+        """Parses up to the next ``else`` or ``end``. Returns the nodes and that keyword, or "" at the end of input."""
         nodes: list[_Node] = []
         while self._rest:
             if self._rest[-1].kind == "text":
@@ -222,7 +232,7 @@ class _Parser:
         raise DecodeError(f"unexpected {quote(text)}")
 
     def _peek(self) -> _Token:
-        """The next token of this action that is not white space."""
+        """Skips white space in the current action, and returns the next token without consuming it."""
         if self._rest[-1].kind == "space":
             self._rest.pop()
         return self._rest[-1]
@@ -237,6 +247,8 @@ class _Parser:
 
 
 class _Run:
+    """One execution of a parsed template, with its variables, its step count and its output so far."""
+
     def __init__(self, functions: Mapping[str, Function], data: object) -> None:
         self.output = ""
         self._functions = functions
@@ -244,7 +256,7 @@ class _Run:
         self._steps = 0
 
     def nodes(self, nodes: list[_Node], dot: object) -> str:
-        """Returns the keyword of a jump that ended them, or ""."""
+        """Executes template nodes. Returns "break" or "continue" if such an action stopped them, and "" otherwise."""
         for node in nodes:
             self._step()
             if isinstance(node, _Jump):
@@ -320,7 +332,7 @@ class _Run:
         for operand in operands:
             arguments.append(self._operand(operand, dot))
             if name in ("and", "or") and bool(arguments[-1]) == (name == "or"):
-                return arguments[-1]  # the others are not evaluated
+                return arguments[-1]  # `and` and `or` short-circuit: the remaining operands are not evaluated.
         arguments += piped
         for number, (value, kind) in enumerate(zip(arguments, function.parameters, strict=False), 1):
             if kind not in (object, type(value)):
@@ -355,7 +367,7 @@ def _printed(value: object) -> str:
 
 
 def _print(*values: object) -> str:
-    """A blank separates two values of which neither is a string."""
+    """Joins values as Go's ``print`` does, with a space between two neighbours only if neither is a string."""
     return "".join(
         " " * (at > 0 and not isinstance(value, str) and not isinstance(values[at - 1], str)) + _printed(value)
         for at, value in enumerate(values)

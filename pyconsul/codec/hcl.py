@@ -24,7 +24,7 @@ from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import ConfigError
 
 DEPTH_MAX = 100
-"""The deepest nesting of objects and lists; configuration needs six."""
+"""The maximum nesting depth of objects and lists. Configuration files need six levels."""
 
 _PUNCTUATION = {"{": "LBRACE", "}": "RBRACE", "[": "LBRACK", "]": "RBRACK", ",": "COMMA", "=": "ASSIGN"}
 _ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"'}
@@ -59,10 +59,11 @@ def parse_hcl(text: str, *, drops: bool = False) -> dict[str, object]:
 
 
 def repair_comments(text: str) -> str:
-    """For ``decode_text``: replaces invalid UTF-8 in comments with U+FFFD, so that they may be in any encoding."""
+    """Replaces invalid UTF-8 in HCL comments with U+FFFD, so that ``decode_text`` accepts comments in any encoding."""
     parts: list[str] = []
     done = 0
-    with suppress(ConfigError):  # the rest stays as it is, for the decoder or the parser to reject
+    # After a syntax error, the remaining text is left unchanged, for the decoder or the parser to reject.
+    with suppress(ConfigError):
         for begin, end in _Scanner(text).gaps():
             parts += text[done:begin], valid_text(text[begin:end])
             done = end
@@ -86,7 +87,7 @@ class _Scanner:
         return self._line, at - self._line_start + 1
 
     def gaps(self) -> Iterator[tuple[int, int]]:
-        """Where the whitespace and the comments between the tokens begin and end."""
+        """Yields the start and end offsets of each run of whitespace and comments between tokens."""
         while self._at < len(self._text):
             begin = self._at
             self._skip()
@@ -249,7 +250,7 @@ class _Scanner:
 
 
 def _unindent(lines: list[str], indentation: str) -> list[str]:
-    """Removes the indentation of the last line, the anchor's. If a line has less, all stay as they are."""
+    """Removes the indentation of a heredoc's closing marker from all its lines, unless some line is indented less."""
     if all(line.startswith(indentation) for line in lines):
         return [line[len(indentation) :] for line in lines]
     return lines
@@ -260,7 +261,7 @@ class _Parser:
         self._scanner = scanner
         self._token = scanner.next()
         self._depth = 0
-        self._path: list[str] = []  # the keys around the token, without labels
+        self._path: list[str] = []  # The keys of the items that enclose the current token, without block labels.
 
     def _is_secret(self, *keys: str) -> bool:
         return is_secret(".".join([*self._path, *keys]))
@@ -275,7 +276,7 @@ class _Parser:
         return self._items("EOF")
 
     def _items(self, end: str) -> dict[str, object]:
-        """Parses items until the closing token, which stays current."""
+        """Parses key-value items up to the closing token ``end``, which is not consumed."""
         items: dict[str, object] = {}
         while self._token.kind != end:
             if self._token.kind == "EOF":
@@ -284,7 +285,7 @@ class _Parser:
             self._path.append(keys[0])
             value = self._value()
             self._path.pop()
-            for key in reversed(keys[1:]):  # labels of a block are objects around it
+            for key in reversed(keys[1:]):  # Each label of a block wraps the block's body in one more object.
                 value = HclBlocks([{key: value}])
             put_item(items, keys[0], value)
             if self._token.kind == "COMMA":
@@ -304,7 +305,8 @@ class _Parser:
                 _fail(token.line, token.column, "no object keys found!")
             elif not keys:
                 others = "" if token.kind == "LBRACE" else " | ASSIGN | LBRACE"
-                is_json = token.kind == "LBRACE" and not self._depth  # JSON after a comment
+                # A top-level brace suggests JSON that was parsed as HCL because a comment precedes it.
+                is_json = token.kind == "LBRACE" and not self._depth
                 hint = "\n\tJSON has no comments: the text must begin with '{'" if is_json else ""
                 _fail(token.line, token.column, f"expected: IDENT | STRING{others} got: {token.kind}{hint}")
             elif token.kind == "ASSIGN":
@@ -346,7 +348,7 @@ class _Parser:
         return value
 
     def _list(self) -> list[object]:
-        """Parses values until the closing bracket, which stays current."""
+        """Parses a list's values up to the closing bracket, which is not consumed."""
         values: list[object] = []
         while self._token.kind != "RBRACK":
             if self._token.kind == "COMMA":  # a stray comma

@@ -29,7 +29,7 @@ _surrogates = re.compile("[\ud800-\udfff]")
 _ESCAPED = dict(zip('abfnrtv"/\\', '\a\b\f\n\r\t\v"/\\', strict=True))
 _WORDS = {"true": True, "false": False, "null": None}
 _STRING, _OTHER, _END = '"', "0", ""
-"""Token kinds, besides punctuation. ``_OTHER``: numbers, booleans and null."""
+"""The kinds of tokens other than punctuation. ``_OTHER`` covers numbers, booleans and null."""
 
 _KEY = "looking for beginning of object key string"
 _COLON = "after object key"
@@ -38,7 +38,11 @@ _PAIR = "after object key:value pair"
 
 
 def parse_hcl_json(text: str, *, drops: bool = False) -> dict[str, object]:
-    """Parses an object. Raises ConfigError with the position. ``drops``: silently drop what Consul drops."""
+    """Parses an object in HCL's JSON syntax. Raises ConfigError with the position of a syntax error.
+
+    With ``drops``, the input that Consul's parser silently drops, for example after a missing comma, is dropped here
+    too instead of being an error.
+    """
     parser = _Parser(text, drops)
     if parser.next(_VALUE) != "{":
         parser.fail(_VALUE)
@@ -62,7 +66,7 @@ class _Parser:
         self._depth = 0
 
     def fail(self, where: str, at: int = -1) -> NoReturn:
-        """Raises ConfigError for the character at ``at``, by default the start of the current token."""
+        """Reports an unexpected character at ``at``, by default at the current token, by raising ConfigError."""
         at = self._begin if at < 0 else at
         char = self._text[at : at + 1]
         if self._drops and char == "}" and at == self._begin:
@@ -79,7 +83,7 @@ class _Parser:
         if char == '"':
             self._string()
             return _STRING
-        if char in "{}[],:":  # or empty
+        if char in "{}[],:":  # The empty string at the end of the text matches too, and is the kind _END.
             return char
         if found := _word.match(text, begin):
             self._value = _WORDS[found[0]]
@@ -130,7 +134,7 @@ class _Parser:
                 if kind == _END and self._drops:
                     break
                 value = self._any(kind)
-                for name in reversed(names[1:]):  # as the labels of a block
+                for name in reversed(names[1:]):  # Extra names before the colon nest like the labels of a block.
                     value = HclBlocks([{name: value}])
                 put_item(items, names[0], value)
                 kind = self.next(_PAIR)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class HclBlocks(list[dict[str, object]]):
-    """The objects given for one key. A single ``ports { ... }`` is a list with one item."""
+    """The list of all HCL blocks with the same key. A single ``ports { ... }`` is a list with one item."""
 
 
 class Repeated(list[object]):

@@ -1,4 +1,4 @@
-"""``host:port``, with the brackets that IPv6 addresses need."""
+"""Joins and splits ``host:port`` addresses, with the brackets that IPv6 addresses need."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ def join_host_port(host: str, port: int) -> str:
 
 
 def split_host_port(address: str) -> tuple[str, int]:
-    """The reverse of ``join_host_port``. Raises ValueError."""
+    """Splits ``host:port`` or ``[host]:port`` into host and port. Raises ValueError if the port is not a number."""
     host, _, port = address.rpartition(":")
     return host.strip("[]"), int(port)
 
 
 def partition_address(address: str) -> tuple[str, str | None]:
-    """The host and the unchecked port of an address as people type it.
+    """Splits an address that a user typed into its host and its port, without validating the port.
 
     The port is None if there is none, as in a bare IPv6 address. With misplaced brackets, the whole text is the host.
     """

@@ -1,4 +1,4 @@
-"""IP addresses as Go sees them."""
+"""Parses IP addresses as Go does, which treats an IPv4-mapped IPv6 address as IPv4."""
 
 from __future__ import annotations
 
@@ -6,6 +6,9 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 
 
 def parse_ip(text: str) -> IPv4Address | IPv6Address:
-    """An IPv4-mapped address, such as a dual-stack socket's ``::ffff:10.0.0.1``, is IPv4. Raises ValueError."""
+    """Parses an IP address. Raises ValueError if it is invalid.
+
+    An IPv4-mapped address, such as a dual-stack socket's ``::ffff:10.0.0.1``, is returned as IPv4.
+    """
     address = ip_address(text)
     return address.ipv4_mapped or address if isinstance(address, IPv6Address) else address

@@ -1,4 +1,7 @@
-"""Entries of ``retry_join`` that are no addresses: ``provider=aws tag_key=a …`` as in go-discover, and ``exec=…``."""
+"""Parses and redacts the entries of ``retry_join`` that say how to discover addresses.
+
+Such an entry is either ``provider=aws tag_key=a …``, as in go-discover, or ``exec=…``. Both may contain secrets.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ PUBLIC_KEYS = frozenset({
     "host_network", "kubeconfig", "label_selector", "namespace", "project_name", "provider", "region", "service",
     "tag_name", "tag_value", "zone_pattern",
 })  # fmt: skip
-"""The values of all other keys are treated as secrets."""
+"""The keys of a ``provider=`` entry whose values may be shown. All other values are treated as secrets."""
 
 _WHITESPACE = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
 _TOKEN = re.compile(r' *+(?:(=)|"((?:[^"\\]++|\\.)*+)("|\\?)|([^ =]+))', re.S)
@@ -26,21 +29,25 @@ _SHORT = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
 
 
 def is_lookup(entry: str) -> bool:
-    """Whether the entry is meant to say how to find addresses, instead of being one.
+    """Returns whether a ``retry_join`` entry describes how to discover addresses, rather than being an address.
 
-    No address has ``=`` outside of templates. So a mistyped entry is neither logged nor sent to DNS with its secrets.
+    Any ``=`` before the first template counts, since no address has one. So a mistyped entry, with its secrets, is
+    neither logged nor sent to DNS as a host name.
     """
     return "provider=" in entry or "=" in entry.partition("{{")[0]
 
 
 def command_of(entry: str) -> str | None:
-    """What follows ``exec=``; None for any other entry."""
+    """Returns the command of an ``exec=`` entry, or None for any other entry."""
     key, equals, command = entry.partition("=")
     return command.strip() if key.strip() + equals == EXEC else None
 
 
 def parse_pairs(entry: str) -> dict[str, str]:
-    """Raises DecodeError in go-discover's words, but without any text that may be part of a secret."""
+    """Parses the ``key=value`` pairs of a ``provider=`` entry.
+
+    Raises DecodeError with go-discover's message, but without any text that may be part of a secret.
+    """
     pairs: dict[str, str] = {}
     tokens = _TOKEN.finditer(entry.strip(_WHITESPACE))
     name = key = ""
@@ -48,7 +55,8 @@ def parse_pairs(entry: str) -> dict[str, str]:
         if token[1]:
             remedy = f'enclosing double-quote needed {name}="value-with-=-symbol"'
             raise DecodeError(f"{name}: - equals in key's value, {remedy}")
-        after_secret = bool(pairs) and key not in PUBLIC_KEYS  # it may go on after a space
+        # If the previous value is a secret with an unquoted space, this token may be the rest of that secret.
+        after_secret = bool(pairs) and key not in PUBLIC_KEYS
         key = _text(token, f"{name}: error with key=value pair")
         name = _shown_key(key)
         suspect = HIDDEN if after_secret and key not in PUBLIC_KEYS else name
@@ -76,7 +84,7 @@ def _text(token: re.Match[str], error_prefix: str) -> str:
 
 
 def _unescape(escape: re.Match[bytes]) -> bytes:
-    """As in Go's strings. Raises ValueError or OverflowError."""
+    """Decodes an escape sequence of a Go string. Raises ValueError or OverflowError if it is invalid."""
     short, hexadecimal, octal, narrow, wide = escape.groups()
     if short:
         return bytes([_SHORT[short[0]]])
@@ -88,19 +96,19 @@ def _unescape(escape: re.Match[bytes]) -> bytes:
 
 
 def provider_of(entry: str) -> str:
-    """The provider's name for messages, also of an entry that cannot be parsed."""
+    """Returns the provider's name for messages, even from a malformed entry, or "hidden" if none is recognised."""
     found = re.search(r'provider *= *("?)([\w-]{1,24})\1(?!\S)', entry)
     return found[2] if found else HIDDEN
 
 
 def program_of(command: str) -> str:
-    """A command's program for messages."""
+    """Returns a command's program without its arguments, for messages, or "hidden" if none is recognised."""
     found = re.match(r"""["']?([\w./~+-]+)["']?(?!\S)""", command)
     return found[1] if found else HIDDEN
 
 
 def redact_entry(entry: str) -> str:
-    """The entry without a command's arguments, and with only the values of ``PUBLIC_KEYS``."""
+    """Returns an entry that is safe to show: command arguments and values other than of ``PUBLIC_KEYS`` are hidden."""
     if (command := command_of(entry)) is not None:
         return f"{EXEC}{program_of(command)}{f' {HIDDEN}' if len(command.split()) > 1 else ''}"
     if not is_lookup(entry):
@@ -115,7 +123,7 @@ def redact_entry(entry: str) -> str:
 
 
 def is_file_content(value: str) -> bool:
-    """Whether a value looks like a file with credentials that was given in place of its path."""
+    """Returns whether a value looks like the contents of a credentials file, given in place of the file's path."""
     return "\n" in value or value.lstrip().startswith("{")
 
 

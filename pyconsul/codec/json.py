@@ -19,12 +19,15 @@ from pyconsul.codec.utf8 import to_text, valid_text
 from pyconsul.errors import DecodeError
 
 VALUES_MAX = 20_000
-"""A body with more values is rejected: as Python objects they cost a hundred times its size, in memory and time."""
+"""The most JSON values that a body may have.
+
+As Python objects, the values cost a hundred times the body's size, in memory and time.
+"""
 STRINGS_MAX = 2 * VALUES_MAX + 2
-"""A body with this many keys and strings has more than ``VALUES_MAX`` values."""
+"""The number of keys and strings at which a body certainly exceeds ``VALUES_MAX``, so that scanning can stop."""
 
 LESS, GREATER, AMPERSAND = b"<>&"
-"""Searching bytes for an int is ten times as fast as searching for bytes (codec/percent.py)."""
+"""The markup characters as ints: ``int in bytes`` is ten times as fast as ``bytes in bytes`` (codec/percent.py)."""
 
 _MARKUP = (
     (b"<", b"\\u003c"),
@@ -40,7 +43,7 @@ raw_items = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 def encode(value: object) -> bytes:
-    """Compact JSON of dicts, lists, strings, numbers and None; fields in the order of the dict."""
+    """Encodes a value as compact JSON, escaping markup characters as Go does. Dicts keep their order."""
     data = _encode(value)
     if LESS in data or GREATER in data or AMPERSAND in data or 0xE2 in data:
         for letter, escaped in _MARKUP:
@@ -49,7 +52,7 @@ def encode(value: object) -> bytes:
 
 
 def pretty(data: bytes) -> bytes:
-    """The indented form of compact JSON."""
+    """Reformats compact JSON with an indent of four spaces and a final line feed."""
     return msgspec.json.format(data, indent=4) + b"\n"
 
 
@@ -62,7 +65,10 @@ def _no_constant(name: str) -> Any:
 
 
 def _last_wins(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Of duplicate keys the last wins. It moves to the end, so that it also wins over keys in another case."""
+    """Builds a JSON object in which the last of duplicate keys wins.
+
+    The winner moves to the end, so that it also overrides earlier keys that differ from it only in case.
+    """
     found: dict[str, Any] = {}
     for name, value in pairs:
         found.pop(name, None)
@@ -78,7 +84,7 @@ def _finite(text: str) -> float:
 
 
 def _parse_int(text: str) -> float:
-    """An integer beyond 64 bits, which could not be stored, becomes a float, as in Go."""
+    """Parses a JSON integer. One beyond 64 bits, which could not be stored, becomes a float, as in Go."""
     value = int(text)
     return value if -(2**63) <= value <= UINT64_MAX else _finite(text)
 
@@ -99,7 +105,8 @@ def decode(data: bytes) -> Any:
     begin = _not_space(text)
     if begin is None:
         raise DecodeError("EOF")
-    if _count_values(text) > go_json.DEPTH_MAX:  # an upper bound: includes the contents of strings
+    # This count is an upper bound, because it includes commas and brackets inside strings.
+    if _count_values(text) > go_json.DEPTH_MAX:
         _check_limits(go_json.without_strings(text, STRINGS_MAX))
     try:
         value, _ = _decoder.raw_decode(text, begin.start())
@@ -117,9 +124,13 @@ def decode(data: bytes) -> Any:
 
 
 def _check_limits(bare: str) -> None:
-    """Raises DecodeError for too deep nesting or too many values, before decoding. ``bare``: without strings."""
+    """Rejects JSON that is nested too deeply or has too many values, by raising DecodeError before it is decoded.
+
+    ``bare`` is the JSON text with its strings removed.
+    """
     too_many = _count_values(bare) > VALUES_MAX
-    if go_json.is_too_deep(bare[:VALUES_MAX] if too_many else bare):  # a full scan would take long
+    # A body with too many values is rejected anyway, so only its start is scanned for depth, to save time.
+    if go_json.is_too_deep(bare[:VALUES_MAX] if too_many else bare):
         raise DecodeError(go_json.TOO_DEEP)
     if too_many:
         raise DecodeError(f"json: more than {VALUES_MAX} values")

@@ -23,7 +23,7 @@ def parse_json_object(text: str) -> dict[str, Any]:
 
 
 def require_object(value: Any) -> dict[str, Any]:
-    """Raises ConfigError for a value of another type; null is an empty object."""
+    """Returns a parsed JSON value if it is an object, and an empty dict for null. Raises ConfigError otherwise."""
     if isinstance(value, dict):
         return value
     if value is None:

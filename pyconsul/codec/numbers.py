@@ -7,7 +7,7 @@ from pyconsul.errors import DecodeError
 
 
 def parse_uint(text: str) -> int:
-    """One or more ASCII digits, at most 2**64 - 1. Raises DecodeError with strconv.ParseUint's text."""
+    """Parses an unsigned 64-bit integer from ASCII digits. Raises DecodeError with strconv.ParseUint's message."""
     try:
         return go_numbers.parse_uint(text)
     except ValueError as error:
@@ -15,7 +15,7 @@ def parse_uint(text: str) -> int:
 
 
 def parse_bool(text: str) -> bool:
-    """Go's spellings of true and false. Raises DecodeError with strconv.ParseBool's text."""
+    """Parses any of Go's spellings of true and false. Raises DecodeError with strconv.ParseBool's message."""
     try:
         return go_numbers.parse_bool(text)
     except ValueError as error:

@@ -14,9 +14,12 @@ if TYPE_CHECKING:
     import re2
 
 EXPRESSION_MAX = 1024
-CATEGORIES_MAX = 8  # Unicode classes like \pL: compiling one costs as much as a whole ordinary expression
-MEMORY_MAX = 64 * 1024  # bytes per compiled program; if the DFA does not fit, RE2 searches without it
-SEARCH_MAX = 2_000_000  # instructions times characters: a search cannot yield to the event loop
+# The most Unicode classes like \pL in an expression. Compiling one costs as much as a whole ordinary expression.
+CATEGORIES_MAX = 8
+# The memory limit of one compiled expression, in bytes. If the DFA does not fit, RE2 searches without it.
+MEMORY_MAX = 64 * 1024
+# The limit on a pattern's instructions times the text's length, because a search blocks the event loop.
+SEARCH_MAX = 2_000_000
 
 _GO_MESSAGES = {
     "bad repetition operator": "invalid nested repetition operator",
@@ -27,7 +30,7 @@ _GO_MESSAGES = {
     "missing ]": "missing closing ]",
     "no argument for repetition operator": "missing argument to repetition operator",
 }
-"""Go's messages, where RE2's differ."""
+"""Maps RE2's error messages to Go's, where the two differ."""
 
 
 @cache
@@ -42,17 +45,20 @@ def _options(*, captures: bool) -> re2.Options:
 
 
 class Pattern:
-    """``size``: instructions of the program; a search takes at most so many steps for each byte of text.
+    """A compiled regular expression whose searches take bounded time.
 
-    ``captures``: for ``groups``. Raises DecodeError when the expression is invalid, OverBudgetError when it is too
-    large. A search raises OverBudgetError when the text is too long for the size of the program.
+    ``size`` is the number of RE2 instructions; a search takes at most that many steps per byte of text. Pass
+    ``captures`` to use ``groups``.
+
+    The constructor raises DecodeError for an invalid expression, and OverBudgetError for one that is too large. A
+    search raises OverBudgetError if the text is too long for the pattern's size.
     """
 
     def __init__(self, expression: str, *, captures: bool = False) -> None:
         if len(expression) > EXPRESSION_MAX or expression.lower().count(r"\p") > CATEGORIES_MAX:
             raise OverBudgetError("expression too large")
         try:
-            import re2  # lazily: most agents never see a regular expression
+            import re2  # The import is lazy, because most agents never see a regular expression.
         except ImportError:
             raise DecodeError("regular expressions need the Python package google-re2 on this agent") from None
 
@@ -69,11 +75,14 @@ class Pattern:
         return text.encode("utf-8", "replace")
 
     def search(self, text: str) -> bool:
-        """Whether any part of ``text`` matches."""
+        """Returns whether any part of ``text`` matches."""
         return self._search(self._encoded(text)) is not None
 
     def groups(self, text: str) -> list[str]:
-        """The first match, then each group, "" for one that did not participate. Empty without a match."""
+        """Returns the first match followed by its capture groups, or an empty list if nothing matches.
+
+        A group that did not participate in the match is "".
+        """
         found = self._search(self._encoded(text))
         return (
             [] if found is None else [(part or b"").decode("utf-8", "replace") for part in (found[0], *found.groups())]

@@ -1,4 +1,4 @@
-"""Percent-encoding, as in paths and queries."""
+"""Decodes, validates and applies the percent-encoding of URL paths and query strings."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ _is_bad_escape = re.compile(rb"%(?![0-9A-Fa-f]{2})").search
 
 
 def unescape(data: bytes) -> bytes:
-    """Decoded once. The escapes must be well-formed; all else stays as it is."""
+    """Decodes one level of percent-escapes, which must be well-formed. All other bytes stay unchanged."""
     if PERCENT not in data:
         return data
-    # Quoted-printable is the same with "=" for "%", and decodes at the speed of a copy for any input.
+    # Quoted-printable is percent-encoding with "=" for "%", and its decoder is as fast as a copy for any input.
     return a2b_qp(data.replace(b"=", b"=3D").replace(b"%", b"="))
 
 
 def is_malformed(data: bytes) -> bool:
-    """Whether a ``%`` is not followed by two hexadecimal digits."""
+    """Returns whether the data has a ``%`` that is not followed by two hexadecimal digits."""
     return PERCENT in data and _is_bad_escape(data) is not None
 
 

@@ -18,11 +18,14 @@ class Frame(NamedTuple):
 
 
 Stack = tuple[Frame, ...]
-"""The innermost call first."""
+"""A call stack, with the innermost frame first."""
 
 
 def encode_profile(kinds: Sequence[tuple[str, str]], samples: Mapping[Stack, Sequence[int]], time_ns: int = 0) -> bytes:
-    """``kinds``: name and unit of each value of a sample. ``time_ns``: when profiling started."""
+    """Encodes stack samples as a gzipped pprof profile.
+
+    ``kinds`` gives the name and unit of each value in a sample. ``time_ns`` is the time at which profiling started.
+    """
     strings: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}
     locations: dict[Frame, int] = {}

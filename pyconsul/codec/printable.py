@@ -19,4 +19,4 @@ find_unprintable = re.compile(
     r"\U00040000-\U000e00ff\U000e01f0-\U0010ffff"  # empty planes, tags and private use, but not variation selectors
     "]"
 ).search
-"""The match of the first such character in a text, or None."""
+"""Searches a string for the first character that is not allowed in a request's path. Returns a match or None."""

@@ -12,16 +12,16 @@ from pyconsul.errors import DecodeError
 VARINT, FIXED_64, SIZED, FIXED_32 = 0, 1, 2, 5
 
 PREFIX_BYTES = 5
-"""The size of the prefix that ``framed`` adds."""
+"""The size of the gRPC message prefix that ``framed`` adds."""
 
 Kind = Callable[[int, Any], bytes]
-"""Encodes a field with this number; nothing for a zero value."""
+"""The encoder of a protobuf field. It takes the field number and the value, and returns b"" for a zero scalar."""
 
 _ONE_BYTE = [bytes((value,)) for value in range(128)]
 
 
 def varint(value: int) -> bytes:
-    """Negative numbers are encoded as 64-bit two's complement."""
+    """Encodes an integer as a protobuf varint. A negative number is encoded as its 64-bit two's complement."""
     if 0 <= value < 128:
         return _ONE_BYTE[value]
     value &= 2**64 - 1
@@ -52,7 +52,10 @@ def duration(number: int, value: str | int) -> bytes:
 
 
 def message(*fields: tuple[str, int, Kind]) -> Kind:
-    """The kind of a nested message. A field with the name ``""`` is encoded from the record itself."""
+    """Returns the encoder of a nested message, given the name, number and encoder of each of its fields.
+
+    The encoder of a field with the name ``""`` gets the whole record instead of one of its values.
+    """
 
     def write(number: int, record: Any) -> bytes:
         parts = []
@@ -66,7 +69,7 @@ def message(*fields: tuple[str, int, Kind]) -> Kind:
 
 
 def each(kind: Kind) -> Kind:
-    """The kind of a repeated field. Empty items are encoded too."""
+    """Returns the encoder of a repeated field whose items ``kind`` encodes. Empty items are encoded too."""
 
     def write(number: int, values: Iterable[Any]) -> bytes:
         return b"".join(kind(number, value) or sized(number, b"") for value in values)
@@ -82,7 +85,7 @@ def map_of(kind: Kind) -> Kind:
 
 
 def free(number: int, value: dict[str, Any]) -> bytes:
-    """An object with fields of any type (google.protobuf.Struct)."""
+    """Encodes an arbitrary JSON object as a google.protobuf.Struct."""
     return sized(number, map_of(_value)(1, value))
 
 
@@ -104,7 +107,7 @@ def _value(number: int, value: Any) -> bytes:
 
 
 def framed(message: bytes) -> bytes:
-    """Adds gRPC's message prefix: uncompressed, and the length."""
+    """Prepends gRPC's message prefix: a zero byte for "not compressed", and the length of the message."""
     return b"\0" + len(message).to_bytes(4, "big") + message
 
 

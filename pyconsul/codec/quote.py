@@ -7,11 +7,11 @@ _AS_IN_GO = {
     **{rf"\x{digit}": rf"\u00{digit}" for digit in "89a"},
     **{rf"\udc{digit}": rf"\x{digit}" for digit in "89abcdef"},  # bytes that were not UTF-8
 }  # fmt: skip
-"""Where the escapes of ``repr`` differ, in the order in which they are replaced."""
+"""Maps the escapes of Python's ``repr`` to Go's where they differ. They are replaced in this order."""
 
 
 def quote(text: str | bytes) -> str:
-    """The text in double quotes; unprintable characters and bytes that are not UTF-8 are escaped."""
+    """Returns the text in double quotes; unprintable characters and bytes that are not UTF-8 are escaped."""
     if isinstance(text, bytes):
         text = text.decode("utf-8", "surrogateescape")
     if text.isprintable() and '"' not in text and "\\" not in text:
@@ -20,23 +20,26 @@ def quote(text: str | bytes) -> str:
 
 
 def visible(text: str) -> str:
-    """The name as it is, or quoted if it is empty or has unprintable characters or surrounding whitespace."""
+    """Formats a name for a message, quoting it if it is empty or has unprintable characters or outer whitespace."""
     plain = text.isprintable() and text == text.strip() and text
     return text if plain else quote(text)
 
 
 def shortened(name: str, length_max: int = 128) -> str:
-    """For a name that messages may repeat many times, as in the path to each of its values."""
+    """Truncates a long name, which error messages may repeat many times, as in the path to each value below it."""
     return name if len(name) <= length_max else name[:length_max] + "…"
 
 
 def escaped(text: str) -> str:
-    """The text with escapes for all that is unprintable, and without quotes around it."""
+    """Escapes the unprintable characters in the text, without adding quotes."""
     return text if text.isprintable() else _escaped(text, "\\")
 
 
 def _escaped(text: str, backslash: str) -> str:
-    """Takes no step of Python for each character: the text may be megabytes from anybody."""
+    """Escapes unprintable characters as Go does, and replaces each original backslash with ``backslash``.
+
+    It avoids a Python loop over the characters, because the text may be megabytes of untrusted input.
+    """
     found = repr(text)[1:-1].replace(r"\\", "\0")
     for python, go in _AS_IN_GO.items():
         found = found.replace(python, go)

@@ -20,9 +20,12 @@ _SECRET_NAME = re.compile(rf"{_WORDS}|^(?:encrypt|headers?|body)$", re.I)
 _AFTER_NAME = re.compile(
     rf"((?<![^\s=:])(?=[^\s=:]*?(?:{_WORDS}))[^\s=:]*+(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*+\"|\"\S*|\S)*+", re.I
 )
-"""Matches ``X-Consul-Token: …``. It would also hide the word after ``invalid key:``, so it is not for messages."""
+"""Matches a secret's name and its value, as in ``X-Consul-Token: …``.
+
+It is not applied to error messages, where it would also hide the word after ``invalid key:``.
+"""
 _LOOKUP = re.compile(r"^ *exec *=|(?<!\S)provider *=")
-"""An entry of ``retry_join`` that is no address, in a value that may be anything."""
+"""Detects an ``exec=`` or ``provider=`` entry of ``retry_join`` in an arbitrary string."""
 
 # User input gets here through the log: all repetitions that may backtrack are bounded, to keep the time linear.
 _NAME = r"(?:(?:token|secret|passw|[_-]key|apikey)[\w.-]{0,40}(?<!file)|\bencrypt|(?<=[?&])key)=(?!<hidden>|true|false)"
@@ -32,10 +35,12 @@ _IN_TEXTS = tuple(
     for pattern in (
         r"(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----).*?(?=-----END|\Z)",
         r"(://)(?:[^\s/@:]{0,100}:(?!\d+(?:/|\s))[^\s]{0,200}|[^\s/]{1,500})(?=@)",  # a URL's userinfo
-        r"(\w:)[^\s/@:]{1,200}(?=@\w)",  # the same without a scheme
-        rf"([?&][\w.-]{{0,40}}?{_NAME})[^\s&\"']+",  # in a query
-        rf"({_NAME})(?!{HIDDEN}&)(?:{_QUOTED}|\S+?(?=[\"':,\])]{{0,4}}(?:\s|\Z)))",  # as in a join string
-        rf"(provider=(?:(?!provider=).){{1,500}}?(?:{_WORDS})\w{{0,20}}(?: {{1,9}}=|= )).+",  # with spaces around "="
+        r"(\w:)[^\s/@:]{1,200}(?=@\w)",  # the password in user:password@host, without a scheme
+        rf"([?&][\w.-]{{0,40}}?{_NAME})[^\s&\"']+",  # a secret parameter in a URL's query
+        # A secret in a name=value pair, as in an entry of retry_join.
+        rf"({_NAME})(?!{HIDDEN}&)(?:{_QUOTED}|\S+?(?=[\"':,\])]{{0,4}}(?:\s|\Z)))",
+        # A secret in a provider= entry that has spaces around its "=".
+        rf"(provider=(?:(?!provider=).){{1,500}}?(?:{_WORDS})\w{{0,20}}(?: {{1,9}}=|= )).+",
         r"((?<![\w+/]))(?:[a-z0-9+/]{22}==|[a-z0-9+/]{43}=)(?![\w=])",  # a gossip key
         rf"((?<![^\s\"'\[=])exec=[^\s\"']{{1,300}} )(?!{HIDDEN}\b)[^\n]+",  # the arguments of a join command
     )
@@ -66,7 +71,7 @@ def _follows_flag(words: Sequence[object], at: int) -> bool:
 
 @contextmanager
 def redacted_errors() -> Iterator[None]:
-    """Redacts the part of a ConfigError that may repeat input, as it propagates."""
+    """Redacts secrets from a ConfigError raised in the ``with`` block, in the part that may quote the input."""
     try:
         yield
     except ConfigError as error:
@@ -75,7 +80,7 @@ def redacted_errors() -> Iterator[None]:
 
 
 def is_secret(path: str) -> bool:
-    """Whether a configuration key, such as ``acl.tokens.agent``, holds a secret."""
+    """Returns whether a configuration key, such as ``acl.tokens.agent``, holds a secret."""
     return _SECRET_PATH.search(path) is not None
 
 

@@ -28,14 +28,15 @@ _ENCODINGS = (
     (b"\xff\xfe", "utf-16-le"),
     (b"\xfe\xff", "utf-16-be"),
 )
-"""By their byte order marks."""
+"""The byte order marks that are recognised, each with the encoding that it indicates."""
 
 
 def decode_text(data: bytes, mend: Callable[[str], str] | None = None) -> str:
-    """The text, without byte order marks at the beginning of lines. All lines end with ``\\n``.
+    """Decodes a text file, normalizing line endings to LF and removing byte order marks at the start of lines.
 
-    Raises ConfigError for what is neither UTF-8 nor marked as UTF-16 or UTF-32: ``At 2:12: illegal UTF-8 encoding …``.
-    ``mend`` gets such a text first, with surrogates for the bad bytes, and replaces those that do not matter.
+    Raises ConfigError (``At 2:12: illegal UTF-8 encoding …``) if the data is neither UTF-8 nor recognisable as UTF-16
+    or UTF-32. Before invalid UTF-8 is rejected, the callback ``mend`` gets the text, with surrogates for the invalid
+    bytes, and may replace the bytes that do not matter.
     """
     encoding = _encoding(data)
     try:
@@ -63,14 +64,14 @@ def _encoding(data: bytes) -> str:
     for mark, encoding in _ENCODINGS:
         if data.startswith(mark):
             return encoding
-    # Without a BOM: such texts begin with an ASCII character, which UTF-16 pads with a null byte.
+    # Detect UTF-16 without a BOM: the input begins with an ASCII character, which UTF-16 pads with a null byte.
     if data and len(data) % 2 == 0 and (not data[0]) != (not data[1]):
         return "utf-16-le" if data[0] else "utf-16-be"
     return "utf-8"
 
 
 def _normalized(text: str) -> str:
-    text = text.removesuffix("\x1a")  # added by concatenating files on Windows
+    text = text.removesuffix("\x1a")  # Windows appends Ctrl-Z when it concatenates files.
     if "\r" in text:
         # Text that was converted twice has several CRs before each LF.
         *lines, last = text.split("\n")
@@ -81,13 +82,13 @@ def _normalized(text: str) -> str:
 
 
 def line_and_column(text: str, at: int) -> str:
-    """Line and column of a character, as in ``2:12``."""
+    """Formats the position of the character at offset ``at`` as line and column, such as ``2:12``."""
     line, line_start = text.count("\n", 0, at) + 1, text.rfind("\n", 0, at)
     return f"{line}:{at - line_start}"
 
 
 def describe(char: str) -> str:
-    """Describes a character for an error message; one that is not printable ASCII with its code point and name."""
+    """Describes a character for an error message, with its code point and Unicode name unless it is printable ASCII."""
     if " " < char <= "~":
         return f"'{char}'"
     from unicodedata import name

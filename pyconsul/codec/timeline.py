@@ -1,4 +1,7 @@
-"""What servers and clients both know about the IDs of timelines (docs/design/change-feed.md)."""
+"""The placeholder timeline ID, which both servers and clients need.
+
+A timeline ID tells apart Raft indexes that are reused after a restore or recovery. See docs/design/change-feed.md.
+"""
 
 NO_TIMELINE = "none"
-"""The ID while a cluster has no timeline: its data format is below 5."""
+"""The timeline ID of a cluster that has none yet, because its data format is below 5."""

@@ -20,7 +20,7 @@ _time = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(?:Z|([+
 
 
 def format_time(since_1970_ns: int) -> str:
-    """The time in UTC, without trailing zeros in the fraction."""
+    """Formats nanoseconds since 1970 as an RFC 3339 timestamp in UTC, without trailing zeros in the fraction."""
     seconds, fraction_ns = divmod(since_1970_ns, SECOND)
     text = (datetime.fromtimestamp(0, UTC) + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
     fraction = f".{fraction_ns:09}".rstrip("0") if fraction_ns else ""
@@ -28,7 +28,7 @@ def format_time(since_1970_ns: int) -> str:
 
 
 def parse_time(text: str) -> int:
-    """Raises DecodeError."""
+    """Parses an RFC 3339 timestamp into nanoseconds since 1970. Raises DecodeError if it is invalid."""
     match = _time.fullmatch(text)
     try:
         if match is None:
@@ -43,7 +43,10 @@ def parse_time(text: str) -> int:
 
 
 def unpack_time(data: bytes | None) -> int:
-    """Returns 0 for a missing time. Raises DecodeError."""
+    """Decodes Go's binary form of a time into nanoseconds since 1970.
+
+    Returns 0 for a missing time. Raises DecodeError if the data is malformed.
+    """
     if not data:
         return 0
     if len(data) != _PACKED_BYTES or data[0] != 1:

@@ -9,7 +9,7 @@ _PLAIN = re.compile(r"[\w@+=:,./-]+").fullmatch
 
 
 def command_line(words: Sequence[str]) -> str:
-    """The command line that runs exactly this argument list."""
+    """Quotes a program and its arguments as a systemd command line that passes the arguments unchanged."""
     program, *arguments = words  # systemd expands variables only in the arguments
     return " ".join(map(_word, [program, *(argument.replace("$", "$$") for argument in arguments)]))
 

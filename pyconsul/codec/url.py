@@ -1,4 +1,4 @@
-"""Reads ``http://`` and ``https://`` URLs by Go's rules, which decide what a check or a watch handler requests."""
+"""Parses HTTP URLs by Go's rules, so that health checks and watch handlers request the same targets as in Consul."""
 
 from __future__ import annotations
 
@@ -24,7 +24,11 @@ _password = re.compile(r"^([^/]*//[^/?#:]*:)[^/?#]*@")
 
 
 class Url(NamedTuple):
-    """``host``: without brackets. ``port``: as given. ``path``: percent-encoded. ``query``: with its ``?``."""
+    """The parts of a parsed URL.
+
+    ``host`` has no brackets, ``port`` is as written and may be empty, ``path`` is percent-encoded, and ``query``
+    includes its ``?``.
+    """
 
     scheme: str
     userinfo: str | None
@@ -41,24 +45,27 @@ class Url(NamedTuple):
 
     @property
     def address(self) -> str:
-        """``host:port`` to connect to."""
+        """The ``host:port`` to connect to, with the scheme's default port if the URL has none."""
         return f"{f'[{self.host}]' if ':' in self.host else self.host}:{self.port or PORTS.get(self.scheme, '1080')}"
 
     @property
     def credentials(self) -> tuple[bytes, bytes] | None:
-        """User name and password."""
+        """The decoded user name and password in the URL, or None if it has none."""
         if self.userinfo is None:
             return None
         user, _, password = self.userinfo.encode().partition(b":")
         return unescape(user), unescape(password)
 
     def __str__(self) -> str:
-        """Without credentials."""
+        """Formats the URL without its credentials."""
         return f"{self.scheme}://{self.authority}{self.path}{self.query}"
 
 
 def parse_url(text: str, base: Url | None = None, schemes: tuple[str, ...] = tuple(PORTS)) -> Url:
-    """The URL, or with ``base`` the target of a reference such as a ``Location``. Raises DecodeError."""
+    """Parses a URL, or resolves a reference such as a ``Location`` header against ``base``.
+
+    Raises DecodeError if the URL is invalid or its scheme is not among ``schemes``.
+    """
     if len(text) > URL_LENGTH_MAX:
         raise DecodeError(f"the URL is longer than {URL_LENGTH_MAX} characters")
     parts = _parts(text)
@@ -82,7 +89,7 @@ def parse_url(text: str, base: Url | None = None, schemes: tuple[str, ...] = tup
 
 
 def without_password(url: str) -> str:
-    """The text of a URL for messages."""
+    """Replaces the password in a URL with ``***``, so that the URL can appear in messages."""
     return _password.sub(r"\1***@", url)
 
 
@@ -94,9 +101,9 @@ def _unescaped(text: str) -> bytes:
 
 
 def _authority(text: str) -> tuple[str | None, str, str]:
-    """Userinfo, host and port. A port alone is on this machine.
+    """Splits a URL's authority into userinfo, host and port. A port without a host refers to 127.0.0.1.
 
-    As in Go, an IPv6 address needs no brackets if a port follows it: the last colon is the port's.
+    As in Go, an IPv6 address needs no brackets if a port follows it, because the last colon separates the port.
     """
     userinfo, at, address = text.rpartition("@")
     if _beyond_userinfo(userinfo):
@@ -128,7 +135,7 @@ def _is_ipv6(host: str) -> bool:
 
 
 def ascii_host(host: str) -> str:
-    """An international name in Punycode. Raises DecodeError."""
+    """Converts an international host name to Punycode. Raises DecodeError if the name is invalid or too long."""
     if len(host) > HOST_LENGTH_MAX:  # Punycode takes quadratic time
         raise DecodeError(f"the host name is longer than {HOST_LENGTH_MAX} characters")
     try:

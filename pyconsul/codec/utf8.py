@@ -8,21 +8,22 @@ from __future__ import annotations
 import re
 
 _BAD_BYTES = [chr(0xDC00 + byte) for byte in range(0x80, 0x100)]
-"""What ``surrogateescape`` makes of bytes that are not UTF-8."""
+"""The surrogates by which ``surrogateescape`` represents bytes that are not valid UTF-8."""
 _surrogates = re.compile("[\ud800-\udfff]+")
 
 
 def to_text(data: bytes) -> str:
-    """Decodes UTF-8, and never fails."""
+    """Decodes UTF-8, replacing each invalid byte with U+FFFD, so that it never fails."""
     try:
         return data.decode()
     except UnicodeDecodeError:
         text = data.decode("utf-8", "surrogateescape")
-    for letter in _BAD_BYTES:  # each pass is fast, whatever the text; a callback for each bad byte is not
+    # One `replace` per byte value is fast for any input, unlike an error handler that runs for each invalid byte.
+    for letter in _BAD_BYTES:
         text = text.replace(letter, "\ufffd")
     return text
 
 
 def valid_text(text: str) -> str:
-    """The text with U+FFFD in place of each surrogate."""
+    """Returns the text with U+FFFD in place of each surrogate."""
     return text if text.isascii() else _surrogates.sub(lambda run: "\ufffd" * len(run[0]), text)

@@ -1,4 +1,4 @@
-"""UUIDs as text."""
+"""Validates UUID strings, and derives deterministic UUIDs from other strings."""
 
 from __future__ import annotations
 
@@ -13,6 +13,6 @@ def is_uuid(text: str) -> bool:
 
 
 def derived_uuid(*parts: str) -> str:
-    """The same UUID for the same parts, on every server."""
+    """Derives a UUID by hashing the given strings, so that every server gets the same UUID for the same input."""
     digits = hashlib.sha256("\0".join(parts).encode("utf-8", "surrogateescape")).hexdigest()
     return "-".join(digits[begin:end] for begin, end in ((0, 8), (8, 12), (12, 16), (16, 20), (20, 32)))
