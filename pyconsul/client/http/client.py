@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 REDIRECTS_MAX = 10
 WARNINGS_MAX = 20
-"""Agents cut their list of warnings after so many. Not all of them end it with "and N more …"."""
+"""The most warnings that an agent sends in a response. Some agents cut the list without adding "and N more …"."""
 
 
 class Answer:
@@ -94,10 +94,10 @@ class Answer:
 
 
 class Client:
-    """Requests to one agent, one at a time; not thread-safe.
+    """A blocking HTTP client that sends one request at a time to one agent. It is not thread-safe.
 
-    ``timeout_s``: the socket timeout; None: unlimited, for blocking queries. ``query``: parameters for every request
-    (``dc``, ``ns``); ``read_query``: for every GET (``stale``).
+    ``timeout_s`` is the socket timeout; None waits forever, as blocking queries need. The parameters in ``query``
+    (``dc``, ``ns``) are added to every request, and those in ``read_query`` (``stale``) to every GET.
     """
 
     def __init__(self, settings: Settings, query: Query = (), read_query: Query = ()) -> None:
@@ -122,24 +122,30 @@ class Client:
         self.close()
 
     def abort(self) -> None:
-        """Fails the request in flight and all later ones with RequestError. For another thread or a signal handler."""
+        """Makes the request in flight, and all later requests, fail with RequestError.
+
+        It is meant to be called from another thread or a signal handler.
+        """
         self._aborted = True
         connection = self._connection
         if connection is not None:
             connection.abort()
 
     def url(self, path: str, query: Query = ()) -> str:
-        """The URL for error messages."""
+        """Returns the full URL of a request, as error messages show it."""
         return f"{self.settings.scheme}://{escape_host(self.settings.authority)}{self._target(path, query)}"
 
     def request(
         self, method: str, path: str, query: Query = (), body: Body | None = None, *, sink: Sink | None = None
     ) -> Answer:
-        """Returns the response, whatever its status. ``path`` begins with a slash and is not escaped. Raises
-        RequestError, and ClientError for a write that is or would be redirected.
+        """Sends a request and returns the response, whatever its status.
 
-        A read follows a redirect to another path of the same agent, as in Consul's client: agents redirect paths with
-        doubled slashes. ``sink`` reads the body of a response with status 200 as it arrives, and none is returned.
+        ``path`` begins with a slash and is not yet percent-encoded. If ``sink`` is given and the status is 200,
+        ``sink`` consumes the body as it arrives, and the returned response has no body.
+
+        Agents redirect paths with doubled slashes, so a read follows a redirect to another path of the same agent, as
+        in Consul's client. Raises ClientError for a write that is or would be redirected, and RequestError if no
+        response arrives.
         """
         if method not in SAFE_METHODS:
             require_clean(path)
@@ -165,21 +171,22 @@ class Client:
         )
 
     def get(self, path: str, query: Query = ()) -> Answer:
-        """Raises RequestError, and StatusError unless the status is 200."""
+        """Sends a GET request. Raises RequestError if no response arrives, and StatusError unless the status is 200."""
         return self.request("GET", path, query).expect_ok()
 
     def put(self, path: str, query: Query = (), body: Body | None = None) -> Answer:
-        """Like ``get``."""
+        """Sends a PUT request. Raises RequestError if no response arrives, and StatusError unless the status is 200."""
         return self.request("PUT", path, query, body).expect_ok()
 
     def delete(self, path: str, query: Query = (), body: Body | None = None) -> Answer:
-        """Like ``get``."""
+        """Sends a DELETE request. Raises RequestError without a response, and StatusError unless the status is 200."""
         return self.request("DELETE", path, query, body).expect_ok()
 
     def stream(self, method: str, path: str, query: Query = ()) -> Iterator[bytes]:
-        """Yields the body in chunks as they arrive, starting with an empty one when the headers have come.
+        """Sends a request and yields the chunks of the response body as they arrive.
 
-        Raises RequestError, StatusError; the latter before the first chunk.
+        The first chunk is empty, and signals that the headers have arrived. Raises StatusError before that chunk unless
+        the status is 200, and RequestError if the connection fails.
         """
         try:
             head, chunks = self.open(method, path, query, silence_s=self.timeout_s)
@@ -192,8 +199,10 @@ class Client:
     def open(
         self, method: str, path: str, query: Query = (), headers: Query = (), silence_s: float | None = None
     ) -> tuple[Answer, Iterator[bytes]]:
-        """The response, with a body only if its status is not 200, and the chunks of its body otherwise. Both raise
-        RequestError. ``silence_s``: the socket timeout after the head.
+        """Sends a request, and returns the response together with an iterator over the chunks of its body.
+
+        If the status is not 200, the whole body is in the response instead. ``silence_s`` is the socket timeout once
+        the headers have arrived. Both this method and the iterator raise RequestError if the connection fails.
         """
         query = self._whole_query(method, query)
 

@@ -10,15 +10,18 @@ from pyconsul.net.keepalive import set_optional, set_user_timeout
 from pyconsul.system.oserrors import errno_text
 
 LOST_S = 150
-"""The TCP keepalive limit: ends a blocking query when the host or a firewall vanishes silently."""
+"""The seconds after which TCP keepalive gives up on an unresponsive peer.
+
+This ends a blocking query whose connection was dropped silently, by a dead host or a firewall.
+"""
 
 
 def connect_tcp(host: str, port: int, timeout_s: float | None = None) -> socket.socket:
-    """Raises Failure."""
+    """Opens a TCP connection, trying each address of the host in turn. Raises Failure if no attempt succeeds."""
     try:
         if "/" in host:
             raise socket.gaierror(socket.EAI_NONAME, "")
-        # As bytes a plain name is not run through the idna codec, which takes long to import.
+        # Passing an ASCII name as bytes avoids the idna codec, which is slow to import.
         name: str | bytes = host.encode("ascii") if host.isascii() else host
         found = socket.getaddrinfo(name or b"localhost", port, type=socket.SOCK_STREAM)
     except (socket.gaierror, UnicodeError):

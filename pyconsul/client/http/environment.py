@@ -1,4 +1,4 @@
-"""Settings from the command line and the environment: flags first, then the ``CONSUL_*`` variables, then defaults.
+"""Resolves the client's settings from command-line flags, then ``CONSUL_*`` environment variables, then defaults.
 
 An empty variable counts as not set. ``http://`` in an address does not undo ``CONSUL_HTTP_SSL``, as in Consul.
 """
@@ -11,7 +11,7 @@ from pyconsul.codec.go_numbers import parse_bool
 from pyconsul.codec.quote import quote
 
 LEFT_OVERS = "\ufeff\r\n"
-"""The BOM and line ends that Windows files leave around a value that a shell has read."""
+"""The characters to strip from settings: the BOM and line endings that remain when a shell reads a Windows file."""
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,10 +19,11 @@ if TYPE_CHECKING:
 
 
 def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
-    """Flags are by name without dash; one that is missing or empty counts as not given.
+    """Builds the client's settings from flags and environment variables.
 
-    Raises SettingsError: unknown scheme, missing token file, half a key pair,
-    certificate files that cannot be used (also where they would not be needed).
+    ``flags`` maps flag names, without the dash, to their values. An empty flag counts as not given. Raises
+    SettingsError for an unknown scheme, a missing token file, a client certificate without its key or the reverse, and
+    unusable certificate files, even if the connection would not need them.
     """
 
     def value(flag: str, variable: str, unless: str = "") -> str:
@@ -61,19 +62,26 @@ def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
 
 
 def token_of(environ: Mapping[str, str], flags: Mapping[str, str]) -> str:
-    """The first of ``token-file``, ``token`` and their variables. Raises SettingsError for a missing token file."""
+    """Returns the ACL token from the first source that has one.
+
+    The order is ``-token-file``, ``-token``, ``CONSUL_HTTP_TOKEN_FILE``, ``CONSUL_HTTP_TOKEN``. Raises SettingsError if
+    the token file cannot be read.
+    """
     file = _value(environ, flags, "token-file", "CONSUL_HTTP_TOKEN_FILE", unless="token")
     return (file and _read_token(file)) or _value(environ, flags, "token", "CONSUL_HTTP_TOKEN")
 
 
 def is_token_overridden(environ: Mapping[str, str], flags: Mapping[str, str], token: str) -> bool:
-    """Whether ``CONSUL_HTTP_TOKEN`` is ignored for the different ``token`` in ``CONSUL_HTTP_TOKEN_FILE``."""
+    """Returns whether ``CONSUL_HTTP_TOKEN`` is ignored because ``CONSUL_HTTP_TOKEN_FILE`` holds another ``token``."""
     is_given = flags.get("token") or flags.get("token-file")
     return not is_given and environ.get("CONSUL_HTTP_TOKEN", "").strip(LEFT_OVERS) not in ("", token)
 
 
 def _value(environ: Mapping[str, str], flags: Mapping[str, str], flag: str, variable: str, unless: str = "") -> str:
-    """``unless``: another flag for the same purpose, which also wins over the variable."""
+    """Returns the value of a flag, or else of its environment variable.
+
+    ``unless`` names an alternative flag for the same purpose. If that flag is given, the variable is ignored.
+    """
     fallback = "" if flags.get(unless) else environ.get(variable, "")
     return (flags.get(flag, "") or fallback).strip(LEFT_OVERS)
 

@@ -7,7 +7,10 @@ from __future__ import annotations
 
 
 class ErrorText:
-    """A kind of error, by the words of which its text has one. ``at_start``: it must begin with them."""
+    """A matcher that recognises one kind of error by its message.
+
+    A message matches if it contains one of the phrases in ``words``, or with ``at_start`` if it begins with one.
+    """
 
     __slots__ = ("_at_start", "words")
 
@@ -16,12 +19,12 @@ class ErrorText:
         self._at_start = at_start
 
     def matches(self, error: BaseException | bytes | str) -> bool:
-        """``error``: an exception, its text, or the body of a response."""
+        """Returns whether an exception, an error message or a response body is an error of this kind."""
         text = error.decode("utf-8", "replace") if isinstance(error, bytes) else str(error)
         return text.startswith(self.words) if self._at_start else any(each in text for each in self.words)
 
 
-# Responses
+# Errors in an agent's responses
 
 NO_LEADER = ErrorText("No cluster leader")
 NO_SERVERS = ErrorText("No known Consul servers")
@@ -32,7 +35,7 @@ NOTHING_DONE = ErrorText(
     "node is not the leader", "leadership transfer in progress", "leadership is being transferred",
     "rate limit exceeded", "writes are waiting", "bytes wait to be committed", "too many requests of this client agent",
 )  # fmt: skip
-"""No server has executed the request."""
+"""The errors which guarantee that no server has executed the request."""
 NO_ROOM = ErrorText("the cluster has no room for more data", "no space left on device: writes are refused")
 """The leader has refused a write because of the quota or a full disk."""
 DIVERGED = ErrorText("state differs")
@@ -51,7 +54,7 @@ NODE_NOT_READY = ErrorText(*NO_NODE.words, "Missing check 'serfHealth'", "Check 
 """No session was created, because the servers do not list the agent as alive."""
 INVALID_SESSION = ErrorText("invalid session")
 CALLERS_FAULT = ErrorText("Session TTL", *PERMISSION_DENIED.words, *UNKNOWN_TOKEN.words)
-"""These can come with status 500, as an outage does."""
+"""Errors that the request itself causes. They can come with status 500, and must not be mistaken for an outage."""
 UNKNOWN_CHECK = ErrorText("Unknown check", "does not have associated TTL")
 UNKNOWN_SERVICE = ErrorText("Unknown service ID")
 UNKNOWN_CONFIG_KEY = ErrorText("invalid config key")
@@ -60,18 +63,18 @@ UNKNOWN_ENTRY_KIND = ErrorText("invalid config entry kind")
 
 NOTHING_TO_UNDO = ErrorText("no change in the history")
 NOT_IN_HISTORY = ErrorText("the history of keys ", "there is no ", '"', at_start=True)
-"""The last is followed by a key."""
+"""The key history lacks the requested data. The lone quote matches messages that begin with a quoted key."""
 
 
 def history_begin(body: bytes) -> int | None:
-    """The earliest index of the key history, if the response refuses an earlier one."""
+    """Parses the key history's earliest index from an error response that rejects an earlier one, or returns None."""
     import re
 
     found = re.match(rb"the history of keys begins at index (\d+)", body)
     return int(found[1]) if found else None
 
 
-# Connections, in the words of Go or of OpenSSL
+# Connection errors, as Go or OpenSSL words them
 
 NOT_CONNECTED = ErrorText("dial tcp")
 NO_HTTP_RESPONSE = ErrorText(": EOF", "connection reset by peer", "malformed HTTP")

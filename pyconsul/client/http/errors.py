@@ -44,7 +44,7 @@ class AnswerError(ClientError):
 
 
 class Failure(Exception):
-    """A transport error, with only its reason; the caller prefixes method and URL."""
+    """An internal transport error. The client turns it into a RequestError, adding the method and URL to its text."""
 
     def __init__(self, reason: str, refused: bool = False, sent: bool = False) -> None:
         super().__init__(reason)

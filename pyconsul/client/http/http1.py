@@ -30,14 +30,14 @@ READ_SIZE = 65536
 WRITE_SIZE = 16384
 STATUS_END = len("HTTP/1.1 200")
 RESET = (ConnectionResetError, ConnectionAbortedError)
-"""Windows raises the second for data that was sent to a closed connection."""
+"""The exceptions for a reset connection. Windows raises ConnectionAbortedError after a send to a closed one."""
 
 BROKEN = "net/http: HTTP/1.x transport connection broken"
 HEAD_TOO_LARGE = f"net/http: server response headers exceeded {HEAD_SIZE_MAX} bytes; aborted"
 
 
 def is_readable(connection: socket.socket | int) -> bool:
-    """Whether there is data or EOF to read."""
+    """Returns whether the socket has data or EOF to read, without waiting."""
     import select
 
     if not hasattr(select, "poll"):  # Windows
@@ -48,7 +48,7 @@ def is_readable(connection: socket.socket | int) -> bool:
 
 
 class FileBody:
-    """A request body that is streamed from a file. ``told``: a progress callback, with the bytes sent so far."""
+    """A request body that is streamed from a file. The progress callback ``told`` gets the bytes sent so far."""
 
     def __init__(self, file: BinaryIO, told: Callable[[int], None]) -> None:
         self._file = file
@@ -68,9 +68,10 @@ class FileBody:
 
 
 class ChunkedBody:
-    """A request body of unknown length, which can be sent once. ``told``: as for FileBody.
+    """A request body of unknown length, in chunked encoding. It can be sent only once.
 
-    The first chunk is read at once: it may wait for a passphrase, which an agent would not. If ``chunks`` raises an
+    The progress callback ``told`` gets the number of bytes sent so far. The first chunk is read before connecting,
+    because its source may wait for a passphrase for longer than an agent waits for a body. If ``chunks`` raises an
     exception, the body is left incomplete.
     """
 
@@ -80,7 +81,7 @@ class ChunkedBody:
 
     def __iter__(self) -> Iterator[bytes]:
         sent = 0
-        for chunk in filter(None, self._chunks):  # an empty one would end the body
+        for chunk in filter(None, self._chunks):  # An empty chunk would end the body.
             yield b"%x\r\n%b\r\n" % (len(chunk), chunk)
             sent += len(chunk)
             self._on_progress(sent)
@@ -88,7 +89,10 @@ class ChunkedBody:
 
 
 def _pieces(head: bytes, body: Body) -> Iterator[bytes]:
-    """Small ones, because the timeout limits a whole ``sendall``, however steadily the peer reads."""
+    """Yields a request's headers and body in small pieces for sending.
+
+    The socket timeout limits a whole ``sendall``, so a large write could time out even though the peer reads steadily.
+    """
     if not isinstance(body, bytes):
         yield head
     for data in (head + body,) if isinstance(body, bytes) else body:
@@ -97,7 +101,7 @@ def _pieces(head: bytes, body: Body) -> Iterator[bytes]:
 
 
 def _recv_in_steps(connection: socket.socket) -> bytes:
-    """``recv`` with the socket's timeout, which lets Python run signal handlers meanwhile."""
+    """Receives data in several short waits, up to the socket's timeout, so that signal handlers can run between."""
     timeout_s = connection.gettimeout()
     try:
         for step_s in partial_timeouts(timeout_s):
@@ -105,7 +109,7 @@ def _recv_in_steps(connection: socket.socket) -> bytes:
             try:
                 return connection.recv(READ_SIZE)
             except TimeoutError as error:
-                if error.errno is not None:  # of TCP's keepalive
+                if error.errno is not None:  # A timeout with an errno comes from TCP keepalive, not from this wait.
                     raise
         raise TimeoutError
     finally:
@@ -119,8 +123,12 @@ def _is_tls_eof(error: OSError) -> bool:
 
 
 def _lacks_data(error: OSError) -> bool:
-    """Whether a read that may not block found nothing, or only TLS's own records, such as session tickets."""
-    if isinstance(error, BlockingIOError) or (isinstance(error, TimeoutError) and error.errno is None):  # eventlet's
+    """Returns whether the error means that a non-blocking read found no application data.
+
+    The read may have found TLS's own records, such as session tickets.
+    """
+    # Under eventlet, a read that would block raises a TimeoutError without an errno.
+    if isinstance(error, BlockingIOError) or (isinstance(error, TimeoutError) and error.errno is None):
         return True
     import ssl
 
@@ -131,7 +139,7 @@ class Connection:
     """A keep-alive connection to an agent."""
 
     def __init__(self, settings: Settings, timeout_s: float | None = None) -> None:
-        """``timeout_s``: the socket timeout. Raises Failure when connecting fails."""
+        """Connects to the agent, with ``timeout_s`` as the socket timeout. Raises Failure if connecting fails."""
         self._socket = _connect(settings, timeout_s)
         self._rest = b""
         self._process = getpid()
@@ -149,24 +157,28 @@ class Connection:
         self._socket.close()
 
     def abort(self) -> None:
-        """Interrupts a read in progress. For another thread. In a forked child, it would cut off the parent."""
+        """Shuts the socket down, to interrupt a read that another thread has in progress.
+
+        In a forked child it does nothing, because the shutdown would also cut off the parent.
+        """
         try:
             if self._process == getpid():
                 self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
-            return  # already closed, here or by the peer
+            return  # The socket was already closed, by this process or by the peer.
 
     def idle(self) -> bool:
-        """Whether the connection can be reused: the last response was read completely, and the agent has not closed it.
+        """Returns whether the connection can be reused for another request.
 
-        Never after a fork: parent and child would read each other's responses.
+        The last response must have been read completely, and the agent must not have closed the connection. A forked
+        child never reuses it, because parent and child would read each other's responses.
         """
         if not self.reusable or self._rest or self._process != getpid():
             return False
         return not is_readable(self._socket)
 
     def send(self, head: bytes, body: Body) -> None:
-        """Raises Failure."""
+        """Sends a request, stopping early if the agent rejects it or hangs up. Raises Failure on other write errors."""
         self.reusable = self.hung_up = self._is_sent = False
         try:
             # An agent that rejects a large body responds, and may close, before it has read it all. That response is
@@ -179,12 +191,15 @@ class Connection:
         except (BrokenPipeError, *RESET):
             return
         except OSError as error:
-            if _is_tls_eof(error):  # an alert may say why
+            if _is_tls_eof(error):  # Reading the response may find a TLS alert that gives the reason.
                 return
             raise Failure(self._describe("write", error), sent=True) from error
 
     def _is_refused(self) -> bool:
-        """Whether a response with status 400 or above has begun to arrive. Does not wait. Raises OSError."""
+        """Returns whether a response with status 400 or above has begun to arrive.
+
+        It never waits. Raises OSError if the read fails.
+        """
         if len(self._rest) < STATUS_END:
             timeout_s = self._socket.gettimeout()
             self._socket.settimeout(0)
@@ -198,7 +213,10 @@ class Connection:
         return self._rest[STATUS_END - 3 : STATUS_END] >= b"400"
 
     def head(self) -> tuple[int, dict[str, str]]:
-        """Status and headers (names in lower case) of the next final response. Raises Failure."""
+        """Reads the status and headers of the next response, skipping interim (1xx) responses.
+
+        Header names are returned in lower case. Raises Failure if the read fails or the response is malformed.
+        """
         while True:
             if not self._rest and not self._fill():
                 raise Failure("EOF", sent=True)
@@ -248,7 +266,10 @@ class Connection:
         return self._until(b"\n", CHUNK_LINE_SIZE_MAX, "http chunk length too large").rstrip(b"\r")
 
     def _until(self, separator: bytes, size_max: int, too_large: str) -> bytes:
-        """The bytes before the next separator, which must end within ``size_max``."""
+        """Reads through the next separator, and returns the bytes before it.
+
+        Raises Failure with the message ``too_large`` unless the separator ends within ``size_max`` bytes.
+        """
         searched = 0
         while (end := self._rest.find(separator, searched, size_max)) < 0:
             if len(self._rest) >= size_max:
@@ -326,7 +347,7 @@ def _connect(settings: Settings, timeout_s: float | None) -> socket.socket:
 
 
 def _tls_alert(error: OSError) -> str:
-    """Go's message for a TLS alert from the peer; empty for other errors."""
+    """Returns Go's message for a TLS alert from the peer, or "" if the error has nothing to do with TLS."""
     if not hasattr(error, "reason"):
         return ""
     from pyconsul.client.http.tls import describe

@@ -17,7 +17,10 @@ _parse_at = json.JSONDecoder().raw_decode
 
 
 def json_objects_in(chunks: Iterable[bytes]) -> Iterator[list[dict[str, Any]]]:
-    """As ``Answer.json_objects``, in batches, which may be empty. Raises AnswerError."""
+    """Parses a JSON list of objects incrementally, and yields the objects in batches, which may be empty.
+
+    Like ``Answer.json_objects``, it treats ``null`` as an empty list and raises AnswerError for any other body.
+    """
     text, wanted, before_item = "", BATCH_CHARACTERS, _FIRST
     for more in codecs.iterdecode(chunks, "utf-8", "surrogateescape"):
         text += more
@@ -28,12 +31,13 @@ def json_objects_in(chunks: Iterable[bytes]) -> Iterator[list[dict[str, Any]]]:
             try:
                 item, end = _parse_at(text, separator.end())
             except ValueError:
-                break  # it is incomplete; if it is malformed, the last step says so
+                break  # The item is incomplete. If it is malformed, the parse after the last chunk reports that.
             objects.append(item)
             before_item = _NEXT
         yield objects
         text = text[end:]
-        wanted = max(BATCH_CHARACTERS, 2 * len(text))  # or a long item would be parsed again for each chunk
+        # Doubling the threshold keeps a long, incomplete item from being parsed again for every chunk.
+        wanted = max(BATCH_CHARACTERS, 2 * len(text))
     rest = text.encode("utf-8", "surrogateescape")
     if before_item is _FIRST:
         yield Answer(200, {}, rest).json_objects()

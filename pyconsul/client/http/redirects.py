@@ -1,7 +1,8 @@
-"""Which redirects a request may follow.
+"""Decides which HTTP redirects a request may follow.
 
-Agents redirect a path with ``//``, ``.`` or ``..`` to the cleaned one. A write must not follow: as a GET it would pass
-for done, and as a write it would hit something else, such as all of ``app/`` for ``app/$EMPTY/``.
+Agents redirect a path with ``//``, ``.`` or ``..`` to its normalized form. A write must not follow such a redirect.
+Repeated as a GET, it would appear to have succeeded. Repeated as a write, it would hit another target: deleting
+``app/$EMPTY/`` would delete all of ``app/``.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ _OTHER_WAYS = ". A key with such a name is reached by a transaction (PUT /v1/txn
 
 
 def require_clean(path: str) -> None:
-    """Raises ClientError for a path that agents take for another."""
+    """Rejects a path that agents would redirect because it has ``//``, ``.`` or ``..``, by raising ClientError."""
     cleaned = clean_path(path)
     if cleaned == path:
         return
@@ -31,7 +32,7 @@ def require_clean(path: str) -> None:
 
 
 def require_followable(method: str, path: str, status: int, location: str) -> None:
-    """Raises ClientError for the redirect of a write, unless its status asks for the same request elsewhere."""
+    """Rejects the redirect of a write by raising ClientError, unless its status (307, 308) preserves the method."""
     if method not in SAFE_METHODS and status not in _KEEPING_METHOD:
         raise ClientError(
             f"{method} {path} is redirected to {location}, which a write does not follow. If you mean that, write it so"

@@ -1,4 +1,4 @@
-"""Where the agent is and how to talk to it."""
+"""The HTTP client's connection settings: the agent's address, credentials and TLS options."""
 
 from __future__ import annotations
 
@@ -16,9 +16,8 @@ DEFAULT_ADDRESS = "127.0.0.1:8500"
 class Settings:
     """One agent's address and the credentials for it.
 
-    ``authority``: the host and port of the URL, as typed.
-    ``prefix``: the API's path prefix, for an agent behind a proxy.
-    ``warnings``: about environment variables that were ignored; the caller prints them.
+    ``authority`` is the host and port of the URL, as the user typed them. ``prefix`` is the API's path prefix, for an
+    agent behind a proxy. ``warnings`` has messages about ignored environment variables, for the caller to print.
     """
 
     __slots__ = (
@@ -41,7 +40,7 @@ class Settings:
     )
 
     def __init__(self, address: str = DEFAULT_ADDRESS, token: str = "", tls: bool = False) -> None:
-        """Raises SettingsError for an address with an unknown scheme."""
+        """Parses the agent's address. Raises SettingsError if its scheme is unknown."""
         self.token = token
         self.ca_file = ""
         self.ca_path = ""
@@ -58,11 +57,14 @@ class Settings:
 
     @property
     def agent_address(self) -> str:
-        """The address, whatever scheme it was given with."""
+        """The agent's address without a scheme: the path of its Unix socket, or its host, port and path prefix."""
         return self.socket_path or self.authority + self.prefix
 
     def at(self, address: str) -> Settings:
-        """The same credentials for another agent. HTTPS stays HTTPS. Raises SettingsError."""
+        """Returns a copy of these settings, with the same credentials, for the agent at another address.
+
+        If these settings use HTTPS, so does the copy. Raises SettingsError for an unknown scheme.
+        """
         from copy import copy
 
         other = copy(self)
@@ -102,14 +104,14 @@ class Settings:
 
     @property
     def with_usual_port(self) -> str:
-        """The address with the agents' default port, for a hint; empty if it already has a port."""
+        """The address with the default API port added, to suggest to a user who omitted the port; otherwise ""."""
         if self.port is not None or self.socket_path:
             return ""
         return f"{self.authority}:{8501 if self.scheme == 'https' else 8500}"
 
     @property
     def authorization(self) -> str:
-        """The ``Authorization`` header for ``auth``; "" without."""
+        """The ``Authorization`` header for HTTP basic authentication, or "" if ``auth`` is not set."""
         if not self.auth:
             return ""
         from base64 import b64encode

@@ -29,7 +29,7 @@ _HOST_MISMATCH = (62, 64)  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS
 
 
 def context(settings: Settings, check_name: bool = True) -> ssl.SSLContext:
-    """Raises SettingsError for files that cannot be used."""
+    """Builds the client's TLS context. Raises SettingsError if a CA, certificate or key file is unusable."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     made.minimum_version = ssl.TLSVersion.TLSv1_2
     if not settings.verify:
@@ -73,7 +73,7 @@ def _load_ca_certificates(made: ssl.SSLContext, settings: Settings) -> None:
 
 
 def wrap(connection: socket.socket, settings: Settings) -> socket.socket:
-    """The same connection under TLS. Raises Failure; the connection is closed then."""
+    """Performs the TLS handshake and returns the TLS socket. On error, closes the connection and raises Failure."""
     name = settings.tls_server_name or settings.host
     try:
         made = settings.tls_context or context(settings)
@@ -91,7 +91,10 @@ def wrap(connection: socket.socket, settings: Settings) -> socket.socket:
 
 
 def _name_mismatch(settings: Settings, name: str) -> str:
-    """The message with the certificate's names, which a second handshake fetches. No data is sent on it."""
+    """Returns the error message for a host name mismatch, listing the names that the certificate is valid for.
+
+    The names are fetched by a second handshake without the name check. No application data is sent on that connection.
+    """
     try:
         with (
             connect_tcp(settings.host, settings.connect_port) as plain,
@@ -119,7 +122,7 @@ def _is_address(name: str) -> bool:
 
 
 def describe(error: OSError) -> str:
-    """Go's message for a TLS error, empty for any other error."""
+    """Returns Go's message for a TLS error, or "" for any other error."""
     reason = getattr(error, "reason", None)
     if not isinstance(reason, str):
         return ""

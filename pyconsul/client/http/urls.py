@@ -1,4 +1,4 @@
-"""URLs as Go's net/url writes them: error messages show the URL, and scripts compare messages."""
+"""Encodes URLs exactly as Go's net/url does, because error messages show the URL and scripts compare messages."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def escape_host(host: str) -> str:
 
 
 def encode_query(query: Iterable[tuple[str, str]]) -> str:
-    """``a=1&b=`` sorted by name; of one name the order is kept."""
+    """Encodes a query string (``a=1&b=``), sorted by name. The values of a repeated name keep their order."""
     pairs = sorted(query, key=lambda pair: pair[0])
     return "&".join(f"{_query_part(name)}={_query_part(value)}" for name, value in pairs)
 

@@ -1,4 +1,4 @@
-"""The watch types, for ``pyconsul watch`` and for the watches of an agent's configuration. No IO.
+"""The logic that ``pyconsul watch`` and the watches in an agent's configuration share. It performs no IO.
 
 A ``Watch`` builds the next blocking query, detects changes in responses, and encodes the handler's input. Its owner
 sends the requests and runs the handler.
@@ -32,19 +32,22 @@ TAKES = {
     "event": ("name",),
     "agent_service": ("service_id",),
 }
-"""Parameters that each type may have, beside the token, the datacenter and ``stale``."""
+"""The parameters that each type of watch accepts, besides the token, the datacenter and ``stale``."""
 PARAMETERS: dict[str, type] = {name: str for names in TAKES.values() for name in names}
 PARAMETERS |= {"tag": list, "passingonly": bool}
 NEEDS = {"key": "key", "keyprefix": "prefix", "service": "service", "agent_service": "service_id"}
 _ITEMS = {"key": PAIR, "keyprefix": PAIR, "nodes": NODE, "service": SERVICE_ENTRY, "checks": CHECK, "event": EVENT}
-"""The types whose responses are lists, and the shape of their items."""
+"""For each type of watch whose response is a list, the fields of its items (see watch_shapes.py)."""
 
 
 class Watch:
-    """``given``: values for ``PARAMETERS``. One that is empty or false counts as not given."""
+    """The state of one watch: it builds each blocking query, and detects changes in the responses.
+
+    ``given`` maps names from ``PARAMETERS`` to their values. An empty or false value counts as not given.
+    """
 
     def __init__(self, type_: str, given: Mapping[str, Any]) -> None:
-        """Raises SettingsError."""
+        """Validates the watch's type and parameters, and raises SettingsError if they are invalid."""
         given = {name: value for name, value in given.items() if value or name not in PARAMETERS}
         if type_ not in TAKES:
             raise SettingsError(f"Unsupported watch type: {type_}")
@@ -72,7 +75,10 @@ class Watch:
         return [*self._query, *([("index", str(self._index))] if self._index else [])]
 
     def result(self, answer: Answer) -> Any:
-        """The decoded result. Raises StatusError, AnswerError."""
+        """Parses a response into the watch's result, which is None for a key or prefix that does not exist.
+
+        Raises StatusError for an error status, and AnswerError for a malformed body.
+        """
         if answer.status == 404 and self.type in ("key", "keyprefix"):
             return None
         if answer.status != 200:
@@ -90,9 +96,10 @@ class Watch:
         return None if self.type == "keyprefix" and not items else items
 
     def news(self, answer: Answer) -> bytes | None:
-        """The handler's input, a line of JSON, if the result has changed. For events, only the new ones.
+        """Records a response, and returns the handler's input as a line of JSON, or None if the result is unchanged.
 
-        Raises StatusError, AnswerError.
+        For an event watch, the input has only the new events. Raises StatusError for an error status, and AnswerError
+        for a malformed body.
         """
         result = self.result(answer)
         self._failures = 0
@@ -112,7 +119,7 @@ class Watch:
         return _line(new)
 
     def failed(self, error: Exception) -> tuple[int, dict[str, str]]:
-        """Records a failed request. Returns the backoff in seconds, and the fields of the log's ``Watch errored``."""
+        """Records a failed request. Returns the backoff in seconds, and the fields for the "Watch errored" log line."""
         self._failures += 1
         self._index, self._hash = 0, ""
         if self.type != "event":
@@ -122,7 +129,7 @@ class Watch:
 
 
 def _request(type_: str, given: Mapping[str, Any]) -> tuple[str, str, Query]:
-    """The route, the name that follows it in the path, and the query."""
+    """Returns the parts of a watch's URL: the endpoint's path, the name to append to it, and the query parameters."""
     if type_ == "key":
         return "/v1/kv/", given["key"], ()
     if type_ == "keyprefix":
@@ -142,7 +149,7 @@ def _request(type_: str, given: Mapping[str, Any]) -> tuple[str, str, Query]:
 
 
 def _line(result: object) -> bytes:
-    """Encodes a result as a line of JSON. A list goes in batches, so that a thread never holds the GIL for long."""
+    """Encodes a result as a line of JSON. A list is encoded in batches, so that the GIL is never held for long."""
     from pyconsul.codec.json import encode
 
     if isinstance(result, list):

@@ -1,7 +1,9 @@
-"""Results of watches as Consul's own client prints them: its fields in its order, absent ones with their zero values.
+"""Formats the results of watches as Consul's own client prints them.
 
-A shape gives each field its zero value, or the shape of its object, or a list with the shape of its items. A field
-whose name ends in ``?`` is left out if it is absent or empty. An object counts as empty only if it is absent.
+That client prints a fixed set of fields in a fixed order, with Go's zero value for each absent field. Here a *shape*
+describes such an object. It is a dict that maps each field name to the zero value, to the shape of a nested object, or
+to a list that holds the shape of the items. A field whose name ends in ``?`` is left out if it is absent or empty. A
+nested object counts as empty only if it is absent.
 """
 
 from __future__ import annotations
@@ -88,9 +90,10 @@ SERVICE_ENTRY = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
 
 
 def shaped(found: Fields, shape: Fields) -> Fields:
-    """An object of an agent's response, in this shape."""
+    """Returns a response object with the fields that ``shape`` lists, in that order, and zero values filled in."""
     if shape is PAIR and len(pair := PAIR | found) == len(PAIR):
-        return pair  # A key has no optional or nested field, and a watched prefix may have a million keys.
+        # Fast path: a KV entry has no optional or nested field, and a watched prefix may have a million entries.
+        return pair
     shown: Fields = {}
     for marked, kind in shape.items():
         name = marked.removesuffix("?")
