@@ -1,4 +1,4 @@
-"""Deferred responses: to blocking queries, after an asynchronous step, or from a coroutine."""
+"""Lets API handlers respond later: when a blocking query ends, after an asynchronous step, or from a coroutine."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Wake = Callable[[], None]
 
 
 class WatchHandle(Protocol):
-    """A registered watch."""
+    """The handle by which a registered change callback can be cancelled."""
 
     def cancel(self) -> None: ...
 
@@ -43,7 +43,7 @@ class BlockingQuery(Protocol):
 
 
 class BlockedRequest(Deferred):
-    """Blocks until the result of the query changes or the timeout expires.
+    """The pending response to a blocking query, sent when the query's result changes or the timeout expires.
 
     It is one small object with a timeout and a watch, not a task, so ten thousand idle ones need no CPU time. Until
     ``_finish`` or ``cancel`` is called, there is a timeout, and either a registered watch or a pending call of
@@ -115,12 +115,15 @@ class BlockedRequest(Deferred):
         return respond_after(prepare, caller.time_slices, lambda _: self._reauthorize())
 
     def _reauthorize(self) -> Answer:
-        """The token may have been revoked, or have lost permissions, while the query blocked."""
+        """Checks the request's ACL token again, and returns the query's response or the ACL error.
+
+        The token may have been revoked, or have lost permissions, while the query blocked.
+        """
         call = self._call
         if call.access is not UNCHECKED:
             try:
                 if call.access_rules.keeps_permissions:
-                    call.resolve_token()  # the token must still exist
+                    call.resolve_token()  # The read keeps its initial permissions, but the token must still exist.
                 else:
                     call.authorize()
             except PyconsulError as error:
@@ -137,7 +140,7 @@ class BlockedRequest(Deferred):
 
 
 class QueryTimes(Protocol):
-    """A server's ``default_query_time`` and ``max_query_time``."""
+    """A server's settings for the timeout of blocking queries: ``default_query_time`` and ``max_query_time``."""
 
     @property
     def default_query_seconds(self) -> float: ...
@@ -147,14 +150,17 @@ class QueryTimes(Protocol):
 
 
 def wait_seconds(api: Api, wait_ns: int, times: QueryTimes | None = None) -> float:
-    """The timeout of a blocking query. Includes jitter, so that many queries do not return at the same moment."""
+    """Returns the timeout of a blocking query, with jitter so that many queries do not return at the same moment."""
     config = times or api.config
     seconds = min(wait_ns / SECOND if wait_ns > 0 else config.default_query_seconds, config.max_query_seconds)
     return seconds + api.random.uniform(0, seconds / BLOCKING_JITTER_FRACTION)
 
 
 class BeforeHandler(Deferred):
-    """The response to a request whose handler runs after a step that changes nothing."""
+    """The pending response to a request whose handler has to wait for a preparatory step.
+
+    The step has no side effects, so the request counts as unstarted until the handler runs.
+    """
 
     __slots__ = ()
 
@@ -215,7 +221,7 @@ async def response_of(answer: Answer) -> Response:
 
 
 async def buffered(response: Response) -> Response:
-    """The response with its whole body. Yields to the event loop between the chunks of a streamed one."""
+    """Collects a streamed response into one with a complete body, yielding to the event loop between chunks."""
     if not isinstance(response, StreamedResponse):
         return response
     chunks = []
@@ -228,8 +234,12 @@ async def buffered(response: Response) -> Response:
 
 
 def respond_in_task(call: Call, coroutine: Coroutine[Any, Any, Answer]) -> Deferred:
-    """``in_task`` for a handler, or for the rest of one. The task's CPU time is charged to the call."""
-    call.caller.time_slices.end()  # the task starts in the next iteration of the event loop
+    """Runs a handler's coroutine as a task, and responds with its result.
+
+    Unlike ``in_task``, it charges the task's CPU time to the call.
+    """
+    # The current time slice is ended, because the task only starts in the next iteration of the event loop.
+    call.caller.time_slices.end()
     return in_task(call.charged(coroutine))
 
 
@@ -246,7 +256,7 @@ def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:
     def stop() -> None:
         task.cancel()
         if getcoroutinestate(coroutine) == CORO_CREATED:
-            coroutine.close()  # the task never started: avoids Python's "never awaited" warning
+            coroutine.close()  # The task never started. Closing avoids Python's "never awaited" warning.
 
     task = asyncio.get_running_loop().create_task(run())
     deferred = Deferred(stop)

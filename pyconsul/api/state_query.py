@@ -28,33 +28,33 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
 FAILED_READ = ResponseInfo(index=1, known_leader=False)
-"""Of reads that fail during execution, except for KV reads."""
+"""The response metadata of a read that fails during execution. KV reads do not use it."""
 STALE = ReadMode.STALE
-"""A member of an enum is slow to look up."""
+"""An alias for hot paths, because looking up an enum member is slow."""
 
 
 class StateQuery(Protocol):
     """A query against the state store. It can be evaluated repeatedly."""
 
     def index(self, store: Store) -> int:
-        """The current index of the result, to compare with the ``index`` parameter. May raise ApplyError."""
+        """Returns the result's current index, to be compared with the request's ``?index``. May raise ApplyError."""
 
     def watch(self, store: Store, wake: Wake) -> WatchHandle:
         """Calls ``wake`` once, after the next change that may affect the result."""
 
     def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
-        """The response. May raise ApplyError or CallerError."""
+        """Evaluates the query and returns its response. May raise ApplyError or CallerError."""
 
 
 def read_info(index: int, meta: ReadMeta, mode: ReadMode | None = None) -> ResponseInfo:
-    """Describes a read: its index, whether there is a leader, and for some endpoints the consistency mode."""
+    """Returns the metadata for a read's response headers: index, leader status and, if given, consistency mode."""
     return ResponseInfo(
         index, meta.known_leader, meta.last_contact_ms, BLOCKING_QUERY, "" if mode is None else mode.value
     )
 
 
 class SharedQuery:
-    """A ``StateQuery`` whose result blocking queries share (shared_results.py).
+    """A ``StateQuery`` that is evaluated once for all identical blocking queries (see shared_results.py).
 
     The result may depend on the state, ``Call.cache_key``, ``Call.near`` and the ACL filter, and on nothing else. It
     must not contain a token's secret.
@@ -63,18 +63,21 @@ class SharedQuery:
     __slots__ = ()
 
     collects_streams = False
-    """A streamed result is shared too, unless it is very long."""
+    """Whether a streamed result is buffered so that it can be shared too. Very long results are never buffered."""
 
     @abstractmethod
     def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
-        """Whether these permissions cover all that the query can find. All such tokens share one result."""
+        """Returns whether ``authorizer`` may read everything that the query can find.
+
+        All ACL tokens with such permissions share one result.
+        """
 
     @abstractmethod
     def evaluate(self, store: Store) -> tuple[int, Response]:
-        """The index, and a new response without ``info``."""
+        """Runs the query, and returns the result's index and a new response whose ``info`` is not yet set."""
 
     def info(self, index: int, meta: ReadMeta) -> ResponseInfo:
-        """Describes the read, which may differ between requests."""
+        """Returns the metadata for the response headers, which may differ between requests that share a result."""
         return read_info(index, meta)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
@@ -84,7 +87,7 @@ class SharedQuery:
 
 
 def run_query(call: Call, query: StateQuery) -> Answer:
-    """Runs a query once its consistency mode allows. With ``index``, it may block."""
+    """Runs a query as soon as its consistency mode allows. A request with ``?index`` may block for a change."""
     api, mode = call.api, call.options.mode
     try:
         meta = api.consensus.read_now(mode)
@@ -99,7 +102,7 @@ def run_query(call: Call, query: StateQuery) -> Answer:
 
 
 class RunningQuery:
-    """A query in progress, with its call.
+    """The execution of a ``StateQuery`` for one request: it authorizes, blocks if necessary, and responds.
 
     ``meta`` is set once the consistency mode allows a response.
     """
@@ -114,7 +117,7 @@ class RunningQuery:
         self.query = query
 
     def begin(self, meta: ReadMeta) -> Answer:
-        """The response, or a ``BlockedRequest`` if the query has to block."""
+        """Authorizes the request, and returns the response, or a ``BlockedRequest`` if the query has to block."""
         call = self.call
         self.meta, call.forwarded = meta, call.caller.is_forwarded(meta)
         try:
@@ -143,10 +146,10 @@ class RunningQuery:
         return self.query.watch(self.api.consensus.store, wake)
 
     def respond(self) -> Answer:
-        """The response after blocking, with up-to-date headers."""
+        """Builds the response after the query has blocked, with the current leader status in its headers."""
         now = self.api.consensus.read_now(STALE)
         mode = self.call.options.mode
-        if now is None:  # the server was taken out of service meanwhile
+        if now is None:  # This server stopped serving reads while the query blocked.
             read, info = partial(self.call.caller.read_then, mode), self.call.access_rules.error_info
             return respond_after(read, self.call.caller.time_slices, self._respond_in_service, info)
         self.meta = ReadMeta(now.known_leader, now.last_contact_ms if mode is STALE else 0, self.meta.forwarded)
@@ -220,7 +223,10 @@ class RunningQuery:
             return self.call.failed(error)
 
     async def _start_stream(self, response: StreamedResponse, acl_filter: AclFilter) -> Response:
-        """Awaits the first chunk: only then is it known whether the read fails or the ACL filter removes results."""
+        """Waits for the first chunk of a streamed response, and returns the response with its final headers.
+
+        Only after the first chunk is it known whether the read fails, and whether ACLs have filtered the results.
+        """
         pieces, first = response.pieces, b""
         try:
             while not first:
@@ -237,7 +243,7 @@ class RunningQuery:
         return store if self._viewer() is None else FilteredStore(store, acl_filter)
 
     def _viewer(self) -> Authorizer | None:
-        """The permissions that the result is filtered by; None if it needs no filter."""
+        """Returns the authorizer by which the result must be filtered, or None if no ACL filter is needed."""
         authorizer = self.call.access.authorizer
         if authorizer is MANAGE_ALL or self.call.access_rules.skips_acl_filter:
             return None

@@ -1,4 +1,4 @@
-"""The audit header of a KV write: who made it, for the key history."""
+"""Builds the audit header of a KV write, which tells the key history who made the write."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ BY_KEY, BY_TXN, BY_SESSION, BY_UNDO = "kv", "txn", "session", "undo"
 """The endpoints through which a key can change."""
 
 CACHE_SIZE = 1024
-"""Size of the cache of encoded headers: most clients write again."""
+"""The maximum number of cached audit headers. Encoded headers are cached because most clients write repeatedly."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
 def audit_header(call: Call, via: str) -> bytes:
-    """The encoded audit header of a call, in MessagePack."""
+    """Returns who makes this write (token, client address and the endpoint ``via``), encoded in MessagePack."""
     cache = call.api.audit_headers
     key = call.access, call.peer, via
     found = cache.get(key)

@@ -1,6 +1,7 @@
-"""``/v1/history/``, ``/v1/undo/`` and ``/v1/erase/``: former values of keys. docs/reference/http/history.md.
+"""``/v1/history/``, ``/v1/undo/`` and ``/v1/erase/``: read, restore and purge the former values of keys.
 
-Consul has no such endpoints. The history is read in a thread, because that is slow.
+Consul has no such endpoints. Reading the history is slow, so it is done in a thread. See
+docs/reference/http/history.md.
 """
 
 from __future__ import annotations
@@ -66,9 +67,9 @@ CHANGES_MAX = 1000
 PAGE_BYTES = 8 << 20
 """A page of changes ends after this many bytes of values."""
 UNSTREAMED_PARTS_MAX = 8
-"""Longer lists of changes, of about 2 MiB or 8,000 keys, are streamed."""
+"""A list of changes is streamed if it has more chunks than this, which is about 2 MiB or 8,000 keys."""
 UNDO_BATCH_KEYS = 2000
-"""Keys per Raft log entry: applying one must not block the event loop for long."""
+"""The most keys that an undo writes per Raft log entry, so that applying an entry blocks the event loop briefly."""
 UNDO_BATCH_BYTES = 8 << 20
 
 log = logging.getLogger("agent.http")
@@ -77,7 +78,7 @@ _author_of = msgspec.msgpack.Decoder(Author).decode
 
 
 async def _require_history(call: Call) -> ReadMeta:
-    """Waits as the consistency mode requires. Raises CallerError if the history is disabled."""
+    """Waits until the request's consistency mode allows a read, then raises CallerError if key history is off."""
     meta = await call.read()
     if not call.api.consensus.store.history.on:
         raise CallerError(OFF, 404)
@@ -85,7 +86,11 @@ async def _require_history(call: Call) -> ReadMeta:
 
 
 def _allowed(call: Call) -> list[Range]:
-    """The keys whose history the token may see. Raises CallerError (403) where an empty result would mislead."""
+    """Returns the ranges of requested keys whose history the ACL token may see.
+
+    Raises CallerError (403) if seeing the history requires write permission and the token has it for none of the keys,
+    because an empty result would mislead.
+    """
     key, access = call.argument, call.access
     right = "key:write" if call.api.config.key_history.require_write else "key:read"
     if "recurse" in call.query:
@@ -99,13 +104,13 @@ def _allowed(call: Call) -> list[Range]:
 
 
 async def _search(call: Call, work: Callable[[Call, HistoryReader, ReadMeta], T]) -> T:
-    """Runs ``work`` in the history thread, on the requested keys that the token may see.
+    """Runs ``work`` in the history thread, with a reader of the requested keys that the ACL token may see.
 
-    Raises CallerError (404) if the history is disabled, and for what it does not retain.
+    Raises CallerError (404) if the key history is disabled, or does not retain the requested data.
     """
     async with call.api.history_queue.turn((call.access.accessor_id, call.peer)):
         meta = await _require_history(call)
-        call.authorize()  # it may have waited
+        call.authorize()  # The token's permissions may have changed while the request waited.
         past = HistoryReader(call.api.consensus.store, call.argument, "recurse" in call.query, _allowed(call))
         try:
             return await reading.run(partial(work, call, past, meta))
@@ -114,7 +119,10 @@ async def _search(call: Call, work: Callable[[Call, HistoryReader, ReadMeta], T]
 
 
 def _with_gaps(info: ResponseInfo, unknown: list[tuple[bytes, str]], count: int) -> ResponseInfo:
-    """``unknown``: the first of ``count`` keys or prefixes that a response lacks, and why."""
+    """Returns ``info`` with warnings about the keys or prefixes whose former values are missing from a response.
+
+    ``count`` is their total number. ``unknown`` lists the first of them, each with the reason why it is missing.
+    """
     named = WARNINGS_MAX if count <= WARNINGS_MAX else WARNINGS_MAX - 1
     more = [f"and {count - named} more whose values are not kept"] if count > named else []
     return with_warnings(info, [*(f"{quote(key)}: {why}" for key, why in unknown[:named]), *more])
@@ -124,7 +132,7 @@ def _with_gaps(info: ResponseInfo, unknown: list[tuple[bytes, str]], count: int)
 
 
 async def history(call: Call) -> Response:
-    """The changes, or with ``at`` the keys as they were."""
+    """Lists the changes of a key or prefix, or with ``?at=`` returns the keys as they were at that time."""
     return await _search(call, _entries_at if "at" in call.query else _changes)
 
 
@@ -155,7 +163,10 @@ def _changes(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
 def _with_changes(
     frame: bytes, items: list[T], serialize: Callable[[T], dict[str, Any]], info: ResponseInfo
 ) -> Response:
-    """A response that inserts the items into the frame's ``Changes``. It frees them one by one, as it is sent."""
+    """Returns a response whose body is the JSON object ``frame``, with ``items`` serialized into its ``Changes``.
+
+    The items are removed from their list one by one as the response is sent, which frees their memory.
+    """
 
     def value_bytes(change: dict[str, Any]) -> int:
         return sum(len(change[side]["Value"] or b"") for side in ("Before", "After") if change[side])
@@ -185,10 +196,11 @@ def _number(call: Call, name: str) -> int:
 
 
 def _parse_cursor(text: str) -> PageCursor | None:
-    """Parses the pagination cursor: an index, or the value of ``Next``."""
+    """Parses the pagination cursor, which is a Raft index or the ``Next`` field of the previous page."""
     if not text:
         return None
-    index, plus, shown = text.partition("+" if "+" in text else " ")  # a plus that was not escaped is a space
+    # A "+" that the client did not percent-encode arrives as a space.
+    index, plus, shown = text.partition("+" if "+" in text else " ")
     try:
         return PageCursor(parse_uint(index), parse_uint(shown)) if plus else PageCursor(parse_uint(index) - 1, 0)
     except DecodeError as error:
@@ -232,7 +244,7 @@ def _time(at_ms: int) -> str:
 
 
 def _entries_at(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
-    """The keys as they were at the time ``at``."""
+    """Responds with the requested keys as they were at the time in the query parameter ``at``."""
     index = index_of(call.query.get("at"), past, call.api.clock.wall())
     keys = past.state(index)
     entries, unknown = [], past.gaps(index) if "recurse" in call.query else []
@@ -271,7 +283,7 @@ def _plan(call: Call, past: HistoryReader, with_values: bool = True) -> PlannedU
 
 
 def _undo_response(call: Call, undo: PlannedUndo, index: int, info: ResponseInfo = NO_INFO) -> Response:
-    """It empties the plan."""
+    """Returns the response that lists the keys that an undo changes and skips. This consumes ``undo.changes``."""
     with_values = "facts" not in call.query
 
     def serialize(step: UndoStep) -> dict[str, Any]:
@@ -288,12 +300,15 @@ def _preview(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
 
 
 async def preview_undo(call: Call) -> Response:
-    """A dry run of ``undo``."""
+    """Responds with the changes that ``undo`` would make to restore former values, without making them."""
     return await _search(call, _preview)
 
 
 def _checked_plan(call: Call, past: HistoryReader, meta: ReadMeta) -> tuple[PlannedUndo, int]:
-    """The plan and its index. Raises CallerError (409) if one of its keys has changed after ``cas``."""
+    """Plans an undo, and returns the plan with the Raft index of the state that it is based on.
+
+    Raises CallerError (409) if a key of the plan has changed after the index in the query parameter ``cas``.
+    """
     seen = _number(call, "cas") if "cas" in call.query else None
     found = _plan(call, past)
     if seen is not None and (later := past.changed_after(seen, {step.key for step in found.changes})):
@@ -329,7 +344,7 @@ def _batches(changes: list[UndoStep]) -> Iterator[list[UndoStep]]:
 
 
 def _operation(change: UndoStep) -> KVOp:
-    """A check-and-set operation: it fails if the key has changed meanwhile."""
+    """Returns the check-and-set operation that restores one key. It fails if the key changed since it was read."""
     index = 0 if change.now is None else change.now.modify_index
     if change.then is None:
         return KVOp("delete-cas", change.key, index=index)
@@ -341,7 +356,8 @@ def _operation(change: UndoStep) -> KVOp:
 
 async def forget(call: Call) -> Response:
     """Purges the history of a key, or of a prefix."""
-    await _require_history(call)  # otherwise the command would rule out a downgrade, for nothing
+    # With the history off, a purge in the Raft log would have no effect except to prevent a downgrade.
+    await _require_history(call)
     await _forget(call)
     return TRUE
 
@@ -367,7 +383,7 @@ async def erase(call: Call) -> Response:
             return FALSE
         try:
             if not consensus.store.history.on:
-                await call.read(ReadMode.CONSISTENT)  # a follower may be behind
+                await call.read(ReadMode.CONSISTENT)  # A lagging follower may not know yet that the history is on.
             if consensus.store.history.on:
                 await _forget(call)
         except PyconsulError as error:
@@ -376,7 +392,8 @@ async def erase(call: Call) -> Response:
             raise CallerError(f"{text} ({error})", 500) from error
         return TRUE
 
-    return await asyncio.shield(delete_and_forget())  # also if the client goes away between the two
+    # The shield ensures that the purge follows the deletion even if the client disconnects in between.
+    return await asyncio.shield(delete_and_forget())
 
 
 ROUTES = (

@@ -1,4 +1,7 @@
-"""``/v1/kv/``. docs/reference/http/keys.md and docs/reference/http/sessions.md, "Locks"."""
+"""``/v1/kv/``: reads, writes, locks and deletes keys.
+
+See docs/reference/http/keys.md, and "Locks" in docs/reference/http/sessions.md.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ TOO_LARGE = f"Request body{{}} too large, max size: {{}} bytes. {SEE_LIMIT}kv_ma
 
 
 class KeyQuery(SharedQuery):
-    """A read of one key. ``raw``: the body is the bare value."""
+    """A read of one key. With ``raw``, the response body is the bare value."""
 
     __slots__ = ("_format", "key", "raw")
 
@@ -48,7 +51,7 @@ class KeyQuery(SharedQuery):
         return store.watches.key(self.key, wake)
 
     def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
-        return True  # without the permission, the guard denies the read
+        return True  # A single key is never filtered: a token without permission is denied the whole read.
 
     def evaluate(self, store: Store) -> tuple[int, Response]:
         entry, body_format = store.kv.get(self.key), self._format
@@ -62,7 +65,7 @@ class KeyQuery(SharedQuery):
 
 
 def _plain(call: Call, meta: ReadMeta) -> Response:
-    """The response to a non-blocking read of one key."""
+    """Returns the response to a non-blocking read of one key."""
     if call.api.resolver is not None:
         try:
             call.authorize()
@@ -89,7 +92,7 @@ class DeferredRead(Deferred):
 
     def _readable(self, meta: ReadMeta | PyconsulError) -> None:
         time_slices = self._call.caller.time_slices
-        if time_slices.is_over():  # thousands may be released together
+        if time_slices.is_over():  # Thousands of waiting reads may become ready at once.
             time_slices.later(partial(self._respond_now, meta))
         else:
             self._respond_now(meta)
@@ -102,7 +105,7 @@ class DeferredRead(Deferred):
 
 
 def _one_or_list(call: Call) -> None:
-    """Raises CallerError if the key is missing, unless a list is requested."""
+    """Checks that the request names a key or asks for a list, and raises CallerError otherwise."""
     if not call.argument and "keys" not in call.query and "recurse" not in call.query:
         raise CallerError(MISSING_KEY)
 
@@ -123,7 +126,10 @@ def _may_read(call: Call) -> None:
 
 
 def may_list(call: Call) -> None:
-    """With ``enable_key_list_policy``, listing needs ``key:list`` in addition to read permission."""
+    """Requires the ``key:list`` permission on the requested prefix if ``enable_key_list_policy`` is set.
+
+    The token needs read permission for the listed keys as well.
+    """
     if call.api.config.acl.enable_key_list_policy:
         call.access.require("key:list", call.argument)
 
@@ -156,7 +162,10 @@ def get(call: Call) -> Answer:
 
 
 def check_put(call: Call) -> None:
-    """Raises CallerError for a missing key, or more than one condition."""
+    """Checks that a PUT names a key and has at most one of ``cas``, ``acquire`` and ``release``.
+
+    Raises CallerError otherwise.
+    """
     query = call.query
     if not call.argument:
         raise CallerError(MISSING_KEY)
@@ -190,7 +199,10 @@ def put(call: Call) -> Answer:
 
 
 def check_delete(call: Call) -> None:
-    """Raises CallerError unless the request names either a key or a prefix."""
+    """Checks that a DELETE names a key or has ``recurse``, and does not combine ``recurse`` with ``cas``.
+
+    Raises CallerError otherwise.
+    """
     recurse = "recurse" in call.query
     if recurse and "cas" in call.query:
         raise CallerError(f"Conflicting flags: {call.query.encoded()}")
@@ -226,13 +238,13 @@ class DeferredWrite(Deferred):
 
 def _write(call: Call, command: Command[bool]) -> Deferred:
     answer = DeferredWrite()
-    answer.caller = call.caller  # faster than an __init__
+    answer.caller = call.caller  # Setting the attribute here is faster than passing it to an __init__.
     call.api.consensus.submit(command, answer.done, audit_header(call, BY_KEY), call.precondition)
     return answer
 
 
 def value_of(call: Call) -> bytes:
-    """The request body. Raises CallerError (413) if it is too large."""
+    """Returns the request body as the value to store. Raises CallerError (413) if it is too large."""
     limit = call.caller.settings.kv_max_value_size
     if call.content_length is not None and call.content_length > limit:
         raise CallerError(TOO_LARGE.format(f"({call.content_length} bytes)", limit), 413)
@@ -242,7 +254,7 @@ def value_of(call: Call) -> bytes:
 
 
 def parse_number(text: str) -> int:
-    """The number in ``flags`` or ``cas``. An invalid one gives 500, as in Consul."""
+    """Parses the query parameter ``flags`` or ``cas``. An invalid number gives status 500, as in Consul."""
     try:
         return parse_uint(text)
     except DecodeError as error:

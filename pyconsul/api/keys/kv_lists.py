@@ -1,4 +1,4 @@
-"""Reads of all entries or key names under a prefix. docs/reference/http/keys.md."""
+"""Serves reads of all KV entries or key names under a prefix. See docs/reference/http/keys.md."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ from pyconsul.state.store import Store
 UNSTREAMED_ENTRIES_MAX = 4096
 UNSTREAMED_BYTES_MAX = 1_048_576
 NAME_LISTS_PER_CHUNK = 16
-"""A response is encoded at once from up to this many lists of 1,024 names. Longer ones are streamed with backpressure:
-only one chunk is buffered.
+"""The most blocks of key names, of up to 1,024 names each, that are encoded at once.
+
+Longer responses are streamed with backpressure, so only one chunk is buffered.
 """
 
 Body = bytes | AsyncGenerator[bytes, None]
@@ -82,7 +83,7 @@ class PrefixQuery(SharedQuery):
         return found.index, Response(200, found.body, body_format.head, body_format.is_json)
 
     def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, Body]:
-        """The index and the body, as ``entries_body`` makes it."""
+        """Returns the index of the prefix and the encoded list of its readable entries (see ``entries_body``)."""
         index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
         if acl_filter is not None:
             found = acl_filter.keys(self.prefix, found)
@@ -90,7 +91,7 @@ class PrefixQuery(SharedQuery):
 
 
 def entries_body(entries: Iterable[KVEntry], count: int, body_format: BodyFormat) -> Body:
-    """The encoded list: as a stream if it is large, b"" if there are no entries."""
+    """Encodes KV entries as a response body. Returns a stream for a large list, and b"" for an empty one."""
     if count > UNSTREAMED_ENTRIES_MAX:
         return _stream_entries(entries, body_format)
     entries = list(entries)
@@ -100,7 +101,7 @@ def entries_body(entries: Iterable[KVEntry], count: int, body_format: BodyFormat
 
 
 def _version(store: Store) -> tuple[object, int, int]:
-    """The cache version for lists: it changes with any key, and when a tombstone is removed."""
+    """Returns the version that validates cached lists. It changes with any key, and when a tombstone is removed."""
     return store.epoch, store.kv.index, store.kv.tombstones.oldest
 
 
@@ -132,7 +133,10 @@ class KeyNamesQuery(PrefixQuery):
         return self._call.body_format.encode(list(map(to_text, names)))
 
     async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
-        """A chunk is empty if all of its names collapse into one that was already sent."""
+        """Yields the encoded key names in chunks: first ``names``, then the lists in ``more``.
+
+        A chunk is empty if all of its keys, once cut at the separator, equal a name that was already sent.
+        """
         yield self._encode(names)
         while lists := list(islice(more, NAME_LISTS_PER_CHUNK)):
             names = list(chain.from_iterable(lists))

@@ -1,6 +1,7 @@
-"""Reads of one page of the entries or key names under a prefix. docs/reference/http/keys.md, "Pages of keys".
+"""Serves paginated reads of the KV entries or key names under a prefix.
 
-Pages are neither cached nor shared between blocking queries: each costs little.
+A page is cheap to build, so pages are neither cached nor shared between blocking queries. See "Pages of keys" in
+docs/reference/http/keys.md.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def is_paged(query: Query) -> bool:
 
 
 def parse_page_size(text: str) -> int:
-    """Raises CallerError."""
+    """Parses the query parameter ``page-size``. Raises CallerError unless it is a positive integer."""
     try:
         size = parse_uint(text)
     except DecodeError:
@@ -48,7 +49,10 @@ def parse_page_size(text: str) -> int:
 
 
 class PageQuery:
-    """A ``StateQuery``. Its index, its watch and the header about ACLs are those of the whole list."""
+    """A read of one page of the keys under a prefix. It implements ``StateQuery``.
+
+    The index, the watch and the header that reports filtering by ACLs all refer to the whole prefix, not to the page.
+    """
 
     __slots__ = ("_call", "_size")
 
@@ -78,7 +82,10 @@ class PageQuery:
         return self._response(page, rows, info)
 
     async def _respond_in_slices(self, page: KeyPage, rows: SortedMap[KVEntry], info: ResponseInfo) -> Response:
-        """For a page that is large, or slow to find. It starts again on ``rows``, a copy that no write changes."""
+        """Builds a page that is large or slow to find, yielding to the event loop after each time slice.
+
+        The search starts over on ``rows``, which must be a copy of the KV table that no write changes.
+        """
         api, deadline = self._call.api, -math.inf
         for _ in page.steps(rows):
             if api.clock.monotonic() > deadline:
@@ -111,6 +118,9 @@ class PageQuery:
             yield self._encode(part)
 
     def _encode(self, names: list[bytes]) -> bytes:
-        """Over RPC the names keep their bytes, because the forwarding server compares them with ``after``."""
+        """Encodes a list of key names for the response.
+
+        Over RPC the names stay raw bytes, because the forwarding server compares them with the ``after`` cursor.
+        """
         body_format = self._call.body_format
         return body_format.encode(list(map(to_text, names)) if body_format.is_json else names)

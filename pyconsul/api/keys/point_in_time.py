@@ -16,7 +16,10 @@ _DAY = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
 def index_of(text: str, past: HistoryReader, now_seconds: float) -> int:
-    """The Raft index at that time. Raises CallerError for bad text, NotRetainedError before the history begins."""
+    """Converts a point in time (an index, a duration ago or a timestamp) to a Raft index.
+
+    Raises CallerError for invalid text, and NotRetainedError for a time before the key history begins.
+    """
     try:
         if text.isascii() and text.isdigit():
             return parse_uint(text)
@@ -29,7 +32,7 @@ def index_of(text: str, past: HistoryReader, now_seconds: float) -> int:
 
 
 def _time(text: str, now_ns: int) -> int:
-    """In nanoseconds since 1970. Raises DecodeError."""
+    """Parses a duration ago, a date or a timestamp into nanoseconds since 1970. Raises DecodeError if invalid."""
     days = _DAYS.fullmatch(text)
     if days:
         return now_ns - int(days[1]) * 86_400 * SECOND

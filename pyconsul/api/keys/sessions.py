@@ -1,4 +1,4 @@
-"""``/v1/session/…``. docs/reference/http/sessions.md."""
+"""``/v1/session/…``: creates, renews, destroys and lists sessions. See docs/reference/http/sessions.md."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ serialize_session = SESSION.serialize
 
 
 class SessionsQuery:
-    """All sessions."""
+    """A query for all sessions, and the base class of the narrower session queries."""
 
     __slots__ = ()
 
@@ -55,7 +55,7 @@ class SessionsQuery:
 
 
 class SessionQuery(SessionsQuery):
-    """One session, by its id."""
+    """A query for one session by its ID."""
 
     __slots__ = ("session_id",)
 
@@ -71,7 +71,7 @@ class SessionQuery(SessionsQuery):
 
 
 class NodeSessionsQuery(SessionsQuery):
-    """The sessions of a node."""
+    """A query for the sessions of one node."""
 
     __slots__ = ("node",)
 
@@ -107,7 +107,7 @@ def of_node(call: Call) -> SessionsQuery:
 
 
 def renew(call: Call) -> Answer:
-    """On the leader, this responds without starting a task."""
+    """Restarts the TTL of a session. On the leader, it responds at once, without starting a task."""
     began = call.api.clock.monotonic()
     session = call.api.consensus.renew_now(call.argument_text)
     return in_task(_renew(call, began)) if session is None else _renewed(call, began, session)
@@ -155,7 +155,7 @@ async def _create(call: Call, session: Session) -> Response:
 
 
 def _check(session: Session, ttl_min_ns: int) -> None:
-    """Raises CallerError (500) for errors that can be found without the state."""
+    """Validates a new session as far as possible without the state store. Raises CallerError (500) if invalid."""
     if not session.node:
         raise CallerError("Must provide Node", 500)
     if session.behavior not in BEHAVIORS:
@@ -164,7 +164,7 @@ def _check(session: Session, ttl_min_ns: int) -> None:
 
 
 def check_ttl(ttl: str, minimum_ns: int) -> None:
-    """Raises CallerError (500) if the TTL is out of range."""
+    """Validates a session's TTL. Raises CallerError (500) if the TTL is malformed or out of range."""
     if not ttl:
         return
     try:
@@ -177,7 +177,7 @@ def check_ttl(ttl: str, minimum_ns: int) -> None:
 
 
 def session_of(call: Call, given: dict[str, Any]) -> Session:
-    """The session described by a request body."""
+    """Builds a session from the fields of a create request, with a random ID and defaults for the missing fields."""
     node_checks = given.get("node_checks", [SERF_CHECK_ID])
     checks = given.get("checks", [SERF_CHECK_ID])
     if not checks:

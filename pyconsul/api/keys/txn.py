@@ -1,4 +1,7 @@
-"""``/v1/txn``. docs/reference/http/keys.md, "Transactions"."""
+"""``/v1/txn``: executes several KV and catalog operations atomically.
+
+See "Transactions" in docs/reference/http/keys.md.
+"""
 
 from __future__ import annotations
 
@@ -51,11 +54,11 @@ TOO_LARGE = f"Request body{{}} too large, max size: {{}} bytes. {SEE_LIMIT}txn_m
 _VERB = Field("Verb", "verb", A_TEXT)
 _NODE = Field("Node", "node", A_TEXT)
 _AGENT_FIELDS = (PARTITION, Field("Datacenter", "", A_TEXT), Field("ContentHash", "", A_TEXT))
-"""Accepted and ignored, so that a service can be written back as an agent returned it."""
+"""Service fields that are accepted and ignored, so that a service can be written back as an agent returned it."""
 
 
 def _of(name: str, kind: Kind, *more: Field) -> Field:
-    """An operation on a part of the catalog."""
+    """Declares the JSON field for a transaction's operation on a node, a service or a check."""
     return Field(name, name.lower(), nested(_VERB, *more, Field(name, name.lower(), kind), go=f"api.{name}TxnOp"))
 
 
@@ -79,23 +82,32 @@ OPERATION = (
     _of("Service", nested(*SERVICE, *_AGENT_FIELDS, go="api.AgentService"), _NODE),
     _of("Check", nested(*CHECK, PARTITION, go="api.HealthCheck")),
 )
-"""The kinds of operations. If one names several, the first counts; all of them must be well-formed."""
+"""The fields of one operation in a transaction: ``KV``, ``Node``, ``Service`` and ``Check``.
+
+If an operation has several of them, only the first in this order is executed, but all must be well-formed.
+"""
 
 _read_operation = Reader(OPERATION, go="api.TxnOp")
 
 serialize_stored_service = SERVICE.view(Tags={"empty": None}).serialize
 serialize_stored_check = CHECK.view(ServiceTags={"empty": None}).serialize
-"""Tags that were not given are null in results, where other responses have an empty list."""
+"""The serializers for transaction results. Unset tags are null here, while other responses have an empty list."""
 
 
 class Operations(Body):
-    """The list of operations in the request body. A read-only transaction also has read options."""
+    """The parser of a transaction's request body, which is a list of operations.
+
+    For a read-only transaction, it also parses the read options, such as the consistency mode.
+    """
 
     def __init__(self) -> None:
         self.schema = {"type": "array", "items": nested(*OPERATION).schema}
 
     def read(self, call: Call) -> dict[str, Any]:
-        """Returns the operations under the name ``operations``. Raises CallerError (413 or 400)."""
+        """Parses the request body into ``{"operations": [...]}``.
+
+        Raises CallerError with status 413 if the body exceeds a limit, and 400 if it is malformed.
+        """
         ops = _decode(call)
         if len(ops) > TXN_OPERATIONS_MAX:
             raise CallerError(f"Transaction contains too many operations ({len(ops)} > {TXN_OPERATIONS_MAX})", 413)
@@ -107,7 +119,7 @@ class Operations(Body):
 
 
 def transaction(call: Call) -> Answer:
-    """Serves read-only transactions from the store. All others are replicated."""
+    """Executes a transaction: directly against the state store if it only reads, and otherwise through Raft."""
     given: list[TxnOp] = call.fields["operations"]
     access = call.access
     if is_read(given):
@@ -134,13 +146,13 @@ def transaction(call: Call) -> Answer:
 
 
 def _service_errors(ops: list[TxnOp]) -> list[OpError]:
-    """Errors for services that are invalid for their kind."""
+    """Returns an error for each operation whose service is invalid for its ``Kind``, such as a proxy or gateway."""
     services = [(at, op.service) for at, op in enumerate(ops) if isinstance(op, ServiceOp) and op.verb != "get"]
     return [OpError(at, errors) for at, service in services if (errors := kind_errors(service))]
 
 
 def txn_warnings(ops: list[TxnOp]) -> list[str]:
-    """Warnings for the services that are written and need unsupported features."""
+    """Returns warnings about unsupported features in the services that a transaction writes."""
     services = [op.service for op in ops if isinstance(op, ServiceOp) and op.verb in ("set", "cas")]
     return [warning for service in services for warning in service_warnings(service)]
 
@@ -170,7 +182,8 @@ def _read(api: Api, ops: list[TxnOp], access: ResolvedToken, meta: ReadMeta) -> 
     result = TxnResult([], refused) if refused else store.txn_read(ops)
     result = TxnResult(filter_results(acl_filter, result.results), result.errors)
     api.metrics.sample(TXN_READ).add((api.clock.monotonic() - began) * 1000)
-    index = 0 if refused or (result.errors and precheck(ops)) else 1  # 0: nothing was looked up
+    # The index is 0 if the transaction was rejected before it read from the store.
+    index = 0 if refused or (result.errors and precheck(ops)) else 1
     known = b"true" if meta.known_leader else b"false"
     more = (
         b',"Index":%d,"LastContact":%d,"KnownLeader":%b,"ConsistencyLevel":"","NotModified":false,"Backend":0,'
@@ -206,7 +219,7 @@ async def _stream(first: bytes, others: Iterable[list[OpResult]], more: bytes) -
 
 
 def _encoded(results: list[OpResult]) -> bytes:
-    """The JSON of a list, without its brackets."""
+    """Encodes a transaction's results as a JSON list without the enclosing brackets."""
     return json.encode(list(map(_serialize, results)))[1:-1]
 
 
@@ -221,7 +234,10 @@ def _serialize(result: OpResult) -> dict[str, object]:
 
 
 def _decode(call: Call) -> list[TxnOp | None]:
-    """The operations; None for empty ones. Raises CallerError (413 or 400)."""
+    """Parses the request body into a list of operations, with None for each empty operation.
+
+    Raises CallerError with status 413 if the body is too large, and 400 if it is malformed.
+    """
     limits = call.caller.settings
     limit = txn_body_max(limits)
     if call.content_length is not None and call.content_length > limit:
@@ -259,10 +275,11 @@ _read_key_operations = msgspec.json.Decoder(list[_OnlyKey]).decode
 
 
 def key_operations(body: bytes) -> list[KVOp] | None:
-    """Fast path for nearly every transaction: KV operations only, with field names as Consul's clients spell them.
+    """Parses a transaction that has only KV operations, with field names spelled as by Consul's clients.
 
-    None for all others, also for invalid ones. The general decoder gives the same result, or the error message, but is
-    ten times slower.
+    This fast path serves nearly every transaction. For any other body, including an invalid one, it returns None. The
+    caller then falls back on the general decoder, which gives the same results and also the error messages, but is ten
+    times slower.
     """
     found = []
     try:
@@ -314,7 +331,7 @@ _MAKE: dict[str, Callable[[dict[str, Any], str], TxnOp]] = {
 
 def _check_sizes(call: Call, ops: list[TxnOp]) -> None:
     limit = call.caller.settings.kv_max_value_size
-    if len(call.body or b"") <= limit:  # no value is longer than its JSON
+    if len(call.body or b"") <= limit:  # A decoded value cannot be longer than the body that contains it.
         return
     for op in ops:
         if isinstance(op, KVOp) and len(op.value) > limit:

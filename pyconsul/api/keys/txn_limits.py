@@ -14,7 +14,7 @@ from pyconsul.model.txn import CheckOp, KVOp, NodeOp, OpError, ServiceOp, TxnOp
 from pyconsul.state.store import Store
 
 KEYS_MAX = 12_000
-"""Locked keys that may be released together, 3 µs each."""
+"""The most locked keys that one transaction may release by ending sessions. Each takes about 3 µs."""
 KEYS_PER_RECORD = 6
 """Deleting a service, check or session costs as much as releasing this many keys."""
 
@@ -26,18 +26,18 @@ DELETES = ("delete", "delete-cas")
 
 
 def limit_errors(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
-    """Errors for operations that exceed a limit; usually none."""
+    """Returns errors for the operations that exceed the limits on a session's locks or on cascading deletes."""
     return _lock_errors(store, ops) or _cascade_errors(store, ops)
 
 
 def _lock_errors(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
-    """An error for each lock beyond the limits of its session."""
+    """Returns an error for each lock operation that would exceed the limits on what its session may hold."""
     locks = [(at, op) for at, op in enumerate(ops) if isinstance(op, KVOp) and op.verb == "lock"]
     return [OpError(at, why) for at, op in locks if (why := store.locks.refusal(op.key, op.session))]
 
 
 def _cascade_errors(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
-    """An error for the operation at which the cascade becomes too large."""
+    """Returns an error for the first operation, if any, at which the cascading deletes exceed their limit."""
     records, keys = 0, 0
     invalidated: set[str] = set()
     for at, op in enumerate(ops):
@@ -56,7 +56,7 @@ def _cascade_errors(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
 
 
 def _nodes(store: Store, op: TxnOp) -> Iterator[str]:
-    """The node that an operation deletes or renames."""
+    """Yields the name of the node that an operation deletes or renames, if any."""
     if isinstance(op, NodeOp):
         renamed = store.catalog.node_by_id(op.node.id) if op.node.id else None
         if op.verb in DELETES:
@@ -66,14 +66,14 @@ def _nodes(store: Store, op: TxnOp) -> Iterator[str]:
 
 
 def _checks_of_service(store: Store, op: TxnOp) -> Sequence[Check]:
-    """The checks that are deleted with a service."""
+    """Returns the health checks that would be deleted along with the service that ``op`` deletes, if any."""
     if isinstance(op, ServiceOp) and op.verb in DELETES:
         return store.catalog.check_table.find("instance", (op.service.node.lower(), op.service.id.lower()))
     return ()
 
 
 def _sessions(store: Store, op: TxnOp) -> Iterator[Session]:
-    """The sessions that an operation invalidates, through a node or a check."""
+    """Yields the sessions that an operation would invalidate by removing their node, or removing or failing a check."""
     for node in _nodes(store, op):
         yield from store.sessions.of_node(node)
     for check in _checks_of_service(store, op):

@@ -16,7 +16,7 @@ _KV_PERMISSIONS = {"check-index": "key:read", "check-session": "key:read", "dele
 
 
 def acl_errors(access: ResolvedToken, catalog: Catalog, ops: Sequence[TxnOp]) -> list[OpError]:
-    """An error for each operation that the token may not perform."""
+    """Returns an error for each operation that the ACL token may not perform."""
     errors: list[OpError] = []
     if access.authorizer is MANAGE_ALL:
         return errors
@@ -49,7 +49,7 @@ def _required(catalog: Catalog, op: TxnOp) -> Iterable[Requirement]:
 
 
 def filter_results(acl_filter: AclFilter, results: Iterable[OpResult]) -> list[OpResult]:
-    """The results that the token may read."""
+    """Returns the results of a transaction that the ACL token may read."""
     if acl_filter.allows_all:
         return list(results)
     return [result for result in results if _is_readable(acl_filter, result)]

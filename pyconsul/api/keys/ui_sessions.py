@@ -24,11 +24,14 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.system.time_slices import in_batches
 
 HELD_KEYS_MAX = 100
-"""Keys listed per session; the UI shows no more."""
+"""The most locked keys that are listed for one session. The web UI shows no more than that."""
 
 
 async def sessions(call: Call) -> Response:
-    """A stale, non-blocking read. ``ExpiresInMs`` is null for sessions without a TTL, and while there is no leader."""
+    """Lists the sessions with their locked keys and remaining TTL, as a stale, non-blocking read.
+
+    ``ExpiresInMs`` is null for sessions without a TTL, and while there is no leader.
+    """
     times = await call.api.consensus.session_times()
     meta = await call.read(ReadMode.STALE)
     store, acl_filter = call.api.consensus.store, AclFilter(call.access)
