@@ -1,4 +1,4 @@
-"""What a snapshot file holds: how many records of each type, and how large they are."""
+"""Verifies snapshot files, and reports the number and size of their records for ``snapshot inspect``."""
 
 from __future__ import annotations
 
@@ -27,14 +27,18 @@ class Size:
 
 @dataclass(slots=True)
 class SnapshotStats:
-    """``types``: by the names of the types. ``keys``: the size of each key's record."""
+    """The statistics of a snapshot, as ``snapshot inspect`` prints them.
+
+    ``types`` maps the name of each record type to the count and size of its records. ``keys`` maps each KV key to the
+    size of its record.
+    """
 
     meta: Meta
     types: dict[str, Size]
     keys: dict[str, int]
 
     def by_prefix(self, depth: int, prefix: str) -> dict[str, Size]:
-        """The keys with this prefix, grouped by their first ``depth`` path segments."""
+        """Returns the count and size of the keys under ``prefix``, grouped by their first ``depth`` path segments."""
         found: dict[str, Size] = {}
         for key, size in self.keys.items():
             if key.startswith(prefix):
@@ -42,7 +46,7 @@ class SnapshotStats:
         return found
 
     def as_text(self, depth: int | None, prefix: str) -> str:
-        """``depth`` None: without keys."""
+        """Formats the statistics as text tables. The table of KV keys is omitted if ``depth`` is None."""
         meta = self.meta
         head = [["ID", meta.id], ["Size", str(meta.size)], ["Index", str(meta.index)], ["Term", str(meta.term)]]
         blocks = [tabs([*head, ["Version", str(meta.version)]]), _table("Type", self.types)]
@@ -65,7 +69,10 @@ class SnapshotStats:
 
 
 def read(file: BinaryIO) -> SnapshotStats:
-    """Of an archive, or of a server's own snapshot. Raises DecodeError for a damaged file."""
+    """Returns the statistics of a snapshot archive, or of a Raft snapshot from a server's data directory.
+
+    Raises DecodeError for a damaged file.
+    """
     if isinstance(file, BufferedReader) and file.peek().startswith(MAGIC):
         from pyconsul_cli.raft_snapshot import as_archive_state
 

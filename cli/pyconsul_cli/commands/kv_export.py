@@ -1,4 +1,4 @@
-"""``pyconsul kv export``."""
+"""``pyconsul kv export``: prints the keys under a prefix as JSON that ``kv import`` reads."""
 
 from __future__ import annotations
 
@@ -21,7 +21,11 @@ if TYPE_CHECKING:
 
 
 def export(context: Context) -> int:
-    """Only the output is held in memory. It is printed when it is complete, so an error leaves no partial export."""
+    """Prints all keys under the given prefix as JSON, and returns the exit code.
+
+    The response is parsed as it arrives, so only the output is held in memory. The output is printed once it is
+    complete, so an error leaves no partial export.
+    """
     output: list[bytes] = []
 
     def render(chunks: Iterator[bytes]) -> None:
@@ -44,7 +48,7 @@ def export(context: Context) -> int:
 
 
 def _hidden_keys_warning(client: Client, response: Answer, prefix: str) -> str:
-    """A warning if ACLs have left keys out of the export, or may have; otherwise empty."""
+    """Returns a warning if ACLs have left keys out of the export, or may have, and an empty string otherwise."""
     needs = f'key_prefix {quote(prefix)} {{ policy = "read" }}'
     if response.headers.get("x-consul-results-filtered-by-acls") == "true":
         return (
@@ -62,9 +66,10 @@ def _hidden_keys_warning(client: Client, response: Answer, prefix: str) -> str:
 
 
 def _may_read(client: Client, prefix: str, default_policy: str) -> bool:
-    """Whether the caller may read the prefix. Without a token, it may by the agent's default or the anonymous token.
+    """Asks the agent whether this client may read the prefix.
 
-    If the agent does not answer that, its default policy decides.
+    A client without a token can have the permission through the agent's default token or the anonymous token. If the
+    request fails, the agent's default ACL policy decides.
     """
     question = to_bytes(to_json([{"Resource": "key", "Segment": prefix, "Access": "read"}]))
     try:
@@ -76,7 +81,7 @@ def _may_read(client: Client, prefix: str, default_policy: str) -> bool:
 
 
 def _exported(entry: dict[str, Any]) -> str:
-    """An entry as indented JSON. It is formatted here because ``json.dumps`` is several times slower if it indents."""
+    """Formats a KV entry as indented JSON, without ``json.dumps``, which is several times slower if it indents."""
     key, value = encode_basestring(entry.get("Key", "")), encode_basestring(entry.get("Value") or "")
     fields = f'\t\t"key": {key},\n\t\t"flags": {entry.get("Flags", 0)},\n\t\t"value": {value}'
     if entry.get("Namespace"):

@@ -1,4 +1,4 @@
-"""``pyconsul kv get``."""
+"""``pyconsul kv get``: prints the value of a key, or lists the keys under a prefix."""
 
 from __future__ import annotations
 
@@ -27,21 +27,30 @@ ENTRIES_PER_WRITE = 32
 
 
 def one_key_argument(context: Context) -> str:
-    """The argument without one leading slash, "" when there is none. Raises CommandError."""
+    """Returns the command's key argument with one leading slash removed, or "" if there is no argument.
+
+    Raises CommandError if there are several arguments.
+    """
     if len(context.args) > 1:
         raise TooManyArgumentsError(f"Too many arguments (expected 1, got {len(context.args)})")
     return context.args[0].removeprefix("/") if context.args else ""
 
 
 def read_keys(client: Client, key: str, query: Query = ()) -> Answer | None:
-    """None when there is no such key. Raises CommandError."""
+    """Reads a key or prefix from the KV store, and returns the response, or None if no such key exists.
+
+    Raises CommandError if the request fails.
+    """
     with failing("Error querying Consul agent"):
         response = client.request("GET", f"/v1/kv/{key}", query)
         return None if response.status == 404 else response.expect_ok()
 
 
 def read_keys_at(context: Context, client: Client, key: str, query: Query, at: str) -> Answer | None:
-    """Like ``read_keys``, at a point in the KV history. Prints which values were not kept."""
+    """Reads a key or prefix as it was at the point ``at`` of the key history, and returns the response.
+
+    Returns None if no such key existed. Prints warnings about values that the history has not retained.
+    """
     with failing("Error querying Consul agent"):
         response = context.warn(client.request("GET", f"/v1/history/{key}", [*query, ("at", at)]))
         return None if response.status == 404 and not response.body else response.expect_ok()
@@ -91,7 +100,7 @@ def run(context: Context) -> int:
 
 
 def _print_pairs(context: Context, entries: list[dict[str, Any]]) -> None:
-    """Prints ``key:value`` for each entry. It makes no system call for each one, since there may be millions."""
+    """Prints ``key:value`` for each entry, in batches to save system calls: there may be millions of entries."""
     is_verbatim = not context.io.stdout.isatty() and not context.flags.boolean("base64")
     for begin in range(0, len(entries), ENTRIES_PER_WRITE):
         lines = []
@@ -116,12 +125,12 @@ def _print_keys(context: Context, client: Client, prefix: str, as_json: bool) ->
 
 
 def _name(context: Context, key: str) -> str:
-    """Escaped on a terminal; scripts get it unchanged."""
+    """Returns the key for printing. Unprintable characters are escaped only if stdout is a terminal."""
     return one_line(key) if not key.isprintable() and context.io.stdout.isatty() else key
 
 
 def _printable_value(context: Context, entry: dict[str, Any]) -> bytes:
-    """The value to print. On a terminal, a binary value is only described."""
+    """Returns an entry's value for printing. On a terminal, a binary value is replaced by a note of its size."""
     if context.flags.boolean("base64"):
         return to_bytes(entry.get("Value") or "")
     value = value_of(entry)

@@ -1,4 +1,4 @@
-"""``pyconsul snapshot …``: the servers' state as a file in Consul's format."""
+"""``pyconsul snapshot …``: saves, restores and inspects backups of the servers' state, in Consul's file format."""
 
 from __future__ import annotations
 
@@ -55,9 +55,10 @@ def download(
 
 
 def upload(client: Client, file: BinaryIO, progress: ProgressLine, bump: int = 0) -> Answer:
-    """Returns when all servers have the new state. ``bump``: what to add to the snapshot's index.
+    """Restores the snapshot in ``file`` to the cluster, and returns when all servers have the new state.
 
-    Raises ClientError, and with ``bump`` other PyconsulErrors.
+    ``bump`` is added to the snapshot's Raft index. Raises ClientError if the request fails. With ``bump``, the archive
+    is rewritten as it is sent, which may raise other PyconsulErrors.
     """
     from pyconsul.client.http.http1 import READ_SIZE, ChunkedBody, FileBody
     from pyconsul_cli.progress import format_size
@@ -83,7 +84,7 @@ def upload(client: Client, file: BinaryIO, progress: ProgressLine, bump: int = 0
 
 
 def save(context: Context) -> int:
-    """Writes to a temporary file, which is renamed once it is verified."""
+    """Downloads a snapshot into a temporary file, verifies it, and then renames the file to the given path."""
     from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX, atomic_file
     from pyconsul_cli.snapshot_file import Verifier
 

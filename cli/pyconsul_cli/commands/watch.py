@@ -26,12 +26,14 @@ ERRORED = 'watch.watch: Watch errored: type={type} error="{error}" retry={retry}
 
 
 class _Interrupted(Exception):
-    """SIGINT or SIGTERM: a graceful stop. Its argument is the signal's number."""
+    """Raised on SIGINT or SIGTERM to stop the watch gracefully. Its argument is the signal's number."""
 
 
 class _Signals:
-    """The first signal stops the watch at once; while the handler is being spawned, it is deferred until the process
-    exists. Further signals do not interrupt the handler's termination.
+    """The signal handler that stops the watch by raising ``_Interrupted``.
+
+    The first signal takes effect at once, unless the user's command is being spawned: then the signal is deferred until
+    the child process exists. Further signals do not interrupt the termination of the child.
     """
 
     def __init__(self) -> None:
@@ -48,14 +50,14 @@ class _Signals:
         self._deferring = True
 
     def release(self) -> None:
-        """Raises _Interrupted."""
+        """Stops deferring signals, and raises _Interrupted if one arrived while they were deferred."""
         self._deferring = False
         if self._deferred is not None:
             self.on(self._deferred, None)
 
 
 def _watch_of(context: Context) -> Watch:
-    """The watch that the flags describe. Raises CommandError."""
+    """Builds the watch that the command's flags describe. Raises CommandError for invalid flags."""
     flags = context.flags
     given: dict[str, Any] = {
         name: flags.strings(name) if kind is list else flags.string(name)
@@ -108,7 +110,10 @@ def _watch(context: Context, client: Client, watch: Watch, signals: _Signals) ->
 
 
 def _run_handler(context: Context, news: bytes, index: int, signals: _Signals) -> None:
-    """Raises CommandError when the handler fails, which ends the watch."""
+    """Runs the user's handler command with the changed result, ``news``, on its stdin.
+
+    Raises CommandError if the handler fails, which ends the watch.
+    """
     import subprocess
 
     environ = {**context.environ, "CONSUL_INDEX": str(index)}
