@@ -1,4 +1,7 @@
-"""Raises the index that an archive states. Every server, Consul's too, continues above that index after a restore."""
+"""Increases the Raft index in a snapshot archive's metadata, for ``snapshot restore -bump-index``.
+
+After a restore, the servers of both pyconsul and Consul continue above that index.
+"""
 
 from __future__ import annotations
 
@@ -12,12 +15,17 @@ from pyconsul.errors import CallerError
 from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, state_in
 
 INDEX_MAX = 2**52
-"""Half of the integers that JavaScript has exactly. An index never falls again, so a mistake could not be undone."""
+"""The largest index that a bump may produce: half of the range in which JavaScript's integers are exact.
+
+An index never decreases, so an excessive bump could not be undone.
+"""
 
 
 def with_index_bumped(file: IO[bytes], amount: int) -> Iterator[bytes]:
-    """The archive in chunks, uncompressed for speed. Raises CallerError, and DecodeError before the copy of a damaged
-    archive is complete.
+    """Yields the chunks of a copy of the archive whose Raft index is higher by ``amount``.
+
+    The copy uses gzip level 0, for speed. Raises CallerError if the index would exceed ``INDEX_MAX``. For a damaged
+    archive, it raises DecodeError before the copy is complete.
     """
     reader, writer = ArchiveReader(), ArchiveWriter(0, level=0)
     state = state_in(file, reader)

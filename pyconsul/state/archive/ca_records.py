@@ -1,4 +1,7 @@
-"""The CA as Consul's archives have it, in three types of records: roots, the active one's key, a configuration."""
+"""Converts the Connect CA's state to and from the records in Consul's snapshot archives.
+
+An archive has three types of CA records: the roots, the private key of the active root, and the configuration.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from pyconsul.state.archive import kinds
 
 
 def ca_to_records(row: CaState) -> Iterator[tuple[int, dict[str, Any]]]:
-    """The types and values of its records."""
+    """Yields the archive records for the Connect CA, each as its record type and value."""
     active, indexes = row.roots[0], {"CreateIndex": row.create_index, "ModifyIndex": row.modify_index}
     yield from ((kinds.CA_ROOT, root) for root in row.published_roots(ROOT.to_msgpack))
     id_ = _key_id(row.config, is_primary=not active.signer)
@@ -27,7 +30,11 @@ def ca_to_records(row: CaState) -> Iterator[tuple[int, dict[str, Any]]]:
 
 
 def ca_from_records(records: Iterable[tuple[int, Any]]) -> CaState | None:
-    """None if it is not complete, or another provider's: then Consul has no key of it either."""
+    """Builds the Connect CA's state from an archive's records.
+
+    Returns None if the records are incomplete, or if the CA has an external provider, whose private key Consul does not
+    store.
+    """
     roots, found = [], {kind: list[SparseMap]() for kind in kinds.CA_TYPES}
     for kind, record in records:
         found[kind].append(SparseMap(as_json(record)))
@@ -53,9 +60,10 @@ def ca_from_records(records: Iterable[tuple[int, Any]]) -> CaState | None:
 
 
 def _key_id(config: dict[str, Any], is_primary: bool) -> str:
-    """By this Consul finds the key that belongs to a configuration; else it makes another.
+    """Computes the ID by which Consul looks up the CA's private key for a configuration.
 
-    Newer versions also hash the key's type and length. But they look for this ID, too, and rename the record.
+    If Consul finds no record with this ID, it generates a new key. Newer versions also hash the key's type and length,
+    but they look for this ID too, and rename the record.
     """
     parts = config.get("PrivateKey") or "", config.get("RootCert") or "", str(is_primary).lower()
     return hashlib.sha256(",".join(parts).encode()).digest().hex(":")

@@ -1,4 +1,4 @@
-"""Config entries as Consul packs them: the kind says what the fields are."""
+"""Converts config entries to and from Consul's MessagePack, in which an entry's kind determines its fields."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from pyconsul.model.config_fields import ONLY_NAMES, check_kind, from_record, to
 
 
 def config_entry_from_msgpack(kind: str, entry: Any) -> ConfigEntry:
-    """``entry``: with bytes for texts. Raises DecodeError."""
-    if isinstance(entry, bytes):  # of proxy-defaults
+    """Builds a config entry from Consul's MessagePack value, whose strings are bytes. Raises DecodeError if invalid."""
+    if isinstance(entry, bytes):  # Consul encodes proxy-defaults as a nested MessagePack string.
         entry = msgpack.unpackb(entry, raw=True, strict_map_key=False)
     check_kind(kind)
     fields = from_record(kind, entry)
@@ -23,7 +23,7 @@ def config_entry_from_msgpack(kind: str, entry: Any) -> ConfigEntry:
 
 
 def config_entry_from_record(record: bytes) -> ConfigEntry:
-    """From an archive, where one byte string has two values: the kind, and the entry."""
+    """Decodes a config entry from an archive record, which holds two MessagePack values: the kind and the entry."""
     unpacker = msgpack.Unpacker(raw=True, strict_map_key=False)
     unpacker.feed(record)
     kind, wrapped = unpacker

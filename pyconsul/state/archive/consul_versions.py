@@ -1,4 +1,4 @@
-"""Which versions of Consul know which records."""
+"""Lists the snapshot records and fields that each version of Consul supports, to check a snapshot before a restore."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyconsul.model.config_fields import KINDS
 Version = tuple[int, ...]
 
 OLDEST = (1, 7)
-"""Nothing is known of earlier versions."""
+"""The oldest version of Consul that the tables in this module describe."""
 _TYPES_SINCE = {30: (1, 8), 31: (1, 9), 32: (1, 11), 33: (1, 11), 34: (1, 11), 35: (1, 13), 38: (1, 13), 40: (1, 13)}
 _FIRST_TYPES = range(30)
 _NEWEST = (1, 16)
@@ -40,24 +40,28 @@ _FIELDS_BEFORE_1_9 = {
     "ingress-gateway": "TLS.Enabled Listeners.Port Listeners.Protocol Listeners.Services.Name Listeners.Services.Hosts",
     "terminating-gateway": "Services",
 }  # fmt: skip
-"""``*``: any key of a map."""
+"""The fields that Consul before 1.9 knows in each kind of config entry. In a path, ``*`` is any key of a map."""
 NODE_IDENTITIES_SINCE = (1, 8, 1)
 JWT_SINCE = (1, 8)
 
 
 def config_kinds_of(version: Version) -> list[str]:
-    """The kinds of config entries that this version of Consul knows."""
+    """Returns the kinds of config entries that this version of Consul knows."""
     known = {kind for since, names in _CONFIG_KINDS_SINCE.items() if version >= since for kind in names.split()}
     return sorted(known)
 
 
 def knows_type(version: Version, kind: int) -> bool:
-    """Whether this version of Consul restores records of a type."""
+    """Returns whether this version of Consul restores records of a type."""
     return kind in _FIRST_TYPES or version >= _TYPES_SINCE.get(kind, _NEWEST)
 
 
 def unknown_fields(version: Version, entry: ConfigEntry) -> set[str]:
-    """The fields with an effect that a version before 1.9 drops from an entry of a kind that it knows."""
+    """Returns the non-empty fields of a config entry that this version of Consul would drop on a restore.
+
+    The version must know the entry's kind. Only versions before 1.9 are checked, and ``Meta``, which has no effect, is
+    not reported.
+    """
     if version >= (1, 9):
         return set()
     return set(_unknown(entry.fields, "", ["Meta", *_FIELDS_BEFORE_1_9[entry.kind].split()]))

@@ -1,6 +1,6 @@
-"""The archive around the state: a gzip of a tar with ``meta.json``, ``state.bin`` and ``SHA256SUMS``.
+"""Reads and writes a snapshot archive's container: a gzipped tar of ``meta.json``, ``state.bin`` and ``SHA256SUMS``.
 
-Both directions work in pieces of bounded size. What is wrong is said in Consul's words.
+Both directions stream the data in chunks of bounded size. The error messages are Consul's.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from pyconsul.errors import DecodeError
 META, STATE, SUMS = "meta.json", "state.bin", "SHA256SUMS"
 BLOCK = 512
 PADDED_TO = 20 * BLOCK
-"""Usual programs fill up a tar to a multiple of this."""
+"""Common tar programs pad an archive to a multiple of this size."""
 GZIP_HEAD_BYTES = 10
 GZIP_MAGIC = b"\x1f\x8b"
 PIECE_BYTES = 1 << 18
 READ_BYTES = 65_536
 SMALL_BYTES_MAX = 1 << 20
-"""The files beside the state may be so large."""
+"""The maximum size of ``meta.json`` and of ``SHA256SUMS``."""
 
 _GZIP = 16 + zlib.MAX_WBITS
 _LEVEL = 1
@@ -38,7 +38,7 @@ _CUT_OFF = {
 
 
 class Meta(msgspec.Struct, rename="pascal"):
-    """What ``meta.json`` says. Servers and terms have a meaning for Consul only."""
+    """The contents of an archive's ``meta.json``. The Raft term and the list of servers matter only to Consul."""
 
     version: int = 1
     id: str = msgspec.field(default="", name="ID")
@@ -54,7 +54,10 @@ class Meta(msgspec.Struct, rename="pascal"):
 
 
 class ArchiveWriter:
-    """``write`` the state in pieces after ``begin``, then ``end``. Each returns bytes to send."""
+    """A streaming writer of a snapshot archive.
+
+    Call ``begin``, then ``write`` for each chunk of ``state.bin``, then ``end``. Each returns the archive's next bytes.
+    """
 
     def __init__(self, mtime: int, level: int = _LEVEL) -> None:
         self._mtime = mtime
@@ -91,7 +94,10 @@ def _padded(data: bytes) -> bytes:
 
 
 def state_in(file: IO[bytes], archive: ArchiveReader) -> Iterator[bytes]:
-    """The pieces of the state, from the beginning of the file. Raises DecodeError."""
+    """Reads an archive file from its start, and yields the chunks of its ``state.bin``.
+
+    Raises DecodeError if the archive is damaged.
+    """
     if file.seekable():
         file.seek(0)
     while data := file.read(READ_BYTES):
@@ -100,12 +106,16 @@ def state_in(file: IO[bytes], archive: ArchiveReader) -> Iterator[bytes]:
 
 
 class ArchiveReader:
-    """``feed`` the archive in pieces, which returns those of the state, then call ``end``. Both raise DecodeError."""
+    """An incremental parser and verifier of a snapshot archive.
+
+    Pass each chunk of the archive to ``feed``, which yields chunks of ``state.bin``, and then call ``end``. Both raise
+    DecodeError if the archive is damaged.
+    """
 
     def __init__(self) -> None:
         self._gzip = zlib.decompressobj(_GZIP)
         self._first: bytes | None = b""
-        """What came first, until there is enough to recognize a gzip."""
+        """The first bytes of the input, buffered until they fill a gzip header; None afterwards."""
         self._buffer = bytearray()
         self._step: Callable[[ArchiveReader], Iterator[bytes]] = ArchiveReader._head
         self._name = ""
@@ -113,7 +123,7 @@ class ArchiveReader:
         self._small = {META: bytearray(), SUMS: bytearray()}
         self._hashes = {META: hashlib.sha256(), STATE: hashlib.sha256()}
         self._behind = 0
-        """Bytes after the end of the tar."""
+        """The number of decompressed bytes that follow the end of the tar."""
         self._behind_is_empty = True
         self._over = False
 
@@ -143,7 +153,7 @@ class ArchiveReader:
             yield from self._go_on()
 
     def end(self) -> Meta:
-        """Checks that everything was there, and unharmed."""
+        """Verifies that the archive is complete and its checksums match, and returns its metadata."""
         if self._first is not None:
             raise DecodeError(f"failed to decompress snapshot: {'unexpected ' if self._first else ''}EOF")
         if not self._over:
@@ -167,7 +177,7 @@ class ArchiveReader:
         return _CUT_OFF.get(self._name, "failed reading snapshot")
 
     def _go_on(self) -> Iterator[bytes]:
-        """Takes as much from the buffer as there is."""
+        """Parses as much of the buffered tar data as possible, yielding the chunks of ``state.bin``."""
         while self._buffer:
             before = len(self._buffer)
             yield from self._step(self)
@@ -249,7 +259,7 @@ class ArchiveReader:
             raise DecodeError(f'{_READ}{_HASH}file missing for "{name}"')
 
     def read_meta(self) -> Meta:
-        """It comes before the state. Only ``end`` verifies it."""
+        """Parses ``meta.json``, which precedes ``state.bin`` in the archive. Only ``end`` verifies its checksum."""
         try:
             return msgspec.json.decode(bytes(self._small[META]), type=Meta)
         except msgspec.MsgspecError as error:

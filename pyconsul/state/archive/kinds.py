@@ -1,4 +1,4 @@
-"""The numbers of Consul's record types, and the parts of the state that hold such records."""
+"""The record types and index names in Consul's snapshot archives, and the store's own names for those indexes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ REGISTRATION, KEY, SESSION, LEGACY_ACL, TOMBSTONE, COORDINATES, PREPARED_QUERY, 
 INDEX, TOKEN, POLICY, CONFIG_ENTRY, ROLE, BINDING_RULE, AUTH_METHOD, CHUNKS, METADATA = (
     16, 17, 19, 22, 23, 25, 27, 29, 31
 )  # fmt: skip
-"""What Consul stores for proxies has other numbers. Such records are preserved as they are."""
+"""The type numbers of Consul's snapshot records.
+
+The records that Consul stores for proxies have other numbers, and are preserved without being interpreted.
+"""
 LEGACY_BOOTSTRAP, LEGACY_INTENTION = 10, 12
 CA_ROOT, CA_PROVIDER_STATE, CA_CONFIG = CA_TYPES = 13, 14, 15
 
@@ -26,18 +29,24 @@ _TYPE_NAMES = {
 
 
 def name_of(kind: int) -> str:
-    """The name of a type, as Consul prints it."""
+    """Returns the name of a snapshot record type, as Consul prints it."""
     return _TYPE_NAMES.get(kind, f"Unknown{kind}")
 
 
 KEY_INDEXES = ("kvs", "tombstones")
-"""The last write and the last delete of any key. Here they are one, which is stored apart from the others."""
+"""Consul's names for the indexes of the last KV write and the last KV delete.
+
+The store has a single index for both, which it keeps outside of the index table.
+"""
 
 _SERVICE, _SERVICE_HERE = "service.", "service/"
 CONNECT = "connect/"
-"""Before marks of a service's Connect instances. Consul has none, so they are made again when an archive is read."""
+"""The prefix of the index table's entries for a service's Connect instances.
+
+Consul's archives have no such entries, so they are rebuilt when an archive is read.
+"""
 _WITHOUT_PEER = "peer.~:"
-"""Before indexes of the catalog, since Consul can know that of other clusters."""
+"""The prefix by which Consul tells the indexes of its own catalog from those of peered clusters."""
 _NAMES = {
     "services lost": "service_last_extinction",
     "nodes lost": "node_last_extinction",
@@ -47,14 +56,14 @@ _NAMES_HERE = {theirs: ours for ours, theirs in _NAMES.items()}
 
 
 def index_name(name: str) -> str:
-    """Consul's name for an entry of the ``IndexTable``."""
+    """Translates the name of an entry in the store's ``IndexTable`` to Consul's name for it."""
     if name.startswith(_SERVICE_HERE):
         return _SERVICE + name.removeprefix(_SERVICE_HERE)
     return _NAMES.get(name, name)
 
 
 def mark_name(name: str) -> str:
-    """What we call one of Consul's indexes; empty for one that Consul makes again by itself."""
+    """Translates Consul's name of an index to the store's. Returns "" for an index that Consul rebuilds by itself."""
     if name.startswith(_WITHOUT_PEER):
         name = name.removeprefix(_WITHOUT_PEER)
         return mark_name(name) if name.startswith(_SERVICE) else ""

@@ -22,7 +22,7 @@ _SOURCE_FIELDS = {
 
 
 class LegacyIntention(NamedTuple):
-    """``source``: as in a config entry."""
+    """An intention from Consul before 1.9. ``source`` has the form of an item in a config entry's ``Sources``."""
 
     source_namespace: str
     source: dict[str, Any]
@@ -41,13 +41,13 @@ class LegacyIntention(NamedTuple):
 
     @property
     def wildcards(self) -> tuple[int, int]:
-        """In the destination, and in the source. The intention with the fewest decides."""
+        """The number of wildcards in the destination and in the source. Fewer wildcards give higher precedence."""
         source = (self.source_namespace, self.source["Name"])
         return (self.namespace, self.destination).count("*"), source.count("*")
 
 
 def read_intention(record: dict[Any, Any]) -> LegacyIntention:
-    """From an archive or from another datacenter. Raises DecodeError."""
+    """Parses a legacy intention from a snapshot archive or another datacenter. Raises DecodeError if it is invalid."""
     given = {to_text(binary(name)): value for name, value in record.items()}
 
     def text(name: str) -> str:
@@ -76,9 +76,10 @@ def read_intention(record: dict[Any, Any]) -> LegacyIntention:
 def with_intentions(
     entries: Iterable[ConfigEntry], intentions: Iterable[LegacyIntention], warnings: list[str]
 ) -> Iterator[ConfigEntry]:
-    """These ``service-intentions`` with the intentions added, so that each connection is decided as before.
+    """Merges legacy intentions into ``service-intentions`` config entries, and yields all resulting entries.
 
-    An intention that decided no connection may have to be left out. It is named in ``warnings``.
+    Each connection stays allowed or denied as before. An intention that never decided a connection may have to be left
+    out; a message about it is appended to ``warnings``.
     """
     existing = {entry.name.lower(): entry for entry in entries}
     by_destination: dict[str, list[LegacyIntention]] = {}
@@ -97,7 +98,11 @@ def with_intentions(
 def _extended(entry: ConfigEntry, intentions: list[LegacyIntention], warnings: list[str]) -> ConfigEntry:
     sources = {source["Name"]: source for source in entry.fields.get("Sources", ())}
     for_all: str | None = None
-    """The action of an intention for all sources. Those that follow it never applied, but here they would."""
+    """The action of the intention with the source ``*``, once one is seen.
+
+    It shadowed all later intentions of this loop. In a config entry they would override it, so those with another
+    action are left out.
+    """
     for intention in sorted(intentions, key=lambda each: (each.wildcards, each.source["Name"])):
         source = intention.source
         if source["Name"] not in sources and for_all in (None, source["Action"]):

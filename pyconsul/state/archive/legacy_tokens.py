@@ -1,6 +1,7 @@
-"""Legacy ACL tokens, which Consul had up to 1.10: they have rules of their own, or the type ``management``.
+"""Converts legacy ACL tokens, which Consul had up to 1.10, to tokens with one policy each.
 
-Each becomes a token with one policy. The result depends on nothing but the records.
+A legacy token has embedded rules or the type ``management``. The conversion is deterministic: its result depends only
+on the records.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ _DESCRIPTION = "The rules of legacy tokens"
 
 
 class ReadToken(NamedTuple):
-    """``rules``: those of a legacy token, translated; ``DENY_ALL`` if they are not ``readable``."""
+    """A parsed ACL token, together with its embedded rules if it is a legacy token.
+
+    ``rules`` is translated to the current syntax. If that fails, ``readable`` is false and ``rules`` is ``DENY_ALL``.
+    """
 
     token: Token
     rules: str = ""
@@ -33,15 +37,16 @@ class ReadToken(NamedTuple):
 
 
 def read_token(record: Any) -> ReadToken:
-    """A token from an archive or from another datacenter. Raises DecodeError.
+    """Parses an ACL token from a snapshot archive or another datacenter. Raises DecodeError if it is invalid.
 
-    As in Consul, its type and its rules count only while it has no links.
+    As in Consul, the legacy type and rules apply only if the token has no policies, roles or identities.
     """
     token = TOKEN.from_msgpack(record)
     if token.policies or token.roles or token.services or token.nodes:
         return ReadToken(token)
     fields = as_json(record)
-    # pyconsul writes no Rules. Its earlier versions kept the type of a token whose policies had been taken away.
+    # A record with an accessor but no Rules field was written by pyconsul. Its earlier versions kept the type
+    # "management" on a token whose policies had been removed, and such a token must not regain its permissions.
     if token.management and ("Rules" in fields or not token.accessor):
         return ReadToken(replace(token, policies=[MANAGEMENT_ID]))
     try:
@@ -51,12 +56,15 @@ def read_token(record: Any) -> ReadToken:
 
 
 def token_to_msgpack(token: Token) -> Any:
-    """Old versions would give all permissions back to a management token that has lost its policies."""
+    """Converts an ACL token to Consul's MessagePack form, clearing the legacy management type if it has no policies.
+
+    Old versions would otherwise give all permissions back to a management token whose policies were removed.
+    """
     return TOKEN.to_msgpack(token if token.policies or not token.accessor else replace(token, management=False))
 
 
 def token_record(acl: dict[bytes, Any]) -> dict[bytes, Any]:
-    """A record of the table of ACLs, which Consul had up to 1.3, as that of a token."""
+    """Converts a record from the ``ACL`` table, which Consul had up to 1.3, to the form of a token record."""
     return {b"Rules": b"", **acl, b"SecretID": acl[b"ID"], b"Description": acl.get(b"Name") or b""}
 
 
@@ -65,23 +73,29 @@ def policy_id(rules: str, variant: str) -> str:
 
 
 def policy_with(rules: str, variant: str) -> Policy:
-    """The policy for all legacy tokens with these rules. Another ``variant`` has another ID and name."""
+    """Builds the policy that all legacy tokens with these rules share. Each ``variant`` gives another ID and name."""
     id_ = policy_id(rules, variant)
     return Policy(id_, POLICY_PREFIX + id_, _DESCRIPTION, rules, readable_rules(rules))
 
 
 class LegacyTokens:
-    """Converts those of one archive. It must see all tokens and policies before ``converted`` is called."""
+    """The converter for the legacy ACL tokens of one snapshot archive.
+
+    Add all of the archive's tokens and policies before calling ``converted``.
+    """
 
     def __init__(self) -> None:
         self.warnings: list[str] = []
         self._waiting: list[ReadToken] = []
         self._secrets: set[str] = set()
         self._policies: dict[str, Policy] = {}
-        """By ID, and by name in lower case."""
+        """The known policies, each under both its ID and its lower-case name."""
 
     def add_token(self, record: Any) -> Token | None:
-        """Returns a token that needs no conversion. Raises DecodeError."""
+        """Parses a token record and returns the token, or queues it for ``converted`` and returns None if it is legacy.
+
+        Raises DecodeError if the record is invalid.
+        """
         found = read_token(record)
         if found.rules or not found.token.accessor:
             self._waiting.append(found)
@@ -93,10 +107,10 @@ class LegacyTokens:
         self._policies[policy.id] = self._policies[policy.name.lower()] = policy
 
     def converted(self, index: int) -> Iterator[Token | Policy]:
-        """The other tokens, and their new policies, which get this index."""
+        """Yields the converted legacy tokens and the policies created for them. The policies get ``index``."""
         with_policy = 0
         for number, (token, rules, readable) in enumerate(self._waiting):
-            if token.secret in self._secrets:  # Consul has upgraded it
+            if token.secret in self._secrets:  # The archive also has Consul's upgraded version of this token.
                 continue
             if rules:
                 policy = self._policy(rules)
@@ -118,7 +132,10 @@ class LegacyTokens:
             )
 
     def _policy(self, rules: str) -> Policy:
-        """The policy of an earlier conversion is used only if nobody has changed its effect."""
+        """Returns the policy for a legacy token's rules.
+
+        A policy from an earlier conversion is reused only if its rules and datacenters are unchanged.
+        """
 
         def fits(policy: Policy) -> bool:
             other = self._policies.get(policy.id) or self._policies.get(policy.name, policy)
@@ -128,7 +145,10 @@ class LegacyTokens:
 
 
 def _accessor(token: Token, number: int) -> str:
-    """Not derived from the secret, which may be a word that can be guessed."""
+    """Derives an accessor ID for a legacy token that has none.
+
+    The ID is not derived from the secret, which may be a guessable word.
+    """
     if token.secret == ANONYMOUS_SECRET:
         return ANONYMOUS_ID
     return derived_uuid("legacy token", str(token.create_index), str(token.modify_index), str(number))

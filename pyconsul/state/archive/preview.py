@@ -1,4 +1,4 @@
-"""What restoring an archive would come to, in pyconsul and in an older version of Consul. Nothing is restored."""
+"""Predicts the problems of restoring a snapshot archive into pyconsul or an older Consul, without restoring it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from pyconsul.state.archive.state_reader import StateReader
 
 
 def restore_warnings(file: IO[bytes]) -> list[str]:
-    """The warnings that pyconsul's servers give when they restore it. Raises DecodeError if they would refuse it."""
+    """Returns the warnings that restoring the archive into pyconsul would give. Raises DecodeError if it would fail."""
     reader = StateReader()
     for piece in state_in(file, ArchiveReader()):
         deque(reader.feed(piece), 0)
@@ -33,10 +33,10 @@ def restore_warnings(file: IO[bytes]) -> list[str]:
 
 
 def problems_in_consul(file: IO[bytes], version: Version) -> list[str]:
-    """Why this version of Consul, such as ``(1, 8, 7)``, must not be given the archive. Raises DecodeError.
+    """Lists the reasons not to restore the archive into this version of Consul, such as ``(1, 8, 7)``.
 
-    Its servers crash on a record that they do not know. They drop unknown fields: it names those of ACLs, and before
-    1.9 those of config entries.
+    Consul's servers crash on a record that they do not know, and drop unknown fields. Dropped fields are reported for
+    ACL records, and for config entries if the version is before 1.9. Raises DecodeError for a damaged archive.
     """
     if version < OLDEST:
         return [f"nothing is known of what Consul {_text(version)} does with it: the oldest known is {_text(OLDEST)}"]

@@ -17,9 +17,11 @@ _UNREADABLE = (ValueError, LookupError, TypeError, msgpack.UnpackException)
 
 
 class RecordReader:
-    """``feed`` the pieces of ``state.bin``, which returns the type, value and size of each record, then call ``end``.
+    """An incremental parser that splits an archive's ``state.bin`` into records.
 
-    Both raise DecodeError. ``index``: the largest index in the state. The header counts as a part of the first record.
+    Pass each chunk to ``feed``, which yields the type, value and size of each record, and then call ``end``. Both raise
+    DecodeError for malformed data. ``index`` is the largest Raft index in the state, as the file's header gives it. The
+    header counts towards the size of the first record.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""The record types of archives that are one row of the store each, converted by its field table."""
+"""The converters for the snapshot record types in which one record corresponds to exactly one row of the store."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ _autopilot_to_msgpack, _autopilot_to_json = json_to_msgpack(AUTOPILOT), msgpack_
 
 
 class RecordType(NamedTuple):
-    """``part``: of the store. ``mark``: the name of that part's index; empty: it has none."""
+    """The mapping between one type of archive record and a table of the store.
+
+    ``part`` is the table's key in ``Store.parts``. ``mark`` is its name in the index table, or empty if it has none.
+    """
 
     part: int
     mark: str
@@ -54,4 +57,4 @@ RECORD_TYPES = {
     kinds.PREPARED_QUERY: RecordType(parts.PREPARED_QUERIES, PREPARED_QUERIES, msgspec.to_builtins, _prepared_query),
     kinds.AUTOPILOT: RecordType(parts.AUTOPILOT, "", lambda row: _autopilot_to_msgpack(row.serialize()), _autopilot),
 }
-"""In the order in which they are written."""
+"""The converters by Consul's record type, in the order in which the records are written to an archive."""

@@ -1,4 +1,7 @@
-"""Reads the state from Consul's records (see ``state_writer``), wherever the stream is cut."""
+"""Converts the records in a snapshot archive to rows of the store, from input that is split at arbitrary points.
+
+``state_writer`` describes the format.
+"""
 
 from __future__ import annotations
 
@@ -30,19 +33,20 @@ from pyconsul.state.catalog import CHECKS, NODES, SERVICES, connect_name
 from pyconsul.state.config_entries import CONFIG
 
 UNSUPPORTED_MAX = 100
-"""Warnings about unsupported features that are given in full."""
+"""The most warnings about unsupported features that are listed. Any further ones are only counted."""
 SKIPPED = "skipped records of types that pyconsul does not use: "
-"""Begins the warning that counts them. Every snapshot of Consul has some."""
+"""The start of the warning that counts skipped records. Every snapshot from Consul has some such records."""
 
 Row = tuple[int, Any]
-"""The part of the state, and a row for it."""
+"""A row for the store, preceded by the key of its table in ``Store.parts``."""
 
 
 class StateReader:
-    """``feed`` the pieces of ``state.bin``, which returns rows, then call ``end`` for the last ones. Both raise
-    DecodeError.
+    """An incremental converter from an archive's ``state.bin`` to rows of the store.
 
-    ``key_index``: that of the last change of any key. ``warnings``: what an operator should know of the state.
+    Pass each chunk to ``feed``, which yields rows, and then call ``end`` for the remaining rows. Both raise DecodeError
+    for invalid data. ``key_index`` is the Raft index of the last KV change. ``warnings`` tells the operator about data
+    that is skipped, converted or unsupported.
     """
 
     def __init__(self) -> None:
@@ -52,7 +56,7 @@ class StateReader:
         self._pack = msgpack.Packer(use_bin_type=False).pack
         self._node: Node | None = None
         self._services: dict[str, Service] = {}
-        """Those of the node."""
+        """The services of the node whose records are being read, by ID."""
         self._ca_records: list[tuple[int, Any]] = []
         self._tombstones: list[tuple[int, bytes]] = []
         self._tokens = LegacyTokens()
@@ -62,11 +66,14 @@ class StateReader:
         self._skipped = Counter[int]()
         self._given: dict[str, int] = {}
         self._largest: dict[str, int] = {}
-        """The marks that the archive has, and the largest index of the records of each, for those that it has not."""
+        """Entries for the index table: ``_given`` from the archive, and ``_largest`` as fallbacks.
+
+        A fallback is computed from the largest index of the records that the entry covers.
+        """
 
     @property
     def index(self) -> int:
-        """The largest one in the state."""
+        """The largest Raft index in the archive's state."""
         return self._records.index
 
     def feed(self, data: bytes) -> Iterator[Row]:
@@ -194,7 +201,7 @@ class StateReader:
             service = SERVICE.from_msgpack(record[b"Service"], node=node.node)
             self._note(SERVICES, service)
             self._unsupported.update(service_warnings(service))
-            # As Consul has it: reads of one service, and of checks, have the index of the whole state.
+            # As in Consul, after a restore, queries for one service or for checks report the snapshot's last index.
             self._largest[kinds.mark_name(f"service.{service.service.lower()}")] = self.index
             connect = connect_name(service)
             if connect is not None:

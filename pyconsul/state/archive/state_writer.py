@@ -27,7 +27,7 @@ Record = tuple[int, Any]
 
 
 def write_state(contents: Contents, index: int) -> Iterator[bytes]:
-    """The file ``state.bin`` in pieces. ``index``: the largest one in the state. Each step is a small piece of work."""
+    """Yields the archive's ``state.bin`` in chunks, each quick to build. ``index`` is the state's largest index."""
     pack = msgpack.Packer(use_bin_type=False).pack
     gathered, size = [pack({"LastIndex": index})], 0
     encoded = chain(
@@ -58,13 +58,16 @@ def _records(contents: Contents) -> Iterator[Record]:
 
 
 def _foreign(rows: Mapping[int, Any]) -> Iterator[tuple[int, bytes]]:
-    """What came with an archive and is not served here, but for a CA that ours has replaced."""
+    """Returns the uninterpreted records that were kept from a restored archive, so that they are written back.
+
+    The CA records among them are left out if the store has its own CA.
+    """
     replaced = kinds.CA_TYPES if rows[parts.CA] else ()
     return ((kind, data) for kind, data in rows[parts.FOREIGN] if kind not in replaced)
 
 
 def _catalog(rows: Mapping[int, Any]) -> Iterator[Record]:
-    """Each node, then its services, then its checks. Every record repeats the node's fields."""
+    """Yields the catalog's records: each node, then its services, then its checks. All repeat the node's fields."""
     services, checks = _by_node(rows[parts.SERVICES]), _by_node(rows[parts.CHECKS])
     for row in rows[parts.NODES]:
         node, name = REGISTERED_NODE.to_msgpack(row), row.node.lower()
@@ -80,7 +83,7 @@ def _by_node(rows: Iterable[Any]) -> dict[str, list[Any]]:
 
 
 def _config_entry(entry: ConfigEntry) -> bytes:
-    """One byte string with two values: the kind, and the entry."""
+    """Encodes a config entry as an archive record, which holds two MessagePack values: the kind and the entry."""
     pack = msgpack.Packer(use_bin_type=False).pack
     kind: bytes = pack(entry.kind)
     return kind + bytes(pack({"Datacenter": "", "Entry": config_entry_to_msgpack(entry), "Op": "", "Token": ""}))
