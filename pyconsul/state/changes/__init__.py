@@ -1,1 +1,1 @@
-"""What log entries have changed, for those who follow the state: the change feed, recent changes, changed rows."""
+"""Tracks what each Raft log entry changed, so that subscribers can get updates instead of reading everything again."""

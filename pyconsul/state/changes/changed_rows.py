@@ -1,6 +1,6 @@
-"""Which rows of the catalog changed last, so that a reader with a copy of it can fetch only those.
+"""Tracks the catalog rows that changed most recently, so that a reader with a copy can fetch only those rows.
 
-This is a server's own memory: it is neither replicated nor saved. It may name rows of a command that was rolled back.
+The list is local to a server: it is neither replicated nor saved. It may name rows of a command that was rolled back.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ from collections import deque
 from itertools import takewhile
 
 CHANGES_MAX = 4096
-"""A reader that has missed more reads the whole catalog again."""
+"""The number of row changes that are remembered. A reader that has missed more reads the whole catalog again."""
 
 RowName = tuple[str, str, str, str]
-"""The table, the node, the ID of the instance or check, and the name of the service. The last two may be empty."""
+"""The identity of a catalog row: table, node, instance or check ID, and service name. The last two may be empty."""
 
 
 class ChangedRows:
-    """The last ``CHANGES_MAX`` changes, the oldest first."""
+    """A ring buffer of the last ``CHANGES_MAX`` changes to catalog rows, oldest first."""
 
     __slots__ = ("_changes",)
 
@@ -27,6 +27,6 @@ class ChangedRows:
         self._changes.append((index, row))
 
     def since(self, index: int) -> list[RowName] | None:
-        """The rows that were written or removed after ``index``, each once. None if some may be forgotten."""
+        """Returns the distinct rows written or removed after ``index``, or None if some may have left the buffer."""
         newer = [row for _, row in takewhile(lambda change: change[0] > index, reversed(self._changes))]
         return None if len(newer) == CHANGES_MAX else list(dict.fromkeys(reversed(newer)))

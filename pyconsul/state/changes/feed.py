@@ -1,10 +1,11 @@
-"""The change feed: what each log entry changed, for the topics that somebody follows (docs/design/change-feed.md).
+"""The change feed: publishes what each Raft log entry changed, for the topics that have subscribers.
 
-Tables mark the items that they touch. After the whole entry, each marked item is read and compared with its last
-published value, so a change costs the same in a topic of any size.
+A topic is, for example, a service, and its items are the service's instances. Tables mark the items that they touch.
+After the whole log entry, each marked item is read and compared with its last published value, so a change costs the
+same in a topic of any size.
 
-Renames, changes of a node and transactions need no code of their own. Only a gateway of many services is read later,
-topic by topic (``ChangeFeed.refresh``).
+Renames, changes of a node and transactions thus need no special handling. Only changes of a gateway with many services
+are read later, topic by topic (``ChangeFeed.refresh``). See docs/design/change-feed.md.
 """
 
 from __future__ import annotations
@@ -17,45 +18,48 @@ from typing import Any, Generic, Protocol, TypeVar
 import msgspec
 
 SERVICE, CONNECT = "service", "connect"
-"""The kinds of topics with items."""
+"""The kinds of ``ItemTopic``: the instances of a service, and its Connect instances."""
 
 BUFFER_BYTES_MAX = 16 * 1024 * 1024
-"""For the past events of all topics of a feed together, by ``Event.size``."""
+"""The limit on the total ``Event.size`` of the past events that a feed buffers, over all its topics."""
 
 ITEM_BYTES = 1024
-"""The least ``Source.size``: the objects and encodings of a small item."""
+"""The minimum size estimate of a topic's item. It covers the Python objects and cached encodings of a small item."""
 
 BATCH_ITEMS = 256
-"""Items that are loaded in one step, and that one event of a snapshot has."""
+"""The number of items that a topic loads in one step, and that one event of its initial snapshot holds."""
 
 _numbers = count()
 
 
 class Source(Protocol):
-    """Reads the items of one topic from the store."""
+    """The interface by which the change feed reads a topic's items, such as service instances, from the store."""
 
     @property
     def name(self) -> tuple[str, str]:
         """The kind of the topic, and its name in lower case."""
 
     def keys(self) -> list[Any]:
-        """The keys of all items, in a new list."""
+        """Returns the keys of all items, in a new list."""
 
     def gateway_keys(self) -> list[Any]:
-        """The keys of those items that are terminating gateways."""
+        """Returns the keys of those items that are terminating gateways."""
 
     def read(self, key: Any) -> Any:
-        """The item, which must be immutable; None if the topic has none with this key."""
+        """Returns the item with this key, or None if the topic has none. The item must be immutable."""
 
     def index(self) -> int:
-        """An index since which the topic is unchanged. Right after a change, it is the index of that change."""
+        """Returns a Raft index since which the topic is unchanged. Right after a change, it is that change's index."""
 
     def size(self, item: Any) -> int:
-        """About how many bytes the item takes."""
+        """Estimates the item's size in bytes."""
 
 
 class FeedChange(msgspec.Struct, eq=False, gc=False):
-    """An item before and after ``index``; None where it does not exist. Readers keep its encodings in ``encoded``."""
+    """The change of one item at a Raft index. ``old`` or ``new`` is None if the item did not or does not exist.
+
+    Subscribers cache the serialized forms of the change in ``encoded``.
+    """
 
     index: int
     old: Any
@@ -64,7 +68,10 @@ class FeedChange(msgspec.Struct, eq=False, gc=False):
 
 
 class Event(msgspec.Struct, eq=False, gc=False):
-    """The changes of one log entry in one topic, or a part of a snapshot. ``number`` is unique, for cache keys."""
+    """A batch of changes in one topic: those of one log entry, or a part of the topic's initial snapshot.
+
+    ``number`` identifies the event uniquely, for use in cache keys.
+    """
 
     index: int
     changes: list[FeedChange]
@@ -73,12 +80,14 @@ class Event(msgspec.Struct, eq=False, gc=False):
 
 
 class Topic:
-    """The latest events of a topic. A *position* counts the events since it was opened.
+    """A buffer of the latest events of one topic in the change feed, with the callbacks of its subscribers.
+
+    An event's *position* is its sequence number since the topic was opened.
 
     - ``listeners``: called after each event, and when the topic is closed. They must not raise or use the feed.
-    - ``closed``: the state was replaced, so no event follows.
+    - ``closed``: the state was replaced or the last listener has left, so no event follows.
     - ``first``, ``head``: the positions of the oldest buffered event, and of the next one to come.
-    - ``first_index``: the topic's index at the position ``first``.
+    - ``first_index``: the topic's Raft index at the position ``first``.
     """
 
     __slots__ = ("_events", "closed", "first", "first_index", "head", "listeners", "name")
@@ -99,10 +108,10 @@ class Topic:
         return self._events[position - self.first]
 
     def after(self, index: int) -> list[Event]:
-        """The buffered events with a larger index, newest first."""
+        """Returns the buffered events with a larger index, newest first."""
         return list(takewhile(lambda event: event.index > index, reversed(self._events)))
 
-    # For the feed
+    # Methods that only the feed calls
 
     def append(self, event: Event) -> None:
         self._events.append(event)
@@ -124,7 +133,10 @@ class Topic:
 
 
 class ItemTopic(Topic):
-    """A topic that also has its current items. ``generation``: that of the feed when its gateways were last read."""
+    """A topic that keeps its current items as well as its events, so that it can give subscribers a snapshot.
+
+    ``generation`` is the value that ``ChangeFeed.generation`` had when the topic last read its gateways.
+    """
 
     __slots__ = ("_items", "_snapshot", "_unloaded", "generation", "source")
 
@@ -137,7 +149,10 @@ class ItemTopic(Topic):
         self._snapshot: list[Event] | None = None
 
     def load(self) -> bool:
-        """Reads some more items. True once all are read: only then has the topic events and a snapshot."""
+        """Loads the next batch of items from the store, and returns whether all items are loaded.
+
+        Until then, the topic has neither events nor a snapshot.
+        """
         if self._unloaded:
             self.first_index = self.source.index()
             for key in self._unloaded[-BATCH_ITEMS:]:
@@ -146,9 +161,10 @@ class ItemTopic(Topic):
         return not self._unloaded
 
     def position_of(self, index: int, floor: int) -> int | None:
-        """The position of a reader who was given ``index``, if indexes below ``floor`` were given as ``floor``.
+        """Returns the position of the next event for a subscriber that resumes from ``index``.
 
-        None if this topic has had no such index, or does not buffer all events after it.
+        Indexes below ``floor`` are assumed to have been reported to subscribers as ``floor``. Returns None if the topic
+        never had this index, or no longer buffers all events after it.
         """
         position = self.head
         for event in reversed(self._events):
@@ -162,20 +178,23 @@ class ItemTopic(Topic):
         return self._snapshot is not None
 
     def snapshot(self) -> list[Event]:
-        """The last change of each item, at ``head``. The same events are returned until the topic changes."""
+        """Returns the topic's state at ``head``, as events that hold the last change of each item.
+
+        The result is cached until the topic changes.
+        """
         if self._snapshot is None:
             items = iter(self._items.values())
             self._snapshot = [Event(self.index, part) for part in iter(lambda: list(islice(items, BATCH_ITEMS)), [])]
         return self._snapshot
 
-    # For the feed
+    # Methods that only the feed calls
 
     def added_or_removed(self) -> list[Any]:
-        """The keys that the source has gained or lost."""
+        """Returns the keys of the items that were added to or removed from the store since the topic read them."""
         return sorted({*self.source.keys()} ^ {*self._items, *self._unloaded})
 
     def read_again(self, keys: dict[Hashable, None]) -> Event | None:
-        """Reads these items again. Returns the event to append, if there is one."""
+        """Reads these items from the store again, and returns an event with their changes, or None if none is due."""
         index = self.source.index()
         changes = [change for key in keys if (change := self._update(key, index)) is not None]
         if not changes or self._unloaded:
@@ -206,7 +225,7 @@ T = TypeVar("T", bound=Topic)
 
 
 class Feed(Generic[T]):
-    """Followed topics by name, with one bounded buffer for their events."""
+    """The topics that have subscribers, by name, with one shared size limit for their buffered events."""
 
     def __init__(self) -> None:
         self.topics: dict[Hashable, T] = {}
@@ -239,7 +258,10 @@ class Feed(Generic[T]):
             self._buffered.clear()
 
     def _evict(self) -> None:
-        """Call it before the events of a log entry are added, so that an entry of any size fits."""
+        """Drops the oldest buffered events until the buffer is within its limits.
+
+        Call it before adding the events of a log entry, so that those events are kept whatever their size.
+        """
         buffered = self._buffered
         while self._bytes > BUFFER_BYTES_MAX or len(buffered) > BUFFER_BYTES_MAX // ITEM_BYTES:
             topic = buffered.popleft()
@@ -255,16 +277,19 @@ class Feed(Generic[T]):
 
 
 class ChangeFeed(Feed[ItemTopic]):
-    """The topics whose items are followed."""
+    """The feed that publishes changes of service instances to subscribers, with an ``ItemTopic`` per service."""
 
     def __init__(self) -> None:
         super().__init__()
         self._touched: dict[ItemTopic, dict[Hashable, None]] = {}
         self.generation = 0
-        """Counts the changes of gateways that are in too many Connect topics to mark them there."""
+        """A counter of the gateway changes that affect too many Connect topics to update each at once.
+
+        A Connect topic with another generation is outdated, and needs ``refresh``.
+        """
 
     def open(self, source: Source) -> ItemTopic:
-        """The source's topic. The caller must add a listener."""
+        """Returns the topic of ``source``, creating it if necessary. The caller must add a listener."""
         topic = self.topics.get(source.name)
         if topic is None:
             topic = self.topics[source.name] = ItemTopic(source, self.generation)
@@ -274,15 +299,15 @@ class ChangeFeed(Feed[ItemTopic]):
         return topic.generation != self.generation and topic.source.name[0] == CONNECT
 
     def refresh(self, topic: ItemTopic) -> None:
-        """Brings an outdated topic up to date. Readers of Connect topics call it before each of their steps."""
+        """Applies deferred gateway changes to a topic. Subscribers of Connect topics call it before each read."""
         if self.is_outdated(topic):
             self._evict()
             self._read_again(topic, {})
 
-    # For ``Watches``
+    # Methods that ``Watches`` calls while a log entry is applied
 
     def touch(self, kind: str, name: str, key: Hashable) -> bool:
-        """Marks an item that may have changed. Returns whether its topic is followed."""
+        """Marks an item as possibly changed by the current log entry. Returns whether its topic has subscribers."""
         topic = self.topics.get((kind, name))
         if topic is not None:
             self._touched.setdefault(topic, {})[key] = None
@@ -292,7 +317,7 @@ class ChangeFeed(Feed[ItemTopic]):
         self._touched.clear()
 
     def publish(self) -> None:
-        """Turns the marks of one log entry into events."""
+        """Reads the items that the current log entry marked with ``touch``, and publishes their changes as events."""
         if not self._touched:
             return
         touched, self._touched = self._touched, {}
@@ -301,7 +326,8 @@ class ChangeFeed(Feed[ItemTopic]):
             self._read_again(topic, keys)
 
     def _read_again(self, topic: ItemTopic, keys: dict[Hashable, None]) -> None:
-        if self.is_outdated(topic):  # the index of an event stands for all changes up to it
+        # An event must cover all changes up to its index, so it has to include the deferred changes of gateways.
+        if self.is_outdated(topic):
             topic.generation = self.generation
             keys |= dict.fromkeys(topic.added_or_removed() + topic.source.gateway_keys())
         event = topic.read_again(keys)

@@ -1,6 +1,6 @@
-"""The latest changes of all keys and service instances, in log order (docs/design/change-feed.md).
+"""Buffers the latest changes of all keys and service instances, in log order (docs/design/change-feed.md).
 
-Every server keeps them, followed or not, so that a reader can resume at any of them.
+Every server keeps these changes even without subscribers, so that a subscriber can resume at any server.
 """
 
 from __future__ import annotations
@@ -20,27 +20,34 @@ from pyconsul.state.sorted_map import Slice, prefix_end
 
 RECENT_BYTES_MAX = 16 * 1024 * 1024
 CHANGE_BYTES = 256
-"""The objects of a change, beside its key and value."""
+"""The estimated memory overhead of one change, in addition to its key and value."""
 
 EVENT_BYTES_MAX = 8 * 1024 * 1024
 DELETED_KEYS_MAX = 16_384
 INSTANCES_MAX = 1000
-"""A log entry that changes more, or deletes more keys recursively, has an event without changes: it would take long."""
+"""The limits on the bytes, recursively deleted keys and service instances that are listed for one log entry.
+
+Listing more would take too long, so an entry above a limit gets an event with an empty list of changes.
+"""
 
 BATCH_RECORDS, BATCH_BYTES = 1024, 256 * 1024
-"""About how many records ``after`` looks at, and how much it returns."""
+"""The approximate limits for one call of ``after``: the records that it scans, and the bytes that it returns."""
 
 Name = bytes | str
 """A key or prefix, or the name of a service in lower case."""
 
 Record = tuple[int, Name, Any, Any, int]
-"""Index, name, ``FeedChange.old``, ``new`` and size. ``old`` is only set if something is gone; for a key, it is the
-name. It may also be ``Many``.
+"""One buffered change: Raft index, key or service name, ``FeedChange.old``, ``FeedChange.new``, and size.
+
+``old`` is set only for a removal. For a deleted key, it is the key itself. For a bulk change, it is a ``Many``.
 """
 
 
 class Many(msgspec.Struct, frozen=True, gc=False):
-    """The sorted keys that were deleted under a record's name. Empty: too many keys or instances to list."""
+    """A bulk change, such as a recursive delete.
+
+    ``keys`` has the deleted keys, sorted. It is empty if too many keys or service instances changed to list them.
+    """
 
     keys: tuple[bytes, ...] = ()
 
@@ -57,7 +64,7 @@ _index_of, _bytes_of = itemgetter(0), itemgetter(4)
 
 
 class Selection(msgspec.Struct, frozen=True):
-    """Keys and services that are followed together. No prefix begins with another."""
+    """The key prefixes and services that one subscriber follows. No prefix begins with another."""
 
     prefixes: tuple[bytes, ...]
     services: tuple[str, ...]
@@ -84,7 +91,10 @@ class Selection(msgspec.Struct, frozen=True):
 
 
 def _event(records: list[Record], names: Iterable[Name]) -> Event | None:
-    """The event for records of one log entry, of whose recursive deletes only these prefixes count."""
+    """Builds the event for the records of one log entry, or returns None if no change remains.
+
+    From a recursive delete, only the keys under the prefixes in ``names`` are included.
+    """
     changes, size, index = [], 0, records[0][0]
     for _, _, old, new, record_size in records:
         if type(old) is not Many:
@@ -102,13 +112,13 @@ def _event(records: list[Record], names: Iterable[Name]) -> Event | None:
 
 
 class RecentChanges(Feed[Topic]):
-    """The changes after ``first_index``, and a topic for each prefix or service that is followed in log order.
+    """A buffer of all KV and service changes after ``first_index``, with a topic per subscribed prefix or service.
 
-    Readers that keep up share the events of these topics. Their buffer is not that of ``ChangeFeed``: a burst of writes
-    must not evict what client agents wait for.
+    Subscribers that keep up share the events of these topics. The events are buffered apart from those of
+    ``ChangeFeed``, because a burst of writes must not evict events that client agents wait for.
 
-    The topics have no items, so a prefix of a million keys costs no memory. A reader that resumes, falls behind its
-    topics, or meets a log entry that is in several of them gets events that are built for it from the records.
+    The topics keep no current items, so a prefix of a million keys costs no memory. If a subscriber resumes, falls
+    behind, or reaches a log entry that affects several of its topics, its events are built from the buffered records.
     """
 
     def __init__(self) -> None:
@@ -119,7 +129,7 @@ class RecentChanges(Feed[Topic]):
         self._keys: list[Record] = []
         self._instances: dict[tuple[int, str, Hashable], Callable[[], Record]] = {}
         self._deleted = 0
-        """These three are of the log entry that is being applied."""
+        """How many keys the current log entry deleted recursively. ``_keys`` and ``_instances`` collect its changes."""
         self._prefix_lengths: Counter[int] = Counter()
 
     @property
@@ -127,7 +137,7 @@ class RecentChanges(Feed[Topic]):
         return super().size + self._record_bytes
 
     def open(self, name: Name) -> Topic:
-        """The topic of a prefix or service. The caller must add a listener."""
+        """Returns the topic of a key prefix or service, creating it if necessary. The caller must add a listener."""
         topic = self.topics.get(name)
         if topic is None:
             topic = self.topics[name] = Topic(name, self._records[-1][0] if self._records else self.first_index)
@@ -141,14 +151,16 @@ class RecentChanges(Feed[Topic]):
             self._prefix_lengths -= Counter((len(topic.name),))
 
     def after(self, index: int, selection: Selection) -> tuple[list[Event], int] | None:
-        """The next events of a selection whose topics are open, and the index that they reach: 0 if no more follow.
+        """Returns the next batch of a selection's events after ``index``, and the index to continue from.
 
-        None if some are not kept any more.
+        That index is 0 if no more events follow. Returns None if some of the changes are no longer buffered. The
+        selection's topics must be open.
         """
         topics = [self.topics[name] for name in selection.names]
         if all(topic.first_index <= index for topic in topics):
             events = sorted((event for topic in topics for event in topic.after(index)), key=attrgetter("index"))
-            if len({event.index for event in events}) == len(events):  # else one log entry is in several topics
+            # A repeated index means that one log entry affects several topics, and `_scan` must merge its changes.
+            if len({event.index for event in events}) == len(events):
                 size = 0
                 for count, event in enumerate(events):
                     if size >= BATCH_BYTES:
@@ -173,10 +185,10 @@ class RecentChanges(Feed[Topic]):
         events = (_event(list(of_entry), selection.prefixes) for _, of_entry in groupby(found, _index_of))
         return [event for event in events if event is not None], index
 
-    # For ``Watches``
+    # Methods that ``Watches`` calls while a log entry is applied
 
     def note_key(self, index: int, key: bytes, entry: KVEntry | None) -> None:
-        """``entry``: None for a delete."""
+        """Records that the current log entry wrote a key, or deleted it if ``entry`` is None."""
         if entry is None:
             self._keys.append((index, key, key, None, CHANGE_BYTES + len(key)))
         else:
@@ -188,7 +200,11 @@ class RecentChanges(Feed[Topic]):
         self._keys.append((index, prefix, Many(keys), None, _size_of(keys or (prefix,))))
 
     def note_instance(self, index: int, name: str, key: Hashable, read: Callable[[], Record]) -> None:
-        """The first ``read`` for a service's name and an instance's key is called after the log entry."""
+        """Records that the current log entry changed a service instance.
+
+        The callback ``read`` builds the record after the whole entry. If an instance is reported several times under
+        one service name, only the first callback is used.
+        """
         self._instances.setdefault((index, name, key), read)
 
     def discard(self) -> None:
@@ -197,7 +213,7 @@ class RecentChanges(Feed[Topic]):
         self._deleted = 0
 
     def publish(self) -> None:
-        """Keeps the changes of one log entry, and turns them into events."""
+        """Adds the current log entry's changes to the buffer, and publishes them as events to the open topics."""
         records, kept = self._keys, self._records
         self._keys, self._deleted = [], 0
         if self._instances:
@@ -218,7 +234,7 @@ class RecentChanges(Feed[Topic]):
         if len(self._instances) > INSTANCES_MAX:
             services = dict.fromkeys(each[:2] for each in self._instances)
             return [(index, name, Many(), None, CHANGE_BYTES) for index, name in services]
-        # Removals first: a renamed instance keeps its node and ID.
+        # Removals come first: a renamed instance keeps its node and ID, so a later removal would cancel its addition.
         return sorted((read() for read in self._instances.values()), key=lambda each: each[3] is not None)
 
     def _by_topic(self, records: list[Record]) -> dict[Name, list[Record]]:

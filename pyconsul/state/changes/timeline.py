@@ -1,11 +1,12 @@
-"""The timeline: the identity of the sequence of states that an index refers to (docs/design/change-feed.md).
+"""Stores the timeline ID, which tells apart Raft indexes that are reused after a restore or recovery.
 
-Indexes repeat after a cluster was rebuilt or recovered, so a reader resumes from an index and a timeline.
+Indexes repeat after a cluster was rebuilt or recovered, so a subscriber resumes from both an index and a timeline ID.
+See docs/design/change-feed.md.
 
-From format 5 on, the ID is replicated, and is in Raft's snapshots but not in archives. The leader chooses a random one
-with ``TimelineSet``, and a restore brings its own in the entry that swaps the state. Before format 5 it is ``none``,
-because nothing in older data is both constant and unique to a cluster. That stays valid for the indexes up to the first
-``TimelineSet``, so that readers which were away need no reset.
+From data format 5 on, the ID is replicated, and is in Raft's snapshots but not in archives. The leader chooses a random
+ID with ``TimelineSet``, and a restore sets a new one in the log entry that swaps the state. Before format 5 the ID is
+``none``, because nothing in older data is both constant and unique to a cluster. ``none`` stays valid for the indexes
+up to the first ``TimelineSet``, so that subscribers that were disconnected at that time need not start over.
 """
 
 from __future__ import annotations
@@ -15,16 +16,26 @@ from collections.abc import Sequence
 from pyconsul.codec.timeline import NO_TIMELINE
 
 RECOVERED = "recovered"
-"""The ID from a recovery by ``peers.json`` until the next ``TimelineSet``. All servers must write the same snapshot, so
-they cannot choose a random one. Two recoveries share it, so no reader resumes with it."""
+"""The placeholder timeline ID between a recovery with ``peers.json`` and the next ``TimelineSet``.
+
+All servers must write the same snapshot during a recovery, so they cannot choose a random ID. Every recovery uses this
+same ID, so no subscriber may resume with it.
+"""
 
 ORIGIN_DIGITS = 8
 VERSION_DIGIT, KEPT_ORIGIN = 14, "8"
-"""Where a UUID has its version, and that of an ID with an earlier origin. Random ones have version 4."""
+"""The position of a UUID's version digit, and its value in a timeline ID that kept the previous ID's first digits.
+
+Fully random IDs have version 4.
+"""
 
 
 class Timeline:
-    """``id``: random, or one of the two placeholders. ``inherits_up_to``: up to this index, the cluster had none."""
+    """The replicated ID that tells the cluster's Raft indexes from equal ones before a restore or recovery.
+
+    ``id`` is a UUID, ``NO_TIMELINE`` or ``RECOVERED``. ``inherits_up_to`` is the index up to which the cluster ran
+    without a timeline ID.
+    """
 
     row_type = tuple[str, int]
 
@@ -38,7 +49,10 @@ class Timeline:
 
     @property
     def origin(self) -> str:
-        """The first digits of the ID, which a restore keeps: they tell clusters apart. Empty unless it is set."""
+        """The first digits of the timeline ID, which survive a restore and so identify the cluster.
+
+        It is empty while the ID is a placeholder.
+        """
         return self.id[:ORIGIN_DIGITS] if self.is_set else ""
 
     @property
@@ -46,7 +60,10 @@ class Timeline:
         return self.id[VERSION_DIGIT : VERSION_DIGIT + 1] == KEPT_ORIGIN
 
     def after_restore(self, random_id: str) -> str:
-        """The ID for the timeline that a restore begins. Before 0.6.0, it was all random."""
+        """Returns the timeline ID to use after a restore: ``random_id`` with the first digits of the current ID.
+
+        Versions before 0.6.0 used a fully random ID.
+        """
         if not self.is_set:
             return random_id
         return self.origin + random_id[ORIGIN_DIGITS:VERSION_DIGIT] + KEPT_ORIGIN + random_id[VERSION_DIGIT + 1 :]
@@ -55,7 +72,7 @@ class Timeline:
         self.id, self.inherits_up_to = id_, inherits_up_to
 
     def includes(self, id_: str, index: int) -> bool:
-        """Whether this index of the timeline ``id_`` means the same here."""
+        """Returns whether an index that a subscriber got under the timeline ``id_`` is still valid in this timeline."""
         if id_ == self.id:
             return id_ != RECOVERED
         return id_ == NO_TIMELINE and index <= self.inherits_up_to

@@ -1,4 +1,4 @@
-"""The sources of the change feed's topics: a service's instances, and its Connect instances."""
+"""Reads a service's instances, or its Connect instances, from the catalog for the topics of the change feed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ InstanceKey = tuple[str, str]
 
 
 class ServiceHealth:
-    """The instances of a service, each with its node and checks. ``connect``: those that provide it over Connect."""
+    """The change feed's ``Source`` for the instances of a service, each with its node and checks.
+
+    With ``connect``, it reads the instances that provide the service over Connect instead.
+    """
 
     def __init__(self, store: Store, name: str, *, connect: bool = False) -> None:
         self._service = name.lower()
