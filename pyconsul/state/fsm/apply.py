@@ -18,16 +18,19 @@ from pyconsul.state.store import Store
 from pyconsul.system.invariant import invariant
 
 TIDY_KEYS = 8192
-"""Keys freed per ``tidy`` call; this takes a few milliseconds."""
+"""The number of deleted keys whose memory one call of ``tidy`` frees, which takes a few milliseconds."""
 
 
 def from_newer_version(index: int) -> StorageError:
-    """The error for an unreadable entry. Skipping it would make this server's state diverge from the others."""
+    """Returns the error for a log entry that only a newer version can read.
+
+    Skipping the entry would make this server's state diverge from the others.
+    """
     return StorageError(f"entry {index} of the log is unknown to this version: start the newer version that wrote it")
 
 
 class StateMachine:
-    """Applies commands to a store. Nothing else writes to the store.
+    """The Raft FSM, which applies commands to a store. Nothing else writes to the store.
 
     The leader applies the command object that it proposed, so a write is encoded once, and not decoded there.
     """
@@ -47,7 +50,7 @@ class StateMachine:
         return self.store.applied_index
 
     def apply(self, index: int, command: Command[R], data: bytes = b"") -> R | ApplyError:
-        """Returns the command's result, or the error if it is refused. Wakes the affected watches first.
+        """Applies a command, wakes the affected watches, and returns its result, or the ApplyError that rejects it.
 
         ``data``: the raw log entry, which may identify its author and the release that wrote it. Raises StorageError if
         the command has data that this version cannot read.
@@ -72,13 +75,14 @@ class StateMachine:
             store.status_history.record(parse_header(data)[0])
         history = store.history
         if history.notes:
-            if not self._header or not data.startswith(self._header):  # usually the same as the last
+            # Consecutive entries usually have the same audit header, so it is parsed only when it changes.
+            if not self._header or not data.startswith(self._header):
                 self._by = parse_header(data)
                 self._header = data[: len(data) - len(without_header(data))]
             at, by = self._by
             history.take(index + store.shift, at, by)
         if store.successor is not None:
-            if history.on:  # it begins anew, because its indexes would be ambiguous
+            if history.on:  # The key history restarts after a restore, because its indexes would be ambiguous.
                 at = max(history.now, parse_header(data)[0])
                 store.successor.history.begin(store.successor.first_index, at, history.excluded)
             self.store, self._watches = store.successor, store.successor.watches
@@ -101,7 +105,7 @@ class StateMachine:
         self.store.applied_index = index
 
     def invalidate_reads(self) -> None:
-        """Ends all that readers derive from the state, as if it was replaced: caches, watches and subscriptions."""
+        """Invalidates all caches, watches and subscriptions, as if the whole state had been replaced."""
         store = self.store
         store.epoch, store.first_index = object(), store.state_index
         store.watches.fire_all()
@@ -118,16 +122,20 @@ class StateMachine:
     # Snapshots
 
     def snapshot(self) -> Iterator[bytes]:
-        """The current state in chunks of at most 64 KiB, unaffected by later commands.
+        """Serializes the current state lazily, in chunks of at most 64 KiB. Later commands do not affect the result.
 
-        Each step takes some milliseconds at most. Run the steps in the thread that applies commands.
+        Each chunk takes some milliseconds at most to produce. Iterate in the thread that applies commands.
         """
-        # It would lack the pieces so far, so a replay from it would ignore the whole restore.
+        # A snapshot taken during a restore would lack the chunks received so far, so replaying the log from that
+        # snapshot would ignore the whole restore.
         invariant(self.store.restoring is None, "a snapshot is taken inside a restore", index=self.applied_index)
         return write_snapshot(self.store.freeze())
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        """Replaces the store's content and wakes all watches. Raises DecodeError, with nothing changed."""
+        """Replaces the state with a Raft snapshot, and wakes all watches.
+
+        If the snapshot is unreadable, it raises DecodeError and changes nothing.
+        """
         self.store.replace(read_snapshot(chunks, self.store.parts))
 
     def tidy(self) -> None:

@@ -19,7 +19,7 @@ NO_HEADER = (0, b"")
 
 
 def encode_header(by: bytes, at: int) -> bytes:
-    """Encodes a header, to be put before a command."""
+    """Encodes the audit header that precedes a command in a log entry: the author ``by`` and the time ``at``."""
     return _pack(MARK, at, len(by)) + by
 
 
@@ -28,7 +28,7 @@ def with_header(command: bytes, by: bytes, at: int) -> bytes:
 
 
 def parse_header(data: bytes) -> tuple[int, bytes]:
-    """The entry's time and author; (0, b"") if it has no header."""
+    """Returns the time and the encoded author from a log entry's audit header, or (0, b"") if it has none."""
     if not data or data[0] != MARK:
         return NO_HEADER
     _, at, length = _unpack(data)
@@ -36,7 +36,7 @@ def parse_header(data: bytes) -> tuple[int, bytes]:
 
 
 def without_header(data: bytes) -> bytes:
-    """The command alone."""
+    """Strips the audit header, if any, from a log entry, and returns the encoded command."""
     if not data or data[0] != MARK or len(data) < _BEGIN:
         return data
     return data[_BEGIN + _unpack(data)[2] :]

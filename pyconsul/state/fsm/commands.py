@@ -38,37 +38,40 @@ R = TypeVar("R", covariant=True)
 
 
 class Command(msgspec.Struct, Generic[R], array_like=True, frozen=True, gc=False, forbid_unknown_fields=True):
-    """Base of all commands. ``R``: the type of the result."""
+    """The base class of all commands in the Raft log. ``R`` is the type of the command's result."""
 
     def apply(self, index: int, store: Store) -> R:
-        """Changes the state; ``index`` is that of the log entry. Raises ApplyError, as each command's docstring lists.
+        """Applies the command to the store at the Raft index ``index``. Raises ApplyError if the state rejects it.
 
         It must be deterministic: nothing here depends on clocks, randomness, configuration, or the order of a set.
         """
         raise NotImplementedError
 
     tells_release: ClassVar[bool] = False
-    """Whether its entries may reveal which release wrote them (state/fsm/first_release.py)."""
+    """Whether the encoded command may reveal which pyconsul release wrote it (see state/fsm/first_release.py)."""
 
     signed: ClassVar[bool] = False
-    """Whether its entries carry an audit header, for the key history (state/fsm/audit_header.py)."""
+    """Whether the command's log entries record author and time, for the key history (state/fsm/audit_header.py)."""
 
     writes_catalog: ClassVar[bool] = False
-    """Whether it may change instances or checks, so that the status history needs the time in its audit header."""
+    """Whether the command may change service instances or checks.
+
+    If so, the status history needs the time in the log entry's audit header.
+    """
 
     refusable: ClassVar[bool] = False
-    """Whether the leader must call ``refusal`` first, once it knows all lock-delays."""
+    """Whether the leader must wait until it knows all lock-delays, and call ``refusal``, before logging the command."""
 
     def refusal(self, is_delayed: Callable[[bytes], bool]) -> R | None:
-        """The result if the leader can reject the command without logging it; None if it must be logged.
+        """Returns the result with which the leader rejects the command without logging it, or None to log it.
 
-        ``is_delayed``: whether a key is under lock-delay, which only the leader knows.
+        ``is_delayed`` tells whether a key is under lock-delay, which only the leader knows.
         """
         return None
 
 
 class KVSet(Command[bool], frozen=True, tag=1):
-    """PUT of a key. Result: True."""
+    """A command that writes a key unconditionally. The result is always True."""
 
     key: bytes
     value: bytes
@@ -81,7 +84,7 @@ class KVSet(Command[bool], frozen=True, tag=1):
 
 
 class KVCas(Command[bool], frozen=True, tag=2):
-    """PUT with check-and-set; ``index`` 0: only if the key does not exist. Result: bool."""
+    """A command that writes a key if its ModifyIndex is ``index`` (0: if it is absent). The result says if it did."""
 
     key: bytes
     value: bytes
@@ -94,7 +97,10 @@ class KVCas(Command[bool], frozen=True, tag=2):
 
 
 class KVLock(Command[bool], frozen=True, tag=3):
-    """Acquires a lock. Result: bool. Errors: missing session, invalid session."""
+    """A command that writes a key and locks it for a session. The result says whether the lock was acquired.
+
+    It fails with ApplyError if the session ID is missing or unknown.
+    """
 
     key: bytes
     value: bytes
@@ -110,7 +116,10 @@ class KVLock(Command[bool], frozen=True, tag=3):
 
 
 class KVUnlock(Command[bool], frozen=True, tag=4):
-    """Releases a lock. Result: bool. Error: missing session."""
+    """A command that writes a key and releases its lock. The result says whether the session held the lock.
+
+    It fails with ApplyError if the session ID is missing.
+    """
 
     key: bytes
     value: bytes
@@ -123,7 +132,7 @@ class KVUnlock(Command[bool], frozen=True, tag=4):
 
 
 class KVDelete(Command[bool], frozen=True, tag=5):
-    """Result: True."""
+    """A command that deletes a key. The result is always True."""
 
     key: bytes
     signed = True
@@ -134,7 +143,7 @@ class KVDelete(Command[bool], frozen=True, tag=5):
 
 
 class KVDeleteCas(Command[bool], frozen=True, tag=6):
-    """Result: bool."""
+    """A command that deletes a key by check-and-set. The result is False if its ModifyIndex differs from ``index``."""
 
     key: bytes
     index: int
@@ -145,7 +154,7 @@ class KVDeleteCas(Command[bool], frozen=True, tag=6):
 
 
 class KVDeleteTree(Command[bool], frozen=True, tag=7):
-    """All keys that start with ``prefix``. Result: True."""
+    """A command that deletes all keys that start with ``prefix``. The result is always True."""
 
     prefix: bytes
     signed = True
@@ -156,7 +165,10 @@ class KVDeleteTree(Command[bool], frozen=True, tag=7):
 
 
 class SessionCreate(Command[str], frozen=True, tag=16):
-    """Result: the session's ID. Errors: Missing node registration, Missing check …, Check … critical."""
+    """A command that creates a session. The result is the session's ID.
+
+    It fails with ApplyError if the node is not registered, or if one of the session's checks is missing or critical.
+    """
 
     session: Session
 
@@ -165,7 +177,7 @@ class SessionCreate(Command[str], frozen=True, tag=16):
 
 
 class SessionDestroy(Command[bool], frozen=True, tag=17):
-    """Destroys a session, on request or when its TTL expires. Result: True (also when there is none)."""
+    """A command that destroys a session, on request or TTL expiry. The result is True even if it does not exist."""
 
     id: str
     signed = True
@@ -178,9 +190,10 @@ class SessionDestroy(Command[bool], frozen=True, tag=17):
 
 
 class Register(Command[bool], frozen=True, tag=32):
-    """catalog/register after defaults and validation. Result: True.
+    """A command that registers a node, optionally with a service and checks. The result is always True.
 
-    ``skip_node_update``: the node record is only written when it does not exist.
+    It holds a ``catalog/register`` request after defaults and validation. With ``skip_node_update``, the node is
+    written only if it does not exist.
     """
 
     node: Node
@@ -196,7 +209,10 @@ class Register(Command[bool], frozen=True, tag=32):
 
 
 class Deregister(Command[bool], frozen=True, tag=33):
-    """Removes a service (``service_id``), a check (``check_id``), or the node with all it has. Result: True."""
+    """A command that removes a service, a check, or, if neither ID is given, a node with everything on it.
+
+    The result is always True.
+    """
 
     node: str
     service_id: str = ""
@@ -209,7 +225,7 @@ class Deregister(Command[bool], frozen=True, tag=33):
 
 
 class Txn(Command[TxnResult], frozen=True, tag=48):
-    """An atomic transaction. Result: a TxnResult (model/txn.py)."""
+    """A command that runs several operations atomically. The result is a ``TxnResult`` (model/txn.py)."""
 
     ops: list[TxnOp]
     refusable = tells_release = signed = True
@@ -227,7 +243,10 @@ class Txn(Command[TxnResult], frozen=True, tag=48):
 
 
 class TombstoneReap(Command[bool], frozen=True, tag=64):
-    """Reaps the tombstones up to and including ``index``. Result: True. Changes no index."""
+    """A command that removes the KV tombstones up to and including ``index``.
+
+    It bumps no table's index. The result is always True.
+    """
 
     index: int
 
@@ -237,9 +256,9 @@ class TombstoneReap(Command[bool], frozen=True, tag=64):
 
 
 class AutopilotConfigSet(Command[bool], frozen=True, tag=65):
-    """Replaces the autopilot configuration (``config``: its JSON fields). Result: bool (False: ``cas_index`` stale).
+    """A command that replaces the autopilot configuration with the JSON fields in ``config``.
 
-    ``cas_index`` -1: unconditional; 0: only if there is none yet.
+    The result says whether ``cas_index`` matched: -1 always matches, and 0 only if there is no configuration yet.
     """
 
     config: dict[str, bool | int | str]
@@ -250,7 +269,10 @@ class AutopilotConfigSet(Command[bool], frozen=True, tag=65):
 
 
 class CoordinateBatch(Command[bool], frozen=True, tag=66):
-    """Network coordinates by node: (node, vec, error, adjustment, height). Result: True. Changes no KV index."""
+    """A command that updates network coordinates, each given as (node, vec, error, adjustment, height).
+
+    It changes no KV index. The result is always True.
+    """
 
     updates: list[tuple[str, list[float], float, float, float]]
 
@@ -260,9 +282,10 @@ class CoordinateBatch(Command[bool], frozen=True, tag=66):
 
 
 class FormatSet(Command[bool], frozen=True, tag=67):
-    """Upgrades the data format (formats.py) of the log and the state from this entry on. Result: True.
+    """A command that upgrades the data format (formats.py) of the log and the state, from this log entry on.
 
-    ``release``: the first version that reads the format. Earlier ones stop here.
+    ``release`` is the first pyconsul version that reads the format. Servers of earlier versions stop at this entry. The
+    result is always True.
     """
 
     number: int
@@ -271,14 +294,14 @@ class FormatSet(Command[bool], frozen=True, tag=67):
     def apply(self, index: int, store: Store) -> bool:
         if self.number > FORMAT:
             raise StorageError(f"the log goes on in data format {self.number}: start pyconsul {self.release} or later")
-        store.use_format(max(self.number, store.format))  # two of these may be in flight, in any order
+        store.use_format(max(self.number, store.format))  # Two upgrades may be in flight, and commit in either order.
         return True
 
 
 class HistoryKeep(Command[bool], frozen=True, tag=68):
-    """Turns the key history on or off, or trims it. Result: True.
+    """A command that turns the key history on or off, or drops its oldest changes. The result is always True.
 
-    ``up_to``: all changes up to this index are dropped; ``at``: the time of that index, in milliseconds since 1970.
+    All changes up to the index ``up_to`` are dropped. ``at`` is the time of that index, in milliseconds since 1970.
     """
 
     on: bool
@@ -296,7 +319,7 @@ class HistoryKeep(Command[bool], frozen=True, tag=68):
 
 
 class HistoryForget(Command[bool], frozen=True, tag=69):
-    """Purges the history of a key, or of a prefix. Result: True."""
+    """A command that purges the history of a key, or with ``recurse`` of a prefix. The result is always True."""
 
     key: bytes
     recurse: bool
@@ -307,9 +330,9 @@ class HistoryForget(Command[bool], frozen=True, tag=69):
 
 
 class HistoryExclude(Command[bool], frozen=True, tag=70):
-    """Sets the prefixes that the key history does not record, and turns it on. Result: True.
+    """A command that sets the prefixes that the key history does not record, and turns the history on.
 
-    ``at``: the time, in milliseconds since 1970.
+    ``at`` is the time of the command, in milliseconds since 1970. The result is always True.
     """
 
     prefixes: list[bytes]
@@ -321,7 +344,10 @@ class HistoryExclude(Command[bool], frozen=True, tag=70):
 
 
 class HistoryTrim(Command[bool], frozen=True, tag=71):
-    """Drops the oldest changes of the keys with a prefix. ``up_to`` and ``at``: as in HistoryKeep. Result: True."""
+    """A command that drops the history of the keys under a prefix, up to the index ``up_to``.
+
+    ``at`` is the time of that index, in milliseconds since 1970. The result is always True.
+    """
 
     prefix: bytes
     up_to: int
@@ -334,9 +360,10 @@ class HistoryTrim(Command[bool], frozen=True, tag=71):
 
 
 class TimelineSet(Command[bool], frozen=True, tag=72):
-    """Begins a timeline (state/changes/timeline.py). Result: True.
+    """A command that sets the timeline ID, which tells reused Raft indexes apart (state/changes/timeline.py).
 
-    ``inherits``: the cluster ran without one until now, and the indexes that its readers have stay valid.
+    ``inherits`` means that the cluster has run without a timeline ID so far, and that the indexes that subscribers
+    already have stay valid. The result is always True.
     """
 
     id: str
@@ -348,9 +375,9 @@ class TimelineSet(Command[bool], frozen=True, tag=72):
 
 
 class AuthoritySet(Command[bool], frozen=True, tag=80):
-    """Replaces the Connect CA by check-and-set. Result: bool (False: a concurrent write won).
+    """A command that replaces the Connect CA's state by check-and-set. The result is False if another write won.
 
-    ``expected``: its current ModifyIndex; 0 if there is no CA yet.
+    ``expected`` is the CA's current ModifyIndex, or 0 if there is no CA yet.
     """
 
     authority: CaState
@@ -361,9 +388,9 @@ class AuthoritySet(Command[bool], frozen=True, tag=80):
 
 
 class ConfigEntrySet(Command[bool], frozen=True, tag=81):
-    """Creates or replaces a config entry. Result: bool (False: ``cas_index`` does not match).
+    """A command that creates or replaces a config entry. The result is False if the check-and-set fails.
 
-    ``cas_index`` -1: unconditional; 0: only if there is none yet.
+    A ``cas_index`` of -1 writes unconditionally, and 0 writes only if the entry does not exist.
     """
 
     entry: ConfigEntry
@@ -374,7 +401,10 @@ class ConfigEntrySet(Command[bool], frozen=True, tag=81):
 
 
 class ConfigEntryDelete(Command[bool], frozen=True, tag=82):
-    """Deletes a config entry, if there is one. ``cas_index`` and result: as in ConfigEntrySet."""
+    """A command that deletes a config entry if it exists.
+
+    The result says whether ``cas_index`` matched: -1 always matches, and 0 only if the entry does not exist.
+    """
 
     kind: str
     name: str
@@ -385,8 +415,9 @@ class ConfigEntryDelete(Command[bool], frozen=True, tag=82):
 
 
 class AclSet(Command[AclRecord], frozen=True, tag=83):
-    """Creates or replaces an ACL record. Result: the stored record. Errors: name or secret in use, unknown auth
-    method.
+    """A command that creates or replaces an ACL record. The result is the stored record.
+
+    It fails with ApplyError if the name or secret is in use, or if a binding rule's auth method is unknown.
     """
 
     record: AclRecord
@@ -396,7 +427,7 @@ class AclSet(Command[AclRecord], frozen=True, tag=83):
 
 
 class AclDelete(Command[bool], frozen=True, tag=84):
-    """Deletes records of an ACL table (state/acl.py), ignoring missing ones. Result: True."""
+    """A command that deletes records of an ACL table (state/acl.py), ignoring missing ones. The result is True."""
 
     table: str
     keys: list[str]
@@ -407,8 +438,9 @@ class AclDelete(Command[bool], frozen=True, tag=84):
 
 
 class AclBootstrap(Command[AclRecord], frozen=True, tag=85):
-    """Creates the initial management token. Result: the token. Error: already bootstrapped, at another index than
-    ``reset_index``.
+    """A command that creates the initial management token. The result is the stored token.
+
+    It fails with ApplyError if ACLs were already bootstrapped, unless ``reset_index`` is the index of that bootstrap.
     """
 
     token: Token
@@ -419,8 +451,9 @@ class AclBootstrap(Command[AclRecord], frozen=True, tag=85):
 
 
 class PreparedQuerySet(Command[bool], frozen=True, tag=86):
-    """Creates or replaces a prepared query. Result: bool (False: there is none to replace). Errors: name in use,
-    unknown session.
+    """A command that creates or replaces a prepared query. The result is False if the query to replace is missing.
+
+    It fails with ApplyError if the name is in use or the query's session is unknown.
     """
 
     query: PreparedQuery
@@ -436,7 +469,7 @@ class PreparedQuerySet(Command[bool], frozen=True, tag=86):
 
 
 class PreparedQueryDelete(Command[bool], frozen=True, tag=87):
-    """Result: bool (False: there is none)."""
+    """A command that deletes a prepared query. The result says whether the query existed."""
 
     id: str
 
@@ -445,9 +478,10 @@ class PreparedQueryDelete(Command[bool], frozen=True, tag=87):
 
 
 class RestorePiece(Command[bool], frozen=True, tag=112):
-    """A chunk of a snapshot restore; ``number`` 0 starts it. ``rows``: rows of the part ``kind`` (state_stream.py).
+    """A command that carries one chunk of a snapshot restore. The chunk with ``number`` 0 starts the restore.
 
-    Result: bool (False: another restore is in progress, or none).
+    ``rows`` has encoded rows (state_stream.py) for the table ``Store.parts[kind]``. The result is False if this is not
+    the next chunk of the restore in progress.
     """
 
     id: str
@@ -474,22 +508,25 @@ class RestorePiece(Command[bool], frozen=True, tag=112):
 
 
 class RestoreEnd(Command[bool], frozen=True, tag=113):
-    """Completes a restore: the new state replaces the old one. ``pieces`` 0 aborts it instead.
+    """A command that completes a snapshot restore by swapping in the new state, or aborts it if ``pieces`` is 0.
 
-    From format 5 on, ``id`` becomes the new timeline.
-    ``index``, ``key_index``: as in ``PendingRestore.finish``. Result: as for RestorePiece.
+    ``index`` is the snapshot's largest Raft index, and ``key_index`` that of its last KV change. From data format 5 on,
+    ``id`` becomes the new timeline ID. The result is False if this restore is not in progress, or has not received
+    exactly ``pieces`` chunks.
     """
 
     id: str
     pieces: int = 0
     index: int = 0
     key_index: int = 0
-    signed = True  # the history begins anew at the time in the header
+    signed = True  # The key history restarts at the time in this entry's audit header.
 
     def apply(self, index: int, store: Store) -> bool:
         if (cut := store.cut_restores) is not None:
             if self.pieces and cut.get(self.id, True):
-                # It is completed only if every piece took effect. Without one, it may have ended before the snapshot.
+                # This restore began before the loaded Raft snapshot, so this server lacks its first chunks. A restore
+                # is completed only if every chunk took effect, so the loss is certain if a chunk followed the snapshot.
+                # Otherwise the restore may already have ended before the snapshot.
                 store.lost_restore = "certain" if self.id in cut else "possible"
             cut[self.id] = False
         new = store.restoring
@@ -516,11 +553,11 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[AnyCommand] = msgspec.msgpack.Decoder(AnyCommand)
 
 encode = _encoder.encode
-"""encode(command) -> bytes"""
+"""Encodes a command as MessagePack bytes for the Raft log."""
 
 
 def decode(data: bytes) -> AnyCommand:
-    """The command in a log entry. Raises DecodeError."""
+    """Decodes the command in a log entry, skipping any audit header. Raises DecodeError if it is unreadable."""
     try:
         return _decoder.decode(without_header(data))
     except msgspec.MsgspecError as error:
@@ -528,7 +565,7 @@ def decode(data: bytes) -> AnyCommand:
 
 
 def _result_type(command: type[Command[Any]]) -> Any:
-    """The type argument of ``Command`` in the class's definition."""
+    """Returns the type argument of ``Command`` in the class's definition."""
     (base,) = command.__orig_bases__  # type: ignore[attr-defined]
     return get_args(base)[0]
 

@@ -1,4 +1,7 @@
-"""Hashes the replicated state by table, so that servers can compare it. Only hashes of one version are comparable."""
+"""Hashes the replicated state table by table, so that servers can compare their states.
+
+Hashes are comparable only between servers of the same pyconsul version.
+"""
 
 from __future__ import annotations
 
@@ -38,19 +41,23 @@ TABLES = {
     parts.CHECK_CHANGES: "check-changes",
     parts.SERVICE_LOSSES: "service-losses",
 }
-"""The names by which operators know the parts of the state."""
+"""The name of each table in ``Store.parts``, as it is shown to operators."""
 
 _LATER_INDEXES = ("connect/", "nodes lost")
-"""Names in the index table that snapshots of format 1 lack, while a replay of the same entries makes them. They only
-decide when a blocking query wakes."""
+"""The prefixes of the index table's entries that are left out of the hash.
+
+Snapshots of data format 1 lack these entries, while replaying the same log creates them, so healthy servers may differ.
+They only decide when a blocking query wakes.
+"""
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
 class StateDigests:
-    """The hashes of the state as it is now. ``tables`` is complete when ``steps`` has ended.
+    """The hashes of the store's tables at the moment this object is created. Exhaust ``steps`` to fill ``tables``.
 
-    Of the key history, only the settings count: its pages are packed, purged and lost by each server on its own.
+    Only the settings of the key history are hashed, because each server compresses, purges and may lose the history's
+    pages independently.
     """
 
     def __init__(self, store: Store) -> None:
@@ -58,14 +65,14 @@ class StateDigests:
         self._hashing = {kind: _hashing(store, kind) for kind in store.parts}
 
     def steps(self) -> Iterator[None]:
-        """Each step takes a few milliseconds at most. Entries may be applied between them."""
+        """Computes the hashes, yielding every few milliseconds. Log entries may be applied between the steps."""
         while self._hashing:
             kind, hashing = self._hashing.popitem()
             self.tables[TABLES[kind]] = yield from hashing
 
 
 def _hashing(store: Store, kind: int) -> Generator[None, None, bytes]:
-    """Freezes the part's rows now, in the cheapest way that it has. The generator hashes them."""
+    """Captures a table's current rows as cheaply as it can, and returns a generator that hashes them in steps."""
     part = store.parts[kind]
     if kind == parts.KEYS:
         return _in_order(chain([store.kv.stored_index], part.freeze()))
@@ -74,7 +81,7 @@ def _hashing(store: Store, kind: int) -> Generator[None, None, bytes]:
     if kind == parts.TOMBSTONES:
         return _in_order(store.kv.tombstones.by_name())
     if kind == parts.INDEX_TABLE:
-        # Its names are in lower case, which for some letters outside ASCII depends on the version of Python.
+        # Non-ASCII letters are left out of the names, because their lower case can depend on the version of Python.
         rows = (row for row in part.freeze() if not row[0].startswith(_LATER_INDEXES))
         return _in_any_order(((name.encode("ascii", "ignore"), index) for name, index in rows), tuple[bytes, int])
     return _in_any_order(part.unsorted_values() if isinstance(part, Table) else part.freeze(), part.row_type)
@@ -89,10 +96,10 @@ def _in_order(rows: Iterable[Any]) -> Generator[None, None, bytes]:
 
 
 def _in_any_order(rows: Iterable[Any], row_type: Any) -> Generator[None, None, bytes]:
-    """The sum of the rows' hashes.
+    """Hashes rows regardless of their order, by summing the hashes of the rows. Yields after each batch.
 
-    Rows are hashed as a snapshot would restore them: the leader stores the objects of its own commands, in which an int
-    may stand for the float that its followers have decoded.
+    Each row is first encoded and decoded, as by a snapshot. The leader stores the objects of its own commands, which
+    may have an int where the followers have decoded a float.
     """
     total, decode = 0, rows_decoder(row_type).decode
     for batch in row_batches(rows):

@@ -20,17 +20,17 @@ NODE_FIELDS, SERVICE_FIELDS = 8, 17
 _NODE_AT = 2
 """Offset of the node in an encoded ``Register``: after the array header and the tag."""
 _NODE_HEAD = 0x90 + NODE_FIELDS
-"""The msgpack header of an array with that many items."""
+"""The first byte of a node as the first release encodes it: the header of an array of ``NODE_FIELDS`` items."""
 
 _FIELDS_OF = {2: NODE_FIELDS, 3: SERVICE_FIELDS}
-"""The field count by transaction operation tag."""
+"""The first release's field count for the record in a transaction's node operation (tag 2) or service operation (3)."""
 
 _read = msgspec.msgpack.Decoder().decode
 _write = msgspec.msgpack.Encoder().encode
 
 
 def is_of_first_release(command: Command[Any], data: bytes) -> bool | None:
-    """``data``: the command's log entry. None if the entry does not reveal its release."""
+    """Returns whether pyconsul's first release wrote the log entry ``data``, or None if the entry does not tell."""
     if type(command) is Register:
         return data[_NODE_AT] == _NODE_HEAD
     if type(command) is Txn and any(isinstance(op, NodeOp | ServiceOp) for op in command.ops):
@@ -40,7 +40,7 @@ def is_of_first_release(command: Command[Any], data: bytes) -> bool | None:
 
 
 def encode_for_first_release(command: Command[Any]) -> bytes:
-    """Encodes the entry as the first release does. Later fields must have their defaults."""
+    """Encodes a command as the first release does. The fields added since are omitted, so must have their defaults."""
     data = encode(command)
     if type(command) is Register:
         number, node, service, *rest = _read(data)

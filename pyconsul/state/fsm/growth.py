@@ -1,4 +1,7 @@
-"""Which commands a leader refuses when the state must not grow (server/quota.py). Never used in ``apply``."""
+"""Detects the commands that would enlarge the state, so that the leader can enforce quotas (server/quota.py).
+
+These checks run before a command is logged, never while it is applied.
+"""
 
 from __future__ import annotations
 
@@ -15,33 +18,42 @@ from pyconsul.state.last_backup import KEY as LAST_BACKUP
 from pyconsul.state.store import Store
 
 LOCK_VALUE_BYTES = 16 << 10
-"""A lock with a larger value counts like any other key."""
+"""The largest value with which a lock is exempt from the quota. A larger lock counts like any other key."""
 SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
-"""Consul's clients set them on the key that lists a semaphore's holders."""
+"""The KV flags that Consul's clients set on the key that lists a semaphore's holders."""
 
 _KEY_VERBS: dict[type, str] = {c.KVSet: "set", c.KVCas: "cas", c.KVLock: "lock", c.KVUnlock: "unlock"}
 
 
 class DataKind(Enum):
-    """The kinds of data whose growth can be refused."""
+    """The kinds of data that the leader can stop from growing, by refusing writes."""
 
     KEYS = "keys"
     INSTANCES = "instances"
     TOKENS = "tokens"
 
     def size(self, store: Store) -> int:
-        """Instances count with nodes and checks, which leak with them."""
+        """Returns the bytes that this kind of data takes in the store.
+
+        Service instances include all nodes and checks, because leaked registrations leave those behind too.
+        """
         if self is DataKind.INSTANCES:
             return store.catalog.service_table.size + store.catalog.node_table.size + store.catalog.check_table.size
         return store.kv.size if self is DataKind.KEYS else store.acl.tokens.size
 
     def disk_size(self, store: Store) -> int:
-        """Small instances take several times their size in a snapshot."""
+        """Estimates the bytes that this kind of data takes in a snapshot.
+
+        With their rows in the index table and the status history, small instances take several times their own size.
+        """
         return self.size(store) + (store.small_rows_size if self is DataKind.INSTANCES else 0)
 
 
 def growing_kinds(command: c.Command[Any], store: Store, replicates_tokens: bool) -> list[DataKind]:
-    """To which it adds: bytes of keys, an instance or a token. ``replicates_tokens``: global ones are the primary's."""
+    """Returns the kinds of data that a command would enlarge, by adding KV bytes, a service instance or a token.
+
+    With ``replicates_tokens``, global ACL tokens do not count, because they belong to the primary datacenter.
+    """
     if isinstance(command, c.AclSet):
         token = command.record
         if not isinstance(token, Token) or token.secret == ANONYMOUS_SECRET or token.secret in store.acl.tokens:
@@ -57,7 +69,7 @@ def growing_kinds(command: c.Command[Any], store: Store, replicates_tokens: bool
 
 
 def writes_keys_or_sessions(command: c.Command[Any]) -> bool:
-    """Whether it creates a session, or writes a key other than by deleting or unlocking it."""
+    """Returns whether the command creates a session, or writes a key other than by deleting or unlocking it."""
     is_write = (isinstance(op, c.KVOp) and op.verb in ("set", "cas", "lock") for op in _operations(command))
     return isinstance(command, c.SessionCreate) or any(is_write)
 
@@ -69,12 +81,15 @@ def _operations(command: c.Command[Any]) -> Sequence[c.TxnOp]:
 
 
 def _is_new(node: str, service: Service, store: Store) -> bool:
-    """The leader registers the servers themselves."""
+    """Returns whether registering the service would add an instance.
+
+    The ``consul`` service never counts, because the leader registers it for the servers themselves.
+    """
     return service.id != CONSUL_SERVICE and store.catalog.service(node, service.id) is None
 
 
 def _keys_grow(ops: list[c.KVOp], kv: KVTable) -> bool:
-    """By the net effect of all operations."""
+    """Returns whether the net effect of the operations would enlarge the KV store."""
     sizes: dict[bytes, int] = {}
     for op in ops:
         is_lock = op.verb in ("lock", "unlock") or op.flags == SEMAPHORE_FLAGS

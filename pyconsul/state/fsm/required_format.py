@@ -20,14 +20,14 @@ V = TypeVar("V")
 
 
 class Requirement(NamedTuple):
-    """``what``: the part of a request that requires the format; may be empty."""
+    """A data format that a command needs. ``what`` names the field or verb that needs it, and may be empty."""
 
     format: int
     what: str
 
 
 class AddedField(NamedTuple):
-    """A field that was added to a record later. ``needed`` False: it is dispensable."""
+    """A field that was added to a record in data format ``since``. Unless ``needed``, old servers can do without it."""
 
     name: str
     since: int
@@ -36,7 +36,11 @@ class AddedField(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """Where a type may hold data newer than format 1: in its ``later`` fields, or nested in the ``inside`` fields."""
+    """The places in which a command or record type may hold data that is newer than data format 1.
+
+    ``format`` is the format that introduced the type. ``later`` has the fields added since then, and ``inside`` names
+    the fields whose nested records may hold newer data.
+    """
 
     format: int
     later: Sequence[AddedField]
@@ -45,7 +49,10 @@ class Layout(NamedTuple):
 
 @cache
 def newest_format(kind: Any, dispensable: bool = False) -> int:
-    """The newest format that a value of this type may require. ``dispensable``: count dispensable fields, too."""
+    """Returns the newest data format that a value of this type may require.
+
+    With ``dispensable``, the fields that older servers can do without count too.
+    """
     if kind is c.RestorePiece:
         return max(*PARTS.values(), *(newest_format(record, dispensable) for record in FIELDS))
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct):
@@ -60,7 +67,7 @@ def newest_format(kind: Any, dispensable: bool = False) -> int:
 
 
 def required_format(command: c.Command[Any]) -> Requirement:
-    """The format that a server must support to read this command, given its values."""
+    """Returns the format that a server must support to read this command, given its values."""
     return max(_requirements(command), key=lambda need: need.format)
 
 
@@ -85,7 +92,10 @@ def _requirements(value: object) -> Iterator[Requirement]:
 
 
 def without_dispensable(value: V, number: int) -> V:
-    """The value with its dispensable fields reset, for servers that support formats up to ``number``."""
+    """Adapts a value for servers that support data formats only up to ``number``.
+
+    In the result, the newer fields that such servers can do without (``DISPENSABLE``) are reset to their defaults.
+    """
     if isinstance(value, list):
         return [without_dispensable(item, number) for item in value]  # type: ignore[return-value]
     if not isinstance(value, msgspec.Struct):

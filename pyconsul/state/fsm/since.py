@@ -1,6 +1,7 @@
-"""Since which data format (formats.py) there is each command, operation and record field. The only place that says so.
+"""Declares the data format (formats.py) that introduced each command, transaction verb and record field.
 
-Entries are added, never changed: released versions go by them. ``required_format.py`` computes what a command needs.
+This is the only place for these declarations. Add entries but never change them, because released versions rely on
+them. ``required_format.py`` uses them to compute the format that a command needs.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ VERBS: Mapping[str, int] = {
     ),
     "get-or-empty": FORMAT_2,
 }  # fmt: skip
-"""Operations on keys in transactions."""
+"""The data format that introduced each KV verb of transactions."""
 
 PARTS: Mapping[int, int] = {
     **dict.fromkeys(
@@ -57,7 +58,7 @@ PARTS: Mapping[int, int] = {
     store.HISTORY: FORMAT_3,
     **dict.fromkeys((store.TIMELINE, store.CHECK_CHANGES, store.SERVICE_LOSSES), FORMAT_5),
 }  # fmt: skip
-"""Rows of snapshots, by their number."""
+"""The data format that introduced each table in snapshots, by the table's key in ``Store.parts``."""
 
 FIELDS: Mapping[type[msgspec.Struct], Mapping[int, int]] = {
     kv.KVEntry: {FORMAT_1: 7},
@@ -91,11 +92,14 @@ FIELDS: Mapping[type[msgspec.Struct], Mapping[int, int]] = {
     query.DnsOptions: {FORMAT_2: 1},
     history.HistoryRow: {FORMAT_3: 4},
 }
-"""The records, and how many fields each has had since when. New ones are at the end."""
+"""For each record type, its number of fields from each data format on. New fields are added at a record's end."""
 
 DISPENSABLE: Mapping[type[msgspec.Struct], Collection[str]] = {acl.Rule: ("claim",)}
-"""Later fields that older versions can do without. As long as there are servers that do not know them, a leader writes
-their defaults, so that all servers have the same. Other fields make it refuse the command."""
+"""The added fields that older versions can do without, by record type.
+
+While some server does not know such a field, the leader writes its default, so that all servers have the same state. If
+a command uses any other field that a server does not know, the leader refuses the command.
+"""
 
 for _record, _counts in FIELDS.items():
     invariant(
