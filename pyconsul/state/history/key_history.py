@@ -31,13 +31,15 @@ from pyconsul.state.history.rows import CLOSED, GAP, HEAD, OPEN, PAGE, HistoryVi
 from pyconsul.state.sorted_map import Slice
 
 QUICK_MS = 60_000
-"""Changes of a key within this interval count as rapid."""
+"""A change of a key within this interval of the previous one is *rapid*. Long series of them are coalesced."""
 PACE_MAX = 10
-"""After this many rapid changes in a row, further ones are coalesced; edits by hand do not reach it. The delete of a
-key that existed before the run is still recorded separately.
+"""The number of rapid changes of a key in a row after which further changes are coalesced into one history entry.
+
+Edits by hand do not reach this number. The deletion of a key that existed before the series is still recorded
+separately.
 """
 LOCK_PACE = 1000
-"""The pace while a session holds the key: its changes are coalesced from the start."""
+"""The ``Change.pace`` of a key that a session holds. It exceeds ``PACE_MAX``, so changes are coalesced at once."""
 RUN_MS = 24 * 3600 * 1000
 """The longest run of coalesced changes: a key that changes constantly keeps one value per day."""
 OPEN_MAX = 8192
@@ -47,13 +49,13 @@ SMALL_TREE_KEYS = 250
 SMALL_TREE_BYTES = 256 * 1024
 """Recursive deletes up to these limits are recorded key by key."""
 PAGES_AT_ONCE = 4
-"""Pages that are compressed or purged in one step, one to three milliseconds each."""
+"""The most history pages that are compressed or purged in one step. Each takes one to three milliseconds."""
 SKIPPED_AT_ONCE = 500
-"""Pages whose summary a sweep looks at in one step."""
+"""The most history pages whose summaries are checked against the pending purges in one step."""
 
 
 class TreeDelete:
-    """A large recursive delete."""
+    """A recursive KV delete that is too large to be recorded in the history key by key."""
 
     __slots__ = ("entries", "prefix")
 
@@ -67,19 +69,24 @@ Note = tuple[KVEntry | None, KVEntry | None] | TreeDelete
 
 
 class History:
-    """``since``: the history is complete after this index, but for the ``gaps``. ``now``: the time in the last audit
-    header. ``notes``: the KV writes of the command that is being applied, if ``on``.
+    """The record of earlier values of KV keys, which is kept while ``on`` is true.
+
+    The history is complete after the Raft index ``since``, except for the ``gaps``. ``now`` is the time in the last
+    audit header. ``notes`` collects the KV writes of the command that is being applied.
     """
 
     row_type = HistoryRow
 
     def __init__(self) -> None:
         self.stores_gaps = False
-        """Whether the data format has a place for them."""
+        """Whether the current data format can store the history's gaps in snapshots."""
         self.rewind_ms_max = FOREVER
-        """A change that is stamped this much before the last one is not rapid: the clock was set back. By format."""
+        """How far timestamps may go backwards between two changes of a key that still count as rapid.
+
+        A larger step means that the clock was set back. The value depends on the data format.
+        """
         self.forgotten_up_to = 0
-        """The largest index up to which anything was forgotten. It is not saved."""
+        """The largest Raft index up to which any key's history was purged. Snapshots do not include it."""
         self.clear()
 
     def clear(self) -> None:
@@ -90,7 +97,7 @@ class History:
         self.now = 0
         self.notes: list[Note] = []
         self.pages: list[HistorySegment] = []
-        """Each key's changes are in order. Those of different keys are not."""
+        """The older changes, in segments. The changes of one key are in order; those of different keys are not."""
         self.closed: list[Change] = []
         self.open: dict[bytes, Change] = {}
         """The changes that may still be coalesced, by key, in the order in which they were opened."""
@@ -99,18 +106,21 @@ class History:
         """Prefixes of the keys that are not recorded."""
         self.purges = Purges()
         self._sweeping = Purges()
-        """The purges that were pending when the sweep began. It applies them to all pages."""
+        """The purges that the current pass over all pages applies: those that were pending when the pass began."""
         self._swept = 0
         self._packed = 0
-        """How many of ``pages``, from the start, the sweep has passed, and how many are compressed."""
+        """The number of leading ``pages`` that are compressed.
+
+        Likewise, ``_swept`` is the number that the current purge pass has finished.
+        """
         self._is_sealed = False
-        """The current command has added to ``pages``."""
+        """Whether the current command has added a segment to ``pages`` that should be compressed."""
         self._closed_bytes = 0
         self._open_bytes = 0
 
     @property
     def size(self) -> int:
-        """Bytes of all pages."""
+        """The total size of the compressed pages, in bytes."""
         return sum(page.size for page in self.pages)
 
     @property
@@ -119,12 +129,12 @@ class History:
         return self._open_bytes + self._closed_bytes
 
     def begin(self, index: int, at: int, excluded: Sequence[bytes] = ()) -> None:
-        """``at``: the time, in milliseconds since 1970."""
+        """Starts an empty history at this Raft index and at the time ``at``, in milliseconds since 1970."""
         self.clear()
         self.on, self.since, self.since_at, self.now = True, index, at, at
         self.exclude(index, at, excluded)
 
-    # Changes
+    # Recording changes
 
     def note_removed(self, prefix: bytes, entries: Slice[KVEntry]) -> None:
         """Adds a recursive delete to ``notes``. The caller must not modify ``entries`` afterwards."""
@@ -134,7 +144,10 @@ class History:
             self.notes.append(TreeDelete(prefix, entries))
 
     def take(self, index: int, at: int, by: bytes) -> None:
-        """Records the ``notes`` of the command at this index. ``at`` 0: use the previous command's time."""
+        """Records the KV writes in ``notes`` as the changes of the command at ``index``, coalescing rapid changes.
+
+        ``by`` is the encoded author and ``at`` the time. If ``at`` is 0, the previous command's time is used.
+        """
         if at:
             self.now = at
         else:
@@ -151,7 +164,7 @@ class History:
             last = opened.get(key)
             is_rapid = False
             if last is not None:
-                if last.index == index:  # a transaction has changed it twice
+                if last.index == index:  # One transaction has changed this key twice.
                     last.gone = new is None
                     continue
                 is_rapid = -self.rewind_ms_max < at - last.at < QUICK_MS
@@ -167,7 +180,7 @@ class History:
                     last.count += 1
                     last.gone = new is None
                     if new is None and last.size < 0 and last.pace == LOCK_PACE:
-                        self._remove_open(last)  # a lock key that was created and deleted again
+                        self._remove_open(last)  # A lock key that is created and deleted again leaves no history.
                     continue
             pace = _pace(last if is_rapid else None, old, new)
             self._add(key, last, change_of(old, key, index, at, by, pace, new is None))
@@ -185,7 +198,7 @@ class History:
             self._make_room()
 
     def _remove_open(self, change: Change) -> int:
-        """Removes an open change. Returns its estimated size."""
+        """Removes a change from those that may still be coalesced, and returns its estimated size."""
         del self.open[change.key]
         size = estimated_size(change)
         self._open_bytes -= size
@@ -199,11 +212,14 @@ class History:
         self.closed.append(change)
         self._closed_bytes += size
         if self._closed_bytes >= PAGE_BYTES:
-            # Churn gets pages of its own, which can be dropped without the changes of other keys.
+            # The busiest prefix gets pages of its own, which can be dropped without losing the changes of other keys.
             self._seal(heaviest_prefix([(each.key, estimated_size(each)) for each in self.closed]))
 
     def _make_room(self) -> None:
-        """Closes some of the oldest open changes. Those of keys that still change rapidly get a second chance."""
+        """Shrinks ``open``, the changes that may still be coalesced, by closing some of the oldest.
+
+        Keys that still change rapidly are moved to the back of the queue instead, if others can be closed.
+        """
         oldest = list(islice(self.open.values(), CLOSED_AT_ONCE))
         idle = [each for each in oldest if each.pace < PACE_MAX or self.now - each.at >= QUICK_MS]
         before = self._open_bytes
@@ -217,7 +233,7 @@ class History:
                     self.open[each.key] = self.open.pop(each.key)
 
     def _take_closed(self, key: bytes, recurse: bool, up_to: int = FOREVER) -> list[Change]:
-        """Removes and returns the closed changes of a key or prefix, up to an index."""
+        """Removes and returns the finished changes of a key or prefix that are not yet in a page, up to an index."""
         taken: list[Change] = []
         left: list[Change] = []
         for each in self.closed:
@@ -265,7 +281,10 @@ class History:
             self._drop_before_start()
 
     def _drop_before_start(self) -> None:
-        """Recent open changes only lose their values: whether later changes are coalesced depends on them."""
+        """Drops the changes and gaps up to ``since``, the index at which the history starts.
+
+        Changes in ``open`` only lose their old values, because they still decide whether later changes are coalesced.
+        """
         since = self.since
         self.gaps = [gap for gap in self.gaps if gap.up_to > since]
         self._remove_pages(lambda page: page.index <= since)
@@ -285,7 +304,10 @@ class History:
             self._add_gap(Gap(prefix, up_to, at, DROPPED))
 
     def exclude(self, index: int, at: int, prefixes: Sequence[bytes]) -> None:
-        """Sets ``excluded``, and forgets these keys. For a prefix that leaves the list, the history begins here."""
+        """Sets the key prefixes that are not recorded, and purges their history.
+
+        For a prefix that is no longer excluded, the history begins at ``index``.
+        """
         before, self.excluded = self.excluded, ()
         self.gaps = [gap for gap in self.gaps if gap.cause != EXCLUDED]
         for prefix in before:
@@ -297,7 +319,7 @@ class History:
                 self.forget(prefix, True, index)
 
     def discard_damaged(self) -> list[HistorySegment]:
-        """Replaces the pages that a read has found damaged by a gap, and returns them."""
+        """Removes and returns the pages that reads have found damaged, and records a gap in the history for them."""
         damaged = [page for page in self.pages if page.damage]
         if damaged:
             self._remove_pages(set(damaged).__contains__)
@@ -306,7 +328,7 @@ class History:
         return damaged
 
     def _add_gap(self, new: Gap) -> None:
-        """It replaces those that it covers. All damage is merged into one."""
+        """Records a gap in the history, replacing the gaps that it covers. All gaps from damage are merged into one."""
         if new.cause == EXCLUDED:
             self.excluded += (new.prefix,)
             self.gaps.append(new)
@@ -349,7 +371,10 @@ class History:
             self._packed += bool(left)
 
     def _sweep(self) -> None:
-        """Purges that come meanwhile wait for the next sweep, so that each sweep ends."""
+        """Advances the pass that rewrites the pages without their purged changes, by a few pages.
+
+        Purges that arrive during a pass stay pending for the next pass, so that each pass ends.
+        """
         if not self._sweeping:
             self._sweeping, self._swept = self.purges.copy(), 0
         pages, reads = self.pages, 0
@@ -362,7 +387,8 @@ class History:
             page: HistorySegment | None = pages[self._swept]
             if page is not None and self._sweeping.may_affect(page):
                 reads += 1
-                page = next(self.purges.pages(page), page)  # a damaged one stays for ``discard_damaged``
+                # A damaged page yields nothing, and is kept for ``discard_damaged``.
+                page = next(self.purges.pages(page), page)
             if page is None:
                 del pages[self._swept]
                 self._packed -= 1
@@ -374,7 +400,7 @@ class History:
 
     def freeze(self) -> HistoryView:
         rows = []
-        if self.on:  # encoded now, because open changes are mutable
+        if self.on:  # These rows are encoded at once, because later writes mutate the open changes.
             rows.append(history_rows.head_row(self.since, self.since_at, self.now))
             rows += history_rows.change_rows(CLOSED, self.closed)
             rows += history_rows.change_rows(OPEN, list(self.open.values()))
@@ -403,7 +429,7 @@ class History:
                     self.open.update((each.key, each) for each in changes)
                     self._open_bytes += sum(map(estimated_size, changes))
         self._packed = len(self.pages)
-        self._drop_before_start()  # version 0.2.0 kept the values of dropped changes
+        self._drop_before_start()  # Snapshots of version 0.2.0 still have the values of dropped changes.
 
 
 def is_small(entries: Slice[KVEntry]) -> bool:
@@ -413,7 +439,10 @@ def is_small(entries: Slice[KVEntry]) -> bool:
 
 
 def _pace(last: Change | None, old: KVEntry | None, new: KVEntry | None) -> int:
-    """``last``: the change of the key that this one follows rapidly, if any."""
+    """Returns how many rapid changes in a row a key has had, up to ``PACE_MAX``, or ``LOCK_PACE`` if it is locked.
+
+    ``last`` is the key's previous change if the new change follows it rapidly, and None otherwise.
+    """
     if (old is not None and old.session) or (new is not None and new.session):
         return LOCK_PACE
     return min(last.pace + 1, PACE_MAX) if last is not None else 1

@@ -1,4 +1,4 @@
-"""Which changes a leader drops to keep the key history within its limits of age and size."""
+"""Selects the changes that the leader drops to keep the key history within its limits of age and size."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from pyconsul.state.history.key_history import History
 from pyconsul.state.history.pages import HistorySegment, heaviest_prefix, merged_gap
 
 GAPS_MAX = 64
-"""Prefixes whose history begins later than the rest. When there are so many, the two most similar ones are merged."""
+"""The most prefixes whose history may begin later than the rest. At the limit, the two most similar are merged."""
 PAGES_READ_MAX = 2
-"""Per check, of the pages that hold both expired and newer changes."""
+"""The most pages that one expiry check reads, among those that hold both expired and newer changes."""
 
 
 def expired(history: History, oldest_at: int, now: int, index_max: int) -> Gap | None:
-    """The changes before the time ``oldest_at`` and up to ``index_max``, if there are any.
+    """Returns the range of changes to drop as older than the time ``oldest_at``, up to ``index_max``, or None.
 
-    A wrong clock may have stamped some. So none counts that follows a change which has not expired, unless the time of
-    that one is after ``now``.
+    A wrong clock may have given some changes wrong timestamps. So the range ends before the first change that has not
+    expired, ignoring changes whose time is later than ``now``.
     """
     if oldest_at <= history.since_at <= now:
         return None
@@ -39,9 +39,10 @@ def expired(history: History, oldest_at: int, now: int, index_max: int) -> Gap |
 
 
 def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
-    """The changes to drop next, if the pages are larger than this.
+    """Returns the range of changes to drop next if the history's pages exceed ``bytes_max``, and None otherwise.
 
-    ``by_prefix``: the oldest of the prefix that takes the most, and at most half of them. Otherwise the oldest of all.
+    With ``by_prefix``, it selects the oldest changes of the prefix that takes the most space, and at most half of them.
+    Otherwise it selects the oldest changes of all keys.
     """
     pages, prefix = [page for page in history.pages if page.size], b""
     wanted = _size(pages) - bytes_max
@@ -64,8 +65,9 @@ def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
 
 
 def _without_last_bulk(pages: list[HistorySegment], bytes_max: int) -> list[HistorySegment]:
-    """Spares the newest command that takes from an eighth to half of the limit: it may have deleted a folder by
-    mistake, and that is no churn.
+    """Returns the pages except those of the newest bulk command, which takes an eighth to half of ``bytes_max``.
+
+    That command is spared from trimming: it is no routine churn, and may have deleted a folder by mistake.
     """
     sizes: Counter[int] = Counter()
     for page in pages:

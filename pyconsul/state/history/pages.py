@@ -21,13 +21,13 @@ from pyconsul.model.kv import KVEntry
 from pyconsul.state.sorted_map import Block, common_prefix
 
 VALUE_MAX = 64 * 1024
-"""Larger values are not retained."""
+"""The size of the largest KV value that the history retains."""
 PAGE_BYTES = 128 * 1024
 """The uncompressed size of a page."""
 OVERHEAD_BYTES = 96
 """Estimated size of a change without its key and value: author and numbers."""
 SAMPLES = 32
-"""The resolution of ``heaviest_prefix``."""
+"""The number of names that ``heaviest_prefix`` samples to estimate the weight of each prefix."""
 _COMPRESSION_LEVEL = 1
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -36,7 +36,7 @@ _key, _index, _at = attrgetter("key"), attrgetter("index"), attrgetter("at")
 
 
 def estimated_size(change: Change) -> int:
-    """The change's approximate uncompressed size, in bytes."""
+    """Returns the change's approximate uncompressed size, in bytes."""
     return OVERHEAD_BYTES + len(change.key) + len(change.was or b"")
 
 
@@ -52,9 +52,10 @@ def change_of(old: KVEntry | None, key: bytes, index: int, at: int, by: bytes, p
 
 
 def heaviest_prefix(weighted: Iterable[tuple[bytes, int]]) -> bytes:
-    """Descends the trie of these names into its heaviest branch, as long as that has a quarter of the total weight.
+    """Returns a long key prefix that accounts for a large share of the weight of these (name, weight) pairs.
 
-    Digits at the end are cut off: a range of serial numbers is no meaningful prefix.
+    It descends the trie of the names into the heaviest branch, as long as that branch has a quarter of the total
+    weight. Trailing digits are cut off, because a range of serial numbers is not a meaningful prefix.
     """
     items = sorted(weighted, key=itemgetter(0))
     sums = list(accumulate(map(itemgetter(1), items)))
@@ -69,15 +70,16 @@ def heaviest_prefix(weighted: Iterable[tuple[bytes, int]]) -> bytes:
 
 
 def merged_gap(one: Gap, other: Gap) -> Gap:
-    """The smallest gap that covers two with the same cause."""
+    """Merges two gaps in the history that have the same cause into the smallest gap that covers both."""
     return Gap(common_prefix(one.prefix, other.prefix), max(one.up_to, other.up_to), max(one.at, other.at), one.cause)
 
 
 class HistorySegment:
-    """Some changes, with a summary by which most searches skip them.
+    """A group of changes in the key history, with a summary that lets most searches skip the group.
 
-    ``first`` and ``last``: the range of their keys. ``oldest`` and ``index``: that of their indexes. ``oldest_at`` and
-    ``at``: that of their times. ``size``: compressed bytes. ``damage``: why they cannot be read; usually empty.
+    The keys range from ``first`` to ``last``, the Raft indexes from ``oldest`` to ``index``, and the times from
+    ``oldest_at`` to ``at``. ``size`` is the compressed size in bytes. ``damage`` says why the segment cannot be read,
+    and is usually empty.
     """
 
     __slots__ = ("at", "damage", "first", "index", "last", "oldest", "oldest_at", "prefix", "size")
@@ -98,22 +100,23 @@ class HistorySegment:
         return self.first <= key <= self.last
 
     def snapshot_size(self) -> int:
-        """About its bytes in a snapshot. What is not compressed yet counts in full."""
+        """Estimates the segment's size in a snapshot. A segment that is not yet compressed counts as a full page."""
         return self.size or PAGE_BYTES
 
     def batches(self) -> Iterator[list[Change]]:
-        """The changes, a page at a time. Those of one key are in the same batch, the oldest first."""
+        """Yields the changes, a page at a time. The changes of one key are in the same batch, oldest first."""
         raise NotImplementedError
 
     def gap(self) -> Gap:
-        """What is lost if it is damaged."""
+        """Returns the gap that losing this segment to damage would leave in the history."""
         return Gap(self.prefix, self.index, self.at, DAMAGED)
 
 
 class Page(HistorySegment):
-    """``data`` is None once the page is on disk, where ``load`` reads it. Another thread sets both, ``load`` first.
+    """A compressed segment of the key history, in memory or on disk.
 
-    Its summary also has two bytes of each key's hash, so that a search for one key skips most pages.
+    Once the page is on disk, ``data`` is None and the callback ``load`` reads it. Another thread sets both attributes,
+    ``load`` first. The page also keeps two bytes of each key's hash, so that a search for one key skips most pages.
     """
 
     __slots__ = ("__weakref__", "_checksum", "_hashes", "data", "load")
@@ -129,7 +132,11 @@ class Page(HistorySegment):
 
     @staticmethod
     def parse(data: bytes, index: int, at: int) -> Page | None:
-        """A page from a snapshot; None if it is empty. Version 0.2.0 copied damaged pages into snapshots."""
+        """Parses a page from a snapshot, or returns None if it has no changes.
+
+        Unreadable data gives a page that is marked as damaged, because version 0.2.0 copied damaged pages into
+        snapshots.
+        """
         try:
             changes = _decode(zlib.decompress(data))
         except (zlib.error, msgspec.MsgspecError) as error:
@@ -144,7 +151,10 @@ class Page(HistorySegment):
         return self.first <= key <= self.last and at < len(self._hashes) and self._hashes[at] == wanted
 
     def read(self) -> bytes | None:
-        """The compressed changes; None if there is ``damage``. Raises DiskFullError if too many files are open."""
+        """Returns the page's compressed data, from disk if necessary, or None if the page is damaged.
+
+        Raises DiskFullError if too many files are open.
+        """
         data = self.data
         if data is None and not self.damage:
             assert self.load is not None
@@ -159,14 +169,17 @@ class Page(HistorySegment):
         return None if self.damage else data
 
     def batches(self) -> Iterator[list[Change]]:
-        """Yields nothing if there is ``damage``. Raises like ``read``."""
+        """Yields the page's changes as one batch, or nothing if the page is damaged.
+
+        Raises DiskFullError if too many files are open.
+        """
         data = self.read()
         if data is not None:
             yield _decode(zlib.decompress(data))
 
 
 class Unpacked(HistorySegment):
-    """Changes in memory."""
+    """A segment of the key history that is in memory and not yet compressed."""
 
     __slots__ = ("_changes",)
 
@@ -178,12 +191,12 @@ class Unpacked(HistorySegment):
         yield self._changes
 
     def rest(self, count: int) -> HistorySegment | None:
-        """What is left without the first batch, which has ``count`` changes."""
+        """Returns the segment that remains after the first batch, of ``count`` changes, or None if nothing remains."""
         return None
 
 
 class DeletedTree(Unpacked):
-    """A large recursive delete: the entries of these blocks, without the first ``skip``."""
+    """The history segment of a large recursive delete: the KV entries in ``blocks``, except the first ``skip``."""
 
     __slots__ = ("_blocks", "_by", "_skip")
 
@@ -195,7 +208,7 @@ class DeletedTree(Unpacked):
         self._by = by
 
     def snapshot_size(self) -> int:
-        """By one entry of each block."""
+        """Estimates the segment's size in a snapshot, by sampling one entry of each block."""
         counts = [len(self._blocks[0]) - self._skip, *map(len, self._blocks[1:])]
         samples = zip(counts, (next(iter(block.rows.values())) for block in self._blocks), strict=True)
         return sum(

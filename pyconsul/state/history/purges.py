@@ -8,11 +8,14 @@ from pyconsul.model.history import Change
 from pyconsul.state.history.pages import HistorySegment, Page
 
 COMPARED_MAX = 16
-"""Up to this many purges are compared with the summary of a page. With more, it is read."""
+"""The most pending purges that are compared with a page's summary. With more, every page counts as affected."""
 
 
 class Purges:
-    """By key or prefix, the index up to which changes are purged. A lookup takes a step per length of prefix."""
+    """The pending purges of the key history: for each key or prefix, the index up to which its changes are purged.
+
+    Checking a key takes one lookup for each distinct length among the prefixes.
+    """
 
     __slots__ = ("_keys", "_lengths", "_prefixes")
 
@@ -34,7 +37,7 @@ class Purges:
         return Purges(self._keys.copy(), self._prefixes.copy())
 
     def since(self, earlier: Purges) -> Purges:
-        """Those that were added after ``earlier`` was copied."""
+        """Returns the purges that were added after the copy ``earlier`` was made."""
         keys, prefixes = (
             {name: up_to for name, up_to in mine.items() if theirs.get(name) != up_to}
             for mine, theirs in ((self._keys, earlier._keys), (self._prefixes, earlier._prefixes))
@@ -50,7 +53,7 @@ class Purges:
         )
 
     def filter(self, changes: list[Change]) -> list[Change]:
-        """The changes that are not purged."""
+        """Returns the changes that are not purged."""
         keys, prefixes = self._keys, self._prefixes
         if keys:
             changes = [each for each in changes if each.index > keys.get(each.key, 0)]
@@ -64,7 +67,7 @@ class Purges:
         return [each for each in changes if id(each) not in purged] if purged else changes
 
     def pages(self, segment: HistorySegment) -> Iterator[Page | None]:
-        """The segment as pages without purged changes. For each batch that is read and leaves nothing: None."""
+        """Yields the segment as compressed pages without the purged changes, and None for each fully purged batch."""
         if isinstance(segment, Page) and not self.may_affect(segment):
             yield segment
             return

@@ -1,7 +1,7 @@
 """Reads a point-in-time view of the key history (key_history.py). Reads are slow, so run them in a worker thread.
 
-A read holds one page at a time, and only the values that its result has. A change holds the value before it; the value
-after it is the value before the next one.
+A read keeps only one page in memory at a time, plus the values in its result. A change stores only the key's previous
+value. The value that it wrote is found in the key's next change, or else in the KV table.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from pyconsul.state.sorted_map import Slice, prefix_end
 from pyconsul.state.store import Store
 
 Position = tuple[int, bytes, int]
-"""Orders changes, the newest first: the negated index, the key, and the negated number of the segment."""
+"""The sort key that orders changes newest first: the negated Raft index, the key, and the negated segment number."""
 Sortable = TypeVar("Sortable", bytes, Position)
 
 TOO_OFTEN = "it changed too often at that time for its values to be kept"
 TOO_LARGE = "its value was too large to be kept"
 LOCKED = "a session holds it"
 SORTED_AT_ONCE = 10_000
-"""Sorting holds the GIL, and so blocks the event loop."""
+"""The most items that are sorted in one call. Sorting holds the GIL, and so blocks the event loop."""
 
 
 class KeyVersion(msgspec.Struct, frozen=True, gc=False):
@@ -48,7 +48,7 @@ class KeyVersion(msgspec.Struct, frozen=True, gc=False):
 
 
 class Revision(NamedTuple):
-    """A change, with the version that it wrote; None for a delete."""
+    """A change of a key together with ``after``, the version that it wrote, which is None for a delete."""
 
     change: Change
     after: KeyVersion | None
@@ -59,7 +59,10 @@ class Revision(NamedTuple):
 
 
 class UndoStep(msgspec.Struct, frozen=True, gc=False):
-    """What an undo does to one key. ``now`` None: the key does not exist. ``then`` None: the undo deletes it."""
+    """The write that reverts one key from its current entry ``now`` to its former version ``then``.
+
+    ``now`` is None if the key does not exist. ``then`` is None if the undo deletes the key.
+    """
 
     key: bytes
     now: KVEntry | None
@@ -67,7 +70,10 @@ class UndoStep(msgspec.Struct, frozen=True, gc=False):
 
 
 class PlannedUndo(NamedTuple):
-    """``left``: the keys or prefixes that cannot be restored, and why."""
+    """The writes that would revert keys to their state at the Raft index ``to``.
+
+    ``left`` lists the keys or prefixes that cannot be restored, each with the reason.
+    """
 
     to: int
     changes: list[UndoStep]
@@ -82,11 +88,11 @@ class PageCursor(NamedTuple):
 
 
 class NotRetainedError(ApplyError):
-    """The request reaches back before the history, or the history has no such change."""
+    """Raised if a request refers to a time before the key history begins, or to a change that it does not have."""
 
 
 class KeyRanges:
-    """Those parts of sorted, disjoint ranges that are within another range."""
+    """A set of keys, formed by clipping sorted, disjoint key ranges to the range ``within``."""
 
     def __init__(self, ranges: Sequence[Range], within: Range) -> None:
         self.ranges: list[Range] = []
@@ -97,7 +103,7 @@ class KeyRanges:
         self._firsts = [first for first, _ in self.ranges]
 
     def overlap(self, first: bytes, last: bytes) -> bool:
-        """Whether they have a key from ``first`` to ``last``, inclusive."""
+        """Returns whether the ranges contain any key from ``first`` to ``last``, inclusive."""
         at = bisect_right(self._firsts, last)
         return at > 0 and ((end := self.ranges[at - 1][1]) is None or first < end)
 
@@ -119,7 +125,7 @@ class HistoryReader:
         self._gaps = [gap for gap in history.gaps if self._concerns(gap)]
         self._now: Slice[KVEntry] | KVEntry | None = None
         self._segments: list[HistorySegment | None] = []
-        """None: one that turned out to have no matching change."""
+        """The history segments to search. Those in which a scan finds no matching change are replaced with None."""
         if not keys.ranges:
             return
         self._purges = history.purges.copy()
@@ -129,7 +135,8 @@ class HistoryReader:
         else:
             self._now = store.kv.get(key)
             found = [history.open[key]] if key in history.open else []
-        newest = [copy.copy(each) if each.pace >= PACE_MAX else each for each in found]  # those are mutable
+        # Changes that are still being coalesced are copied, because later writes mutate them.
+        newest = [copy.copy(each) if each.pace >= PACE_MAX else each for each in found]
         closed = [change for change in history.closed if change.key.startswith(key)]
         self._segments = [*history.pages, *map(Unpacked, filter(None, (closed, newest)))]
 
@@ -138,7 +145,10 @@ class HistoryReader:
     def _scan(
         self, is_needed: Callable[[HistorySegment], bool], newest_first: bool = True
     ) -> Iterator[tuple[int, Change]]:
-        """The matching changes, with the number of their segment. Only those of the same key are in order."""
+        """Yields the changes of this reader's keys, each with its segment's number, from the needed segments.
+
+        Only the changes of the same key are in order.
+        """
         keys, since, numbers = self._keys, self.since, range(len(self._segments))
         for number in reversed(numbers) if newest_first else numbers:
             segment = self._segments[number]
@@ -158,7 +168,10 @@ class HistoryReader:
                 self._gaps.append(segment.gap())
 
     def _largest(self, index_of: Callable[[Change], int]) -> int:
-        """The maximum of a function that is never above a change's index; 0 without changes."""
+        """Returns the maximum of ``index_of`` over the changes of this reader's keys, or 0 if there are none.
+
+        ``index_of`` must never exceed a change's own index, which lets the scan skip older segments.
+        """
         largest = 0
 
         def is_needed(segment: HistorySegment) -> bool:
@@ -180,18 +193,25 @@ class HistoryReader:
         elif self._now is not None:
             yield self._now
 
-    # Gaps
+    # Gaps: prefixes for which part of the history is missing
 
     def _concerns(self, gap: Gap) -> bool:
         return bool(KeyRanges(self._keys.ranges, (gap.prefix, prefix_end(gap.prefix))).ranges)
 
     def gaps(self, index: int = 0) -> list[tuple[bytes, str]]:
-        """The prefixes whose changes after this index are not all known, and why. Reads may find more of them."""
+        """Returns the prefixes whose history after ``index`` is incomplete, each with the reason.
+
+        Later reads may add to the list, if they find damaged pages.
+        """
         found = ((max(gap.prefix, self._key), _reason(gap)) for gap in self._gaps if gap.up_to > index)
         return list(dict.fromkeys(found))
 
     def _known(self, key: bytes, index: int, version: KeyVersion | None) -> KeyVersion | str | None:
-        """``version`` is the oldest one that is known after this index. In a gap, it may have replaced another."""
+        """Returns ``version`` as the key's version at ``index``, or a reason if a gap in the history leaves that open.
+
+        ``version`` is the oldest version that is known after ``index``. If it was written during a gap, it may have
+        replaced a version that was not retained.
+        """
         if version is None or version.modify_index > index:
             for gap in self._gaps:
                 if gap.up_to > index and key.startswith(gap.prefix):
@@ -203,7 +223,10 @@ class HistoryReader:
     def changes(
         self, limit: int, before: PageCursor | None = None, separator: bytes = b"", with_values: bool = True
     ) -> tuple[list[Revision], PageCursor | None]:
-        """The changes, newest first, and the next cursor. Omits keys that have the separator after the prefix."""
+        """Returns one page of changes, newest first, and the cursor for the next page, if any.
+
+        Keys that have the separator after the prefix are omitted.
+        """
         at, shown = before or (self.index + 1, 0)
         same: list[Position] = []
         older = _Newest(limit + 1)
@@ -221,7 +244,7 @@ class HistoryReader:
     def latest(
         self, limit: int, separator: bytes = b"", only_deleted: bool = False, with_values: bool = True
     ) -> list[Revision]:
-        """The newest change of each key, the newest first."""
+        """Returns the newest change of each key, the newest first."""
         found = _Newest(limit)
         for number, change in self._scan(lambda segment: segment.index >= found.least):
             key = change.key
@@ -233,7 +256,10 @@ class HistoryReader:
         return not separator or key.find(separator, len(self._key)) < 0
 
     def _revisions(self, positions: list[Position], with_values: bool) -> list[Revision]:
-        """Reads the changes at these positions again, and the later ones of their keys."""
+        """Loads the changes at these positions, each with the version that it wrote.
+
+        That version is stored in the key's next change, so the later changes of the same keys are read too.
+        """
         if not positions:
             return []
         wanted, oldest = set(positions), -positions[-1][0]
@@ -250,21 +276,22 @@ class HistoryReader:
                 after[change.key] = _before(shown)
         return [found[position] for position in positions if position in found]
 
-    # Earlier states
+    # Reconstructing the keys as of an earlier index
 
     def index_at(self, at: int) -> int:
-        """The index before the first change after this time, in milliseconds since 1970. Raises NotRetainedError.
+        """Converts a time, in milliseconds since 1970, to the Raft index just before the first later change.
 
-        Keys that the token may not read are ignored, so that the result does not leak when they changed.
+        Keys that the token may not read are ignored, so that the result does not leak when they changed. Raises
+        NotRetainedError if the time is before the history begins.
         """
         if at < self.since_at:
             raise self._too_early()
         index = self.index
         for _, change in self._scan(lambda segment: segment.at > at):
-            if change.at > at:  # it may have begun earlier
+            if change.at > at:  # A series of coalesced changes may have begun before that time.
                 index = min(index, (change.first_index if change.first_at > at else change.index) - 1)
         if missing := [gap.up_to - 1 for gap in self._gaps if gap.at > at]:
-            # The first change may be in a gap, so only the last one before that time is certain.
+            # The first change after `at` may be lost in a gap, so fall back on the last known change up to `at`.
             index = min(index, *missing, self._largest(lambda change: _last_until(change, at)))
         return max(self.since, index)
 
@@ -272,9 +299,10 @@ class HistoryReader:
         return NotRetainedError(f"the history of keys begins at {_moment(self.since, self.since_at)}")
 
     def _changed_since(self, index: int) -> Iterator[tuple[bytes, KeyVersion | str | None]]:
-        """The keys that changed after this index, with their version then; a string says why it is unknown.
+        """Yields each key that changed after ``index``, with its version at that index or the reason why it is unknown.
 
-        Keys that neither existed then nor exist now are left out. Raises NotRetainedError.
+        Keys that neither existed then nor exist now are left out. Raises NotRetainedError if the index is before the
+        history begins.
         """
         if index < self.since:
             raise self._too_early()
@@ -294,9 +322,10 @@ class HistoryReader:
             yield self._key, self._known(self._key, index, version_of(self.now(self._key)))
 
     def state(self, index: int) -> Iterator[tuple[bytes, KeyVersion | str]]:
-        """All keys as of this index, sorted; a string says why a value is unknown. Raises NotRetainedError.
+        """Returns the keys as of ``index``, sorted, each with its version or the reason why the version is unknown.
 
-        Keys that are gone from one of the ``gaps`` are missing.
+        Keys whose deletion fell into a gap in the history are missing. Raises NotRetainedError if the index is before
+        the history begins.
         """
         found = dict(self._changed_since(index))
         for entry in self._all_now():
@@ -305,9 +334,10 @@ class HistoryReader:
         return ((key, was) for key in _sorted(found) if (was := found.pop(key)) is not None)
 
     def last_change(self) -> int:
-        """The index before the change that began last. Raises NotRetainedError if there is none.
+        """Returns the Raft index just before the most recently started change, which an undo reverts to by default.
 
-        A run of coalesced changes that began earlier and ended later does not count: undoing it would undo both.
+        A series of coalesced changes that began earlier and ended later is not chosen, because undoing it would undo
+        both. Raises NotRetainedError if there is no change.
         """
         first = self._largest(lambda change: change.first_index)
         if not first:
@@ -339,13 +369,16 @@ class HistoryReader:
         )
 
     def changed_after(self, index: int, keys: Collection[bytes]) -> Change | None:
-        """The newest change of any of these keys, if it is after this index."""
+        """Returns the newest change of any of these keys, if it is after this index."""
         later = (change for _, change in self._scan(lambda segment: segment.index > index) if change.index > index)
         return max((each for each in later if each.key in keys), key=lambda each: (each.index, each.key), default=None)
 
 
 class _Newest:
-    """Keeps the first ``limit`` positions, one per name. ``least``: changes with a smaller index cannot get in."""
+    """A collector of the positions of the ``limit`` newest changes, at most one per name.
+
+    Changes with a Raft index below ``least`` can no longer enter the result.
+    """
 
     def __init__(self, limit: int) -> None:
         self.least = 0
@@ -353,7 +386,7 @@ class _Newest:
         self._found: dict[object, Position] = {}
 
     def add(self, name: object, position: Position) -> None:
-        """Of the positions with one name, the first must be added first."""
+        """Adds a change's position, unless its name already has one. For each name, add the newest change first."""
         if -position[0] >= self.least:
             self._found.setdefault(name, position)
             if len(self._found) > 2 * self._limit + 100:
@@ -371,7 +404,7 @@ def _sorted(items: Collection[Sortable]) -> list[Sortable]:
 
 
 def next_cursor(shown: list[Revision], before: PageCursor | None) -> PageCursor:
-    """The cursor after this page of results, which began at ``before``."""
+    """Returns the cursor after this page of results, which began at ``before``."""
     index = shown[-1].change.index
     count = sum(1 for each in shown if each.change.index == index)
     return PageCursor(index, count + before.shown if before is not None and before.at == index else count)
@@ -394,7 +427,7 @@ def _before(change: Change) -> KeyVersion | None:
 
 
 def _last_until(change: Change, at: int) -> int:
-    """The last index of the change that is known not to be after this time; 0 if there is none."""
+    """Returns the last Raft index of a possibly coalesced change that is known to be no later than ``at``, or 0."""
     if change.at <= at:
         return change.index
     return change.first_index if change.first_at <= at else 0

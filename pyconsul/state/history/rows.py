@@ -1,4 +1,4 @@
-"""The key history in snapshots."""
+"""Encodes and decodes the rows in which Raft snapshots store the key history."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyconsul.state.history.pages import HistorySegment
 from pyconsul.state.history.purges import Purges
 
 HEAD, PAGE, CLOSED, OPEN, GAP = range(5)
-"""Kinds of rows. ``GAP`` is new in format 4."""
+"""The kinds of key history rows in a snapshot. ``GAP`` exists from data format 4 on."""
 ROW_CHANGES = 256
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -30,9 +30,10 @@ def change_rows(kind: int, changes: Sequence[Change]) -> Iterator[HistoryRow]:
 
 
 class HistoryView:
-    """A point-in-time view of the history's rows. ``rows`` begins with the head. Pages are read lazily.
+    """A point-in-time view of the key history, as rows for a snapshot. ``rows`` begins with the ``HEAD`` row.
 
-    Pending purges are applied, so the rows do not depend on how far a server has come with them.
+    Pages are read lazily. Pending purges are applied to them, so the rows do not depend on how far this server has got
+    with purging.
     """
 
     def __init__(
@@ -45,11 +46,11 @@ class HistoryView:
         self._stores_gaps = stores_gaps
 
     def __len__(self) -> int:
-        """Excludes the pages, whose number is not known until all are built."""
+        """Returns the number of rows without the pages, whose number is not known until all are built."""
         return len(self._rows)
 
     def __iter__(self) -> Iterator[HistoryRow | None]:
-        """None: no row, but work was done, so the caller may want to pause."""
+        """Yields the snapshot rows, and None after the work on each page, which gives the caller a chance to pause."""
         yield from self._rows
         gaps = list(self._gaps)
         for segment in self._pages:
@@ -61,7 +62,7 @@ class HistoryView:
                 gaps.append(segment.gap())
         if self._stores_gaps:
             yield from (HistoryRow(GAP, 0, 0, _encode(gap)) for gap in gaps)
-        elif gaps:  # format 3 can only say that the whole history begins after the damage
+        elif gaps:  # Data format 3 cannot store gaps, so the whole history is made to begin after the damage.
             head = self._rows[0]
             since, since_at = max((head.index, head.at), *((gap.up_to, gap.at) for gap in gaps))
             yield HistoryRow(HEAD, since, since_at, head.data)
