@@ -1,4 +1,4 @@
-"""Tokens, policies, roles, auth methods and binding rules."""
+"""The state store's ACL tables: tokens, policies, roles, auth methods and binding rules."""
 
 from __future__ import annotations
 
@@ -37,9 +37,10 @@ _EXPIRY_STEP_NS = 60 * SECOND
 
 
 class AclTables:
-    """Policy and role names are case-insensitive.
+    """The tables of all ACL records, with their lookups and writes. Policy and role names are case-insensitive.
 
-    ``pins_repeated_links``: whether the data format is before the fifth, with the rule of ``_check_links``.
+    ``pins_repeated_links`` is true before data format 5. A token or role that links to the same policy or role twice
+    may then be impossible to change (see ``_check_links``).
     """
 
     def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
@@ -47,9 +48,9 @@ class AclTables:
         self._index_table = index_table
         self.pins_repeated_links = True
         self._read_indexes: dict[str, tuple[list[int], int]] = {}
-        """Caches ``read_index`` by table, with the indexes of the tables that it was derived from."""
+        """The cached result of ``read_index`` for each table, with the table indexes that it was computed from."""
         self._without_deletes: dict[str, tuple[int, int]] = {}
-        """By table: two indexes between which no record was deleted. It is not saved."""
+        """For each table, a range of Raft indexes in which no record was deleted. Snapshots do not include it."""
         self.policies: Table[str, Policy] = Table(journal, Policy, _id, name=_name)
         self.roles: Table[str, Role] = Table(journal, Role, _id, name=_name, policy=lambda role: role.policies)
         self.tokens: Table[str, Token] = Table(
@@ -75,11 +76,11 @@ class AclTables:
         }
 
     def index(self, table: str) -> int:
-        """The index of the last change of a table; at least 1."""
+        """Returns the index of the last change of a table; at least 1."""
         return self._index_table.get(table) or 1
 
     def read_index(self, table: str) -> int:
-        """The index of reads of a table: that of its last change, or of the last change of what it links to."""
+        """Returns the index for blocking queries on a table: its last change, or that of a linked role or policy."""
         indexes = [self.index(name) for name in (table, *LINKED_TABLES.get(table, ()))]
         if indexes[0] == max(indexes):
             return indexes[0]
@@ -96,7 +97,7 @@ class AclTables:
         return self._index_table.get(BOOTSTRAP)
 
     def has_bootstrapped(self, secret: str) -> bool:
-        """Whether ACLs were ever bootstrapped with this secret."""
+        """Returns whether ACLs were ever bootstrapped with this secret."""
         return self._index_table.get(_bootstrap_key(secret)) > 0
 
     def token(self, accessor: str) -> Token | None:
@@ -105,7 +106,7 @@ class AclTables:
         return found[0] if found else None
 
     def policies_of(self, token: Token) -> list[Policy]:
-        """The token's effective policies, including those of its roles and identities."""
+        """Returns the token's effective policies, including those of its roles and identities."""
         holders: list[Token | Role] = [token, *_existing(self.roles, token.roles)]
         found: dict[str, Policy] = {}
         for holder in holders:
@@ -118,14 +119,17 @@ class AclTables:
         return list(found.values())
 
     def permissions_index(self, secret: str) -> int:
-        """An index since which the token, its roles and its policies are unchanged. No secret: the anonymous token."""
+        """Returns a Raft index since which a token, its roles and its policies are unchanged.
+
+        An empty ``secret`` stands for the anonymous token.
+        """
         token = self.tokens.get(secret or ANONYMOUS_SECRET)
         if token is None:
             return self.index(TOKENS)
         return max(token.modify_index, self._links_index(token.roles, token.policies))
 
     def _links_index(self, roles: list[str], policies: list[str]) -> int:
-        """An index since which these roles, their policies and these policies are unchanged, or deleted."""
+        """Returns a Raft index after which none of the roles, their policies or ``policies`` changed or was deleted."""
         policies = [*policies, *(key for role in _existing(self.roles, roles) for key in role.policies)]
         index = 0
         for name, keys in ((ROLES, roles), (POLICIES, policies)):
@@ -134,12 +138,12 @@ class AclTables:
         return index
 
     def _delete_index(self, table: str) -> int:
-        """No record of the table was deleted after this index."""
+        """Returns a Raft index after which no record of the table was deleted."""
         after, up_to = self._without_deletes.get(table, (0, 0))
         return after if up_to == self.index(table) else self.index(table)
 
     def expired(self, now_ns: int) -> list[Token]:
-        """The expired tokens. Costs nothing while there are none."""
+        """Returns the tokens that have expired by ``now_ns``. An index on expiry times makes this cheap if none has."""
         steps = [step for step in self.tokens.values_in("expiry") if step <= now_ns // _EXPIRY_STEP_NS]
         found = [token for step in sorted(steps) for token in self.tokens.find("expiry", step)]
         return [token for token in found if token.is_expired(now_ns)]
@@ -164,9 +168,10 @@ class AclTables:
         return record
 
     def delete(self, index: int, name: str, keys: Iterable[str]) -> None:
-        """Deletes records of a table, ignoring missing ones. An auth method cascades to its rules and tokens.
+        """Deletes records from the ACL table ``name``, ignoring missing ones.
 
-        Raises ApplyError, perhaps after some of the records.
+        Deleting an auth method also deletes its binding rules and tokens. If ApplyError is raised, some of the records
+        may already have been deleted.
         """
         table = self.tables.get(name)
         if table is None:
@@ -199,10 +204,10 @@ class AclTables:
             raise ApplyError(f'Invalid {kind}: A {kind} with Name "{record.name}" already exists')
 
     def _check_links(self, table: Table[str, Any], old: AclRecord | None) -> None:
-        """Refuses to change a record that has a link twice, if no other record of its table has that link.
+        """Refuses to change a token or role that links twice to a policy or role that no other in its table links to.
 
-        Versions before 0.4.0 restored such records from snapshots, and then failed to apply their changes. Their logs
-        must lead to the same state here.
+        This applies only before data format 5. Versions before 0.4.0 restored such records from snapshots, and then
+        failed to apply changes to them. Replaying their Raft logs must lead to the same state in this version.
         """
         if not self.pins_repeated_links or not isinstance(old, Token | Role):
             return
@@ -216,7 +221,7 @@ class AclTables:
                 )
 
     def _check_ids(self, token: Token) -> None:
-        """A UUID is the secret or the accessor of one token only."""
+        """Checks that the token's secret ID and accessor ID are not in use by another token, as either kind of ID."""
         holder, named = self.tokens.get(token.secret), self.token(token.accessor)
         if self.token(token.secret) is not None or (holder is not None and holder.accessor != token.accessor):
             raise ApplyError("Invalid Token: SecretID is already in use")
@@ -225,7 +230,8 @@ class AclTables:
 
     def _bump_index(self, index: int, name: str) -> None:
         self._index_table.set(name, index)
-        self._watches.touch("table", ACL)  # first, so that the queries woken next see the new permissions
+        # This topic fires first, so that the queries that are woken next see the new permissions.
+        self._watches.touch("table", ACL)
         self._watches.touch("table", name)
 
 
@@ -234,7 +240,7 @@ def _bootstrap_key(secret: str) -> str:
 
 
 def _existing(table: Table[str, V], ids: Iterable[str]) -> list[V]:
-    """The records with these IDs that still exist."""
+    """Returns the records with these IDs that still exist."""
     return [record for record in map(table.get, ids) if record is not None]
 
 

@@ -9,7 +9,7 @@ from pyconsul.state.watch import Watches
 
 
 class AutopilotTable:
-    """``config`` is None until it is first set; until then the defaults apply."""
+    """The single-row table of the autopilot configuration. While ``config`` is None, the defaults apply."""
 
     row_type = AutopilotConfig
 
@@ -18,7 +18,10 @@ class AutopilotTable:
         self._watches = watches
 
     def set(self, index: int, config: dict[str, bool | int | str], cas_index: int) -> bool:
-        """Returns False if ``cas_index`` is outdated. -1 always matches; 0 matches if there is no configuration yet."""
+        """Replaces the configuration by check-and-set, and returns whether ``cas_index`` matched.
+
+        A ``cas_index`` of -1 always matches, and 0 matches if there is no configuration yet.
+        """
         old = self.config
         if cas_index >= 0 and (0 if old is None else old.modify_index) != cas_index:
             return False

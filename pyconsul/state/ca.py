@@ -11,7 +11,7 @@ from pyconsul.state.watch import Watches
 
 
 class CATable:
-    """``current`` is None until the CA is initialized, which happens on first use."""
+    """The single-row table of the Connect CA. ``current`` is None until the CA is initialized, on its first use."""
 
     row_type = CaState
 
@@ -24,7 +24,7 @@ class CATable:
         return 0 if self.current is None else self.current.modify_index
 
     def set(self, index: int, ca: CaState, expected: int) -> bool:
-        """Check-and-set. Returns False if the index is not ``expected`` (0: there is no CA yet)."""
+        """Replaces the CA's state if its index is ``expected`` (0 if there is no CA yet). Returns whether it did."""
         old = self.current
         if self.index != expected:
             return False

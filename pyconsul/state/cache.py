@@ -22,7 +22,7 @@ SHARE_MAX = 8
 
 
 class Cache(Generic[V]):
-    """Versioned values by key. Above ``bytes_max``, the oldest are evicted first."""
+    """A cache whose values are each valid for one version. Above ``bytes_max``, the oldest entries are evicted."""
 
     __slots__ = ("_bytes_max", "_entries", "size")
 
@@ -30,10 +30,13 @@ class Cache(Generic[V]):
         self._bytes_max = bytes_max
         self.size = 0
         self._entries: OrderedDict[Hashable, tuple[Hashable, V, int]] = OrderedDict()
-        """A plain dict would scan over all evicted entries to find its oldest."""
+        """The version, value and size by key, oldest first.
+
+        A plain dict would have to scan the slots of all evicted entries to find its oldest.
+        """
 
     def find(self, key: Hashable, version: Hashable) -> V | None:
-        """None on a miss, or if the cached value has another version."""
+        """Returns the cached value, or None if the key is missing or was cached for another version."""
         found = self._entries.get(key)
         return found[1] if found is not None and found[0] == version else None
 

@@ -1,4 +1,4 @@
-"""The tables of nodes, services, checks and coordinates, with their reads and the indexes of those reads.
+"""The catalog's tables of nodes, services, checks and coordinates, with lookups and indexes for blocking queries.
 
 Names and IDs are case-insensitive and keep the spelling of the last registration. Which change affects which index:
 docs/reference/http/catalog.md. Writes are in registration.py.
@@ -35,7 +35,7 @@ Row = TypeVar("Row", Node, Service, Check)
 
 
 def connect_name(service: Service) -> str | None:
-    """The service that this instance provides over Connect, in lower case; None if it provides none."""
+    """Returns the service that this instance provides over Connect, in lower case; None if it provides none."""
     if service.kind == CONNECT_PROXY:
         return str((service.proxy or {}).get("DestinationServiceName", "")).lower()
     if (service.connect or {}).get("Native") is True:
@@ -49,7 +49,7 @@ def _connect_values(service: Service) -> Iterable[Hashable]:
 
 
 def may_be_node_id(text: str) -> bool:
-    """Whether the text can be the ID of a node, or a prefix of one."""
+    """Returns whether the text can be the ID of a node, or a prefix of one."""
     return _ID_PREFIX.fullmatch(text.lower()) is not None
 
 
@@ -58,7 +58,7 @@ def _id_digits(node_id: str) -> str:
 
 
 def _canonical_address(host: str) -> str:
-    """The address in lower case; an IPv6 address in its canonical, shortest form."""
+    """Returns the address in lower case; an IPv6 address in its canonical, shortest form."""
     if ":" in host:
         try:
             return str(parse_ip(host))
@@ -68,26 +68,28 @@ def _canonical_address(host: str) -> str:
 
 
 def is_same(old: Row, new: Row) -> bool:
-    """Whether two records are equal except for their indexes, and for the case of the node's name."""
+    """Returns whether two records are equal except for their indexes, and for the case of the node's name."""
     return old.node.lower() == new.node.lower() and old == msgspec.structs.replace(
         new, node=old.node, create_index=old.create_index, modify_index=old.modify_index
     )
 
 
 def size_of(instance: Health) -> int:
-    """About how many bytes it takes in the change feed."""
+    """Estimates the bytes that a service instance, with its node and checks, takes in the change feed."""
     node, service, checks = instance
     texts = [*(service.tags or ()), *(service.meta or {}).values(), *(node.meta or {}).values()]
     return ITEM_BYTES + sum(map(len, texts)) + sum(ITEM_BYTES // 2 + len(c.output) + len(c.notes) for c in checks)
 
 
 def spelling_of(instance: Health) -> tuple[str, str, str]:
-    """The names that identify an instance, as they were registered."""
+    """Returns an instance's node name, service ID and service name, in the letter case of their registration."""
     return instance.node.node, instance.service.id, instance.service.service
 
 
 class Catalog:
-    """The keys of the tables are in lower case: node, (node, service ID), (node, check ID).
+    """The tables of nodes, services, checks and coordinates, with their lookups and indexes for blocking queries.
+
+    Primary keys are in lower case: node, (node, service ID), and (node, check ID).
 
     The index table has ``service/<name>`` exactly while the service has instances, and ``connect/<name>`` while it has
     Connect instances. Services without instances share ``extinction_index``, so their blocking queries wake together.
@@ -127,7 +129,7 @@ class Catalog:
     # Nodes
 
     def nodes(self) -> list[Node]:
-        """All nodes, sorted by name."""
+        """Returns all nodes, sorted by name."""
         return self.node_table.values()
 
     def node(self, name: str) -> Node | None:
@@ -158,18 +160,18 @@ class Catalog:
     # Services
 
     def services(self) -> list[Service]:
-        """All instances, sorted by node and service ID."""
+        """Returns all instances, sorted by node and service ID."""
         return self.service_table.values()
 
     def service_names(self) -> list[str]:
-        """The names of all services, in lower case, sorted."""
+        """Returns the names of all services, in lower case, sorted."""
         return sorted(self.service_table.values_in("name"))
 
     def service(self, node: str, service_id: str) -> Service | None:
         return self.service_table.get((node.lower(), service_id.lower()))
 
     def services_of_node(self, node: str) -> list[Service]:
-        """The instances on a node, sorted by service ID."""
+        """Returns the instances on a node, sorted by service ID."""
         lower = node.lower()
         return list(self.service_table.range((lower, ""), (lower + "\0", "")))
 
@@ -178,24 +180,27 @@ class Catalog:
         return any(True for _ in self.service_table.range((lower, ""), (lower + "\0", "")))
 
     def instances(self, name: str) -> list[Service]:
-        """The instances of a service, sorted by node and ID."""
+        """Returns the instances of a service, sorted by node and ID."""
         return self.service_table.find("name", name.lower())
 
     def connect_instances(self, name: str) -> list[Service]:
-        """The proxies for a service and its instances with native Connect support, then its terminating gateways."""
+        """Returns a service's proxies and Connect-native instances, followed by its terminating gateways."""
         return self.service_table.find("connect", name.lower()) + self.gateway_instances(TERMINATING, name)
 
     def gateway_instances(self, kind: str, name: str) -> list[Service]:
-        """The instances of the gateways of this kind that route to a service."""
+        """Returns the instances of the gateways of this kind that route to a service."""
         gateways = self.gateways.of_service(kind, name)
         return [each for gateway in gateways for each in self.instances(gateway) if each.kind == kind]
 
     def services_at(self, address: str) -> list[Service]:
-        """The instances whose service address is this one."""
+        """Returns the service instances that are registered with this service address."""
         return self.service_table.find("address", _canonical_address(address))
 
     def health(self, key: tuple[str, str], name: str, *, connect: bool = False) -> Health | None:
-        """The instance with its node and checks, if it provides this service. ``key`` and ``name``: in lower case."""
+        """Returns the instance ``key`` with its node and checks, or None unless it provides the service ``name``.
+
+        Both ``key`` and ``name`` must be in lower case.
+        """
         service, node = self.service_table.get(key), self.node_table.get(key[0])
         if service is None or node is None:
             return None
@@ -209,42 +214,42 @@ class Catalog:
     # Checks
 
     def checks(self) -> list[Check]:
-        """All checks, sorted by node and check ID."""
+        """Returns all checks, sorted by node and check ID."""
         return self.check_table.values()
 
     def check(self, node: str, check_id: str) -> Check | None:
         return self.check_table.get((node.lower(), check_id.lower()))
 
     def checks_of_node(self, node: str) -> list[Check]:
-        """The checks of a node and of all services on it, sorted by check ID."""
+        """Returns the checks of a node and of all services on it, sorted by check ID."""
         lower = node.lower()
         return list(self.check_table.range((lower, ""), (lower + "\0", "")))
 
     def checks_of_service(self, name: str) -> list[Check]:
-        """The checks of a service's instances, sorted by node and check ID."""
+        """Returns the checks of a service's instances, sorted by node and check ID."""
         return self.check_table.find("service", name.lower())
 
     def checks_of_instance(self, node: str, service_id: str) -> list[Check]:
-        """The checks of the node itself, then those of the instance, each sorted by check ID."""
+        """Returns the checks of the node itself, then those of the instance, each sorted by check ID."""
         lower = node.lower()
         checks = self.check_table.find("instance", (lower, ""))
         return checks + self.check_table.find("instance", (lower, service_id.lower())) if service_id else checks
 
     def checks_in_state(self, status: str) -> list[Check]:
-        """The checks with this status (``any``: all), sorted by node and check ID."""
+        """Returns the checks with this status (``any``: all), sorted by node and check ID."""
         lower = status.lower()
         return self.checks() if lower == "any" else self.check_table.find("status", lower)
 
     # Coordinates
 
     def coordinates(self) -> list[Coordinate]:
-        """All coordinates, sorted by node."""
+        """Returns all coordinates, sorted by node."""
         return self.coordinate_table.values()
 
     def coordinate(self, node: str) -> Coordinate | None:
         return self.coordinate_table.get(node.lower())
 
-    # Indexes: all at least 1
+    # Raft indexes for blocking queries. Each is at least 1.
 
     @property
     def nodes_index(self) -> int:
@@ -273,13 +278,17 @@ class Catalog:
         return self._index_table.get(_NODE_EXTINCTION) or 1
 
     def service_index(self, name: str) -> int:
-        """The index of reads about a service, its checks and nodes. Without instances: ``extinction_index``."""
+        """Returns the index for reads of a service, its checks and its nodes.
+
+        A service without instances has ``extinction_index``.
+        """
         return self._index_table.get(_SERVICE + name.lower()) or self.extinction_index
 
     def connect_index(self, name: str) -> int:
-        """The same for reads about a service's Connect instances.
+        """Returns the index for reads of a service's Connect instances.
 
-        It covers all that can end a link to a terminating gateway, or it would go back when a link ends.
+        The index covers every change that can unlink the service from a terminating gateway. Otherwise it would
+        decrease when such a link is removed.
         """
         own = self._index_table.get(_CONNECT + name.lower()) or self.extinction_index
         return max(own, self._entries.index, *map(self.service_index, self.gateways.connect_dependencies(name)))
@@ -291,10 +300,10 @@ class Catalog:
         """
         return self._index_table.get(_EXTINCTION) or max(self.nodes_index, self.services_index, self.checks_index)
 
-    # For registration.py: bumping indexes and touching watches
+    # Methods that registration.py calls on a write, to bump indexes and trigger watches
 
     def row_changed(self, table: str, index: int, node: str) -> None:
-        """A row of this table changed. ``node``: the node that it belongs to."""
+        """Bumps a table's index after a row changed, and triggers the watches on the table and the row's node."""
         self._index_table.set(table, index)
         self._watches.touch("table", table)
         self._watches.touch("node", node.lower())
@@ -306,7 +315,11 @@ class Catalog:
             self._watches.touch("nodes_of_checks", check.service_name.lower())
 
     def node_case_changes(self, node: str, index: int) -> None:
-        """Call before the row is written. ACL rules tell cases apart, so other tokens may read the node's rows then."""
+        """Reports all of a node's rows as changed, because the letter case of its name is about to change.
+
+        Call it before the node is written. ACL rules are case-sensitive, so other tokens may be able to read the rows
+        afterwards.
+        """
         self.node_changed(node, index)
         for service in self.services_of_node(node):
             self._remember_instance(service, index)
@@ -319,7 +332,7 @@ class Catalog:
         self.node_changed(node, index)
 
     def instance_changed(self, service: Service, index: int) -> None:
-        """The instance's own row was written or removed."""
+        """Updates indexes and watches after a row of the service table was written or removed."""
         self._remember_instance(service, index)
         self.row_changed(SERVICES, index, service.node)
         self.gateways.instances_changed(service.service.lower())
@@ -330,13 +343,19 @@ class Catalog:
         self._watches.touch("checks", check.service_name.lower())
 
     def note_instance(self, service: Service, index: int) -> None:
-        """Notes it for the recent changes. Call it also before a write that may respell its names."""
+        """Reports a changed service instance to ``RecentChanges``, which reads it after the current log entry.
+
+        Also call it before a write that may change the spelling of the instance's names, to capture the old spelling.
+        """
         name, key = service.service.lower(), self.service_table.key_of(service)
         read = partial(self._change_of, index, name, key, self.node_table.get(key[0]), service)
         self._watches.touch_instance(index, name, key, read)
 
     def _change_of(self, index: int, name: str, key: tuple[str, str], node: Node | None, service: Service) -> Record:
-        """``node``, ``service``: as the log entry first touched them."""
+        """Builds the ``RecentChanges`` record of a service instance, after a log entry was applied.
+
+        ``node`` and ``service`` are the rows as they were when the log entry first reported the instance.
+        """
         before, now = Health(node or Node("", service.node, "", ""), service, []), self.health(key, name)
         is_gone = now is None or spelling_of(now) != spelling_of(before)
         return index, name, before if is_gone else None, now, size_of(now or before)
@@ -354,7 +373,7 @@ class Catalog:
         self._watches.touch("table", COORDINATES)
 
     def service_changed(self, service: Service, index: int) -> None:
-        """This instance changed: bumps the index of all reads that return it."""
+        """Bumps the index of all reads that return this changed instance, and triggers their watches."""
         name, key = service.service.lower(), self.service_table.key_of(service)
         self._index_table.set(_SERVICE + name, index)
         self._watches.touch("service", name)
@@ -368,12 +387,12 @@ class Catalog:
             self._watches.touch_item(CONNECT, connect, key)
 
     def node_services_changed(self, node: str, index: int) -> None:
-        """Something changed for all instances on the node: bumps the index of all reads that return them."""
+        """Bumps the index of all reads that return any instance on the node, after a change that affects them all."""
         for service in self.services_of_node(node):
             self.service_changed(service, index)
 
     def service_removed(self, service: Service, index: int) -> None:
-        """The instance was removed or renamed: bumps the index of all reads that returned it.
+        """Bumps the index of all reads that returned an instance that was removed or renamed.
 
         If it was the last instance of its service, ``extinction_index`` changes too.
         """

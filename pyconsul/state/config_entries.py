@@ -1,4 +1,4 @@
-"""Config entries by kind and name."""
+"""Stores the service mesh's config entries by kind and name."""
 
 from __future__ import annotations
 
@@ -18,11 +18,17 @@ from pyconsul.state.watch import Watches
 CONFIG = "config"
 
 TOUCHED_TOPICS_MAX = 64
-"""A gateway that lists more services outdates all Connect topics, as one with a wildcard does."""
+"""The most services of a terminating gateway whose Connect topics are updated one by one when it changes.
+
+A gateway with more services, or with a wildcard, marks all Connect topics of the change feed as outdated instead.
+"""
 
 
 class ConfigEntries:
-    """Names are case-insensitive, like service names. A delete bumps ``index`` too, to wake blocking queries."""
+    """The table of config entries, keyed by kind and name.
+
+    Names are case-insensitive, like service names. A delete bumps ``index`` too, to wake blocking queries.
+    """
 
     def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
@@ -47,11 +53,14 @@ class ConfigEntries:
         return None if entry is None else entry.fields
 
     def gateways_listing(self, kind: str, service: str) -> list[ConfigEntry]:
-        """The entries of this kind of gateway that list exactly this name, which may be the wildcard."""
+        """Returns the config entries of the gateways of this kind that list exactly ``service``, which may be ``*``."""
         return self.table.find("listed", (kind, service.lower()))
 
     def touch_connect_topics(self, entry: ConfigEntry, touch: Callable[[str], None]) -> None:
-        """Calls ``touch`` with each service whose Connect instances depend on the entry, if these are few."""
+        """Calls ``touch`` with each service whose Connect instances depend on the config entry.
+
+        If the entry has a wildcard or lists too many services, all Connect topics are marked as outdated instead.
+        """
         if is_destination(entry):
             touch(entry.name.lower())
         elif entry.kind == TERMINATING:
@@ -63,14 +72,17 @@ class ConfigEntries:
                     touch(name)
 
     def of_kind(self, kind: str) -> list[ConfigEntry]:
-        """All entries of a kind, sorted by name."""
+        """Returns all entries of a kind, sorted by name."""
         return list(self.table.range((kind, ""), (kind + "\0", "")))
 
     def set(self, index: int, entry: ConfigEntry, cas_index: int) -> bool:
-        """``cas_index`` -1: unconditional; 0: only if there is none. Returns False if it does not match."""
+        """Creates or replaces a config entry. Returns False if the check-and-set fails.
+
+        A ``cas_index`` of -1 writes unconditionally, and 0 writes only if the entry does not exist.
+        """
         old = self.get(entry.kind, entry.name)
         if old is not None and (old.name, old.fields) == (entry.name, entry.fields):
-            return True  # whatever ``cas_index`` is, as in Consul
+            return True  # As in Consul, a write that changes nothing succeeds with any ``cas_index``.
         if not _matches(old, cas_index):
             return False
         created = index if old is None else old.create_index

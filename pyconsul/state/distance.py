@@ -21,16 +21,17 @@ Record = TypeVar("Record", bound=OnNode)
 
 
 def round_trip(one: Coordinate, other: Coordinate) -> float:
-    """The estimated round-trip time between two nodes, in seconds."""
+    """Returns the estimated round-trip time between two nodes, in seconds."""
     distance = math.dist(one.vec, other.vec) + one.height + other.height
     adjusted = distance + one.adjustment + other.adjustment
     return adjusted if adjusted > 0 else distance
 
 
 def nearest_first(catalog: Catalog, near: str, records: Iterable[Record]) -> list[Record]:
-    """The records, those on the node ``near`` first. Nodes without a coordinate come last; ties keep their order.
+    """Sorts records by the estimated round-trip time from the node ``near`` to their nodes.
 
-    If ``near`` has no coordinate, the order stays as it is.
+    Records on ``near`` itself come first, and those on nodes without a coordinate come last. Ties keep their order. If
+    ``near`` has no coordinate, the order is unchanged.
     """
     origin = catalog.coordinate(near)
     if origin is None:
@@ -42,7 +43,7 @@ def nearest_first(catalog: Catalog, near: str, records: Iterable[Record]) -> lis
         coordinate = catalog.coordinate(node)
         return math.inf if coordinate is None else round_trip(origin, coordinate)
 
-    distances: dict[str, float] = {}  # many records may be on the same nodes
+    distances: dict[str, float] = {}  # Distances are cached by node, since many records may share a node.
 
     def distance(record: Record) -> float:
         node = record.node if isinstance(record.node, str) else record.node.node

@@ -13,32 +13,35 @@ from pyconsul.model.session import Session
 
 
 class SessionCreated(msgspec.Struct, frozen=True):
-    """The leader starts the session's TTL timer, unless ``session.ttl`` is zero."""
+    """A notice that a session was created. The leader starts its TTL timer, unless ``session.ttl`` is zero."""
 
     session: Session
 
 
 class SessionEnded(msgspec.Struct, frozen=True):
-    """``keys``: the keys it held, sorted. Each gets the lock-delay ``session.lock_delay_ns`` (at most a minute)."""
+    """A notice that a session was invalidated. ``keys`` has the keys that it held, sorted.
+
+    Each of the keys gets the lock-delay ``session.lock_delay_ns``, but at most a minute.
+    """
 
     session: Session
     keys: list[bytes]
 
 
 class TombstonesCreated(msgspec.Struct, frozen=True):
-    """A delete at ``index`` created tombstones. ``TombstoneReap`` removes them when they are old enough."""
+    """A notice that a delete at ``index`` created tombstones, which ``TombstoneReap`` removes once they are old."""
 
     index: int
 
 
 class StateReplaced(msgspec.Struct, frozen=True):
-    """A snapshot restore replaced the whole state. ``before``: the old store, which can be freed."""
+    """A notice that a snapshot restore replaced the whole state. ``before`` is the old store, which can be freed."""
 
     before: Any
 
 
 class RestoreAborted(msgspec.Struct, frozen=True):
-    """A snapshot restore was aborted. ``store``: the partial state, which can be freed."""
+    """A notice that a snapshot restore was aborted. ``store`` is the partial state, which can be freed."""
 
     store: Any
 

@@ -12,7 +12,7 @@ V = TypeVar("V")
 
 
 class FilteredTable(Table[K, V]):
-    """Read-only. ``filter_row`` returns a row, possibly redacted, or None to hide it."""
+    """A read-only, filtered view of a table. ``filter_row`` returns a row, possibly redacted, or None to hide it."""
 
     def __init__(self, table: Table[K, V], filter_row: Callable[[V], V | None]) -> None:
         self.__dict__.update(table.__dict__)

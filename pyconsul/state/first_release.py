@@ -17,7 +17,10 @@ from pyconsul.state.registration import Registration
 
 
 class FirstReleaseRegistration(Registration):
-    """Node names were case-sensitive: registering in another case renamed the node, which lost its services."""
+    """Catalog writes as pyconsul's first release applied them, for its log entries.
+
+    Node names were case-sensitive: registering in another case renamed the node, which lost its services.
+    """
 
     @staticmethod
     def _is_renamed(old: Node, new: Node) -> bool:
@@ -29,7 +32,10 @@ class FirstReleaseRegistration(Registration):
 
 
 class FirstReleaseRunner(txn.Runner):
-    """Transactions had no ``get-or-empty`` and no limit on ``get-tree``. Deleting a check without an ID was a no-op."""
+    """Transactions as pyconsul's first release ran them, for its log entries.
+
+    Transactions had no ``get-or-empty`` and no limit on ``get-tree``. Deleting a check without an ID was a no-op.
+    """
 
     def precheck(self, ops: Sequence[TxnOp]) -> list[OpError]:
         return [error for error in super().precheck(ops) if not isinstance(ops[error.op_index], CheckOp)]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 
 class ForeignRecords:
-    """``rows``: each record's message type, and its raw bytes."""
+    """The records of a restored Consul snapshot that pyconsul does not use, each as its type and its raw bytes."""
 
     row_type = tuple[int, bytes]
 

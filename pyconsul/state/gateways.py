@@ -23,7 +23,7 @@ from pyconsul.state.watch import Watches
 
 
 class GatewayLink(NamedTuple):
-    """A gateway routes to a service. ``settings``: of the listener, or for TLS, by their names in JSON."""
+    """A route from a gateway to a service. ``settings`` has the listener's or the TLS settings, by their JSON names."""
 
     gateway: ConfigEntry
     service: str
@@ -32,17 +32,21 @@ class GatewayLink(NamedTuple):
 
 
 class Gateways:
-    """Links are the same for every token: readers filter the links or the instances, never what they derive from."""
+    """The lookup of which gateways route to which services, computed from config entries and the catalog.
+
+    The links are the same for every ACL token. Callers filter the resulting links or instances, never the data from
+    which the links are computed.
+    """
 
     def __init__(self, services: Table[tuple[str, str], Service], entries: ConfigEntries, watches: Watches) -> None:
         self._services = services
         self._entries = entries
         self._watches = watches
 
-    # By service
+    # Lookups by service
 
     def of_service(self, kind: str, service: str) -> list[str]:
-        """The sorted names of the gateways of this kind that route to the service."""
+        """Returns the sorted names of the gateways of this kind that route to the service."""
         found = self._entries.gateways_listing(kind, service)
         wildcards = self._entries.gateways_listing(kind, WILDCARD)
         if wildcards and (name := self._wildcard_match(kind, service.lower())):
@@ -54,7 +58,7 @@ class Gateways:
         return sorted({entry.name for entry in found}, key=str.lower) if found else []
 
     def connect_dependencies(self, service: str) -> list[str]:
-        """The services whose changes can alter the terminating gateways among this one's Connect instances."""
+        """Returns the services whose changes can affect the terminating gateway instances that serve ``service``."""
         if self.has_wildcard(TERMINATING):
             entries = (
                 each for name in (service, WILDCARD) for each in self._entries.gateways_listing(TERMINATING, name)
@@ -66,15 +70,18 @@ class Gateways:
         return self._entries.table.has("listed", (kind, WILDCARD))
 
     def service_kind(self, service: str) -> str:
-        """Tells a terminating gateway where to find the addresses; empty if there are none."""
+        """Returns where a terminating gateway finds the addresses of a service.
+
+        The result is "service" for the catalog, "destination" for its ``service-defaults``, and "" if there are none.
+        """
         if self._services.has("name", service.lower()):
             return "service"
         return "destination" if is_destination(self._entries.get(SERVICE_DEFAULTS, service)) else ""
 
-    # By gateway
+    # Lookups by gateway
 
     def candidate_names(self, gateway: ConfigEntry) -> list[str]:
-        """The names for which ``candidates`` may find something, in lower case, sorted."""
+        """Returns the names of the services that the gateway may route to, in lower case and sorted."""
         names = {name.lower() for name, _ in listed_services(gateway)}
         if WILDCARD in names and gateway.kind == INGRESS:
             names.update(self._services.values_in("connect"))
@@ -84,7 +91,10 @@ class Gateways:
         return sorted(names - {WILDCARD})
 
     def candidates(self, gateway: ConfigEntry, services: Iterable[str]) -> Iterator[GatewayLink]:
-        """The links to these services, active or not. A listed service replaces the wildcard of its own port."""
+        """Yields the gateway's possible links to these services, including those that ``is_active`` rejects.
+
+        An explicitly listed service overrides a wildcard on the same port.
+        """
         listed: dict[str, dict[int, GatewayLink]] = {}
         for name, settings in listed_services(gateway):
             listed.setdefault(name.lower(), {})[settings.get("Port") or 0] = GatewayLink(gateway, name, settings)
@@ -98,13 +108,16 @@ class Gateways:
             yield from (links[port] for port in sorted(links))
 
     def is_active(self, link: GatewayLink) -> bool:
-        """The wildcard of an ingress listener stands only for services with the listener's protocol."""
+        """Returns whether the gateway really routes to the link's service.
+
+        The wildcard of an ingress listener stands only for services with the listener's protocol.
+        """
         if link.gateway.kind != INGRESS or not link.from_wildcard:
             return True
         return bool(link.settings["Protocol"] == protocol_of(self._entries.fields, link.service))
 
     def _wildcard_match(self, kind: str, name: str) -> str:
-        """The name as it was registered, if a wildcard of this kind of gateway can stand for it; otherwise empty."""
+        """Returns a service's name as registered if a wildcard of this kind of gateway can match it, or else ""."""
         if name == CONSUL_SERVICE:
             return ""
         if kind == INGRESS:
@@ -118,16 +131,24 @@ class Gateways:
         defaults = self._entries.get(SERVICE_DEFAULTS, name)
         return defaults.name if defaults and is_destination(defaults) else ""
 
-    # For the catalog: touching the Connect topics that terminating gateways are part of. Names are in lower case.
+    # The catalog calls these methods, with names in lower case, to notify the watchers of Connect instances about
+    # changes of terminating gateways.
 
     def health_changed(self, name: str, key: tuple[str, str]) -> None:
-        """An instance, its node or one of its checks changed. It may be a gateway, or have been one."""
+        """Notifies the Connect watchers of a terminating gateway's services that one of its instances changed.
+
+        The catalog calls this for a change of any instance, its node or its checks, since the instance may be a gateway
+        or have been one.
+        """
         entry = self._entries.table.get((TERMINATING, name))
         if entry is not None:
             self._entries.touch_connect_topics(entry, lambda service: self._touch(service, key))
 
     def instances_changed(self, name: str) -> None:
-        """An instance was written or removed, so wildcards may have gained or lost its service."""
+        """Notifies a service's Connect watchers that terminating gateways with a wildcard may have gained or lost it.
+
+        The catalog calls this when an instance of the service was written or removed.
+        """
         if self.has_wildcard(TERMINATING):
             for entry in self._entries.gateways_listing(TERMINATING, WILDCARD):
                 for key in sorted(self._services.keys_with("name", entry.name.lower())):

@@ -12,7 +12,7 @@ from typing import Any
 from pyconsul.system.invariant import invariant
 
 Undo = Callable[[Any, Any], None]
-"""undo(key, old): puts the row back as it was; ``old`` None: there was none."""
+"""A callback ``undo(key, old)`` that restores a row to ``old``, or removes the row if ``old`` is None."""
 
 
 class Journal:

@@ -28,7 +28,7 @@ _modify_index = attrgetter("modify_index")
 _NO_INDEX = 2**64
 
 ENTRY_BYTES = 32
-"""About what an entry takes in a snapshot besides its key and value."""
+"""The approximate size of a KV entry in a snapshot, without its key and value."""
 
 
 def entry_size(entry: KVEntry | None) -> int:
@@ -56,7 +56,10 @@ class KVTable:
         self._removed: deque[Slice[KVEntry]] = deque()
         self._index = 0
         self._cleared_up_to = 0
-        """No delete of all keys, which leaves no tombstone, has a larger index. It is not saved."""
+        """An upper bound on the index of the last recursive delete of all keys, which leaves no tombstone.
+
+        Snapshots do not include it.
+        """
         self.tombstones = Tombstones(journal)
 
     # Reads
@@ -73,23 +76,23 @@ class KVTable:
         return self._rows.get(key)
 
     def under(self, prefix: bytes) -> Slice[KVEntry]:
-        """A sorted point-in-time view of the entries under ``prefix``. Fast for any number of keys."""
+        """Returns a sorted point-in-time view of the entries under ``prefix``. Fast for any number of keys."""
         return self._rows.under(prefix)
 
     def list(self, prefix: bytes) -> Entries:
-        """The entries of ``under`` in a list. Only for prefixes with few keys."""
+        """Returns the entries under ``prefix`` as a sorted list. Use it only for prefixes with few keys."""
         return self.under(prefix).values()
 
     def keys(self, prefix: bytes, separator: bytes = b"") -> Names:
-        """The result of ``truncate_keys`` as one list. Only for prefixes with few keys."""
+        """Lists the distinct key names under ``prefix``, cut after ``separator``. Use it only for few keys."""
         return list(chain.from_iterable(truncate_keys(self.under(prefix).lists(), prefix, separator)))
 
     def held_by(self, session_id: str) -> Iterator[bytes]:
-        """The keys that a session holds, sorted."""
+        """Returns the keys that a session holds, sorted."""
         return (key for key in sorted(self._held.get(session_id.lower(), ())) if self.is_held(key, session_id))
 
     def count_held(self, session_id: str) -> int:
-        """How many keys a session holds. Some that a recursive delete has just removed may still count."""
+        """Returns how many keys a session has locked. Keys that a recursive delete has just removed may still count."""
         return len(self._held.get(session_id.lower(), ()))
 
     def is_held(self, key: bytes, session_id: str) -> bool:
@@ -102,17 +105,18 @@ class KVTable:
         return self._index or 1
 
     def index_of_key(self, key: bytes) -> int:
-        """The index for a read of this key: its ModifyIndex, or the table's index if it does not exist."""
+        """Returns the index for a read of this key: its ModifyIndex, or the table's index if it does not exist."""
         entry = self._rows.get(key)
         return entry.modify_index if entry is not None else self.index
 
     def index_of_prefix(self, prefix: bytes) -> int:
-        """The index for a list of this prefix, including deletes."""
+        """Returns the index for a recursive read of this prefix, which reflects deletes as well as writes."""
         if not prefix:
             return self.index
         newest = self._rows.newest_under(prefix)
         index = self.tombstones.largest_under(prefix, newest)
-        if index and not newest:  # the delete of a shorter prefix may have taken its last keys
+        # No key is left under the prefix. A recursive delete of a shorter prefix may have removed the last ones.
+        if index and not newest:
             return self.tombstones.largest_over(prefix, max(index, self._cleared_up_to))
         return index or self.index
 
@@ -226,7 +230,8 @@ class KVTable:
         """Releases or deletes all keys of an ended session. Returns their names, sorted."""
         names = list(self.held_by(session_id))
         held = self._held.pop(session_id.lower(), None)
-        if held and self._journal.record:  # also keys that a recursive delete has just removed, and that may come back
+        # The whole set is journaled: it may have keys that a recursive delete has removed and a rollback would restore.
+        if held and self._journal.record:
             self._journal.add(self._undo_held, session_id.lower(), held)
         for key in names:
             if delete:
@@ -321,11 +326,11 @@ class KVTable:
     # Snapshots
 
     def freeze(self) -> Slice[KVEntry]:
-        """All entries, as they are now."""
+        """Returns a point-in-time view of all entries, which later writes do not affect."""
         return self.under(b"")
 
     def load(self, rows: Iterable[KVEntry]) -> None:
-        """Replaces the contents. Set ``stored_index`` as well."""
+        """Replaces all entries with ``rows``. The caller must then set ``stored_index``."""
         self._rows = SortedMap(_modify_index, ((entry.key, entry) for entry in rows))
         self._held = {}
         self._removed.clear()
@@ -335,7 +340,7 @@ class KVTable:
             oldest = entry.create_index if entry.create_index < oldest else oldest
             if entry.session:
                 self._hold(entry)
-        self._cleared_up_to = oldest  # that key would not have survived a later delete
+        self._cleared_up_to = oldest  # The oldest key would not have survived a later delete of all keys.
 
     def extend(self, rows: Iterable[KVEntry]) -> None:
         entries = list(rows)
@@ -346,7 +351,10 @@ class KVTable:
                 self._hold(entry)
 
     def shared(self, entries: Entries) -> Entries:
-        """Interns the entries: reuses this table's objects where equal, so that a second state costs little memory."""
+        """Returns the entries with this table's own objects substituted for equal ones.
+
+        The second store that a restore builds then needs little extra memory.
+        """
         get = self._rows.get
         return [old if (old := get(entry.key)) == entry else entry for entry in entries]
 
@@ -393,6 +401,6 @@ def truncate_keys(lists: Iterable[Sequence[bytes]], prefix: bytes, separator: by
 
 
 def _end_of_prefix(names: Sequence[bytes], prefix: bytes) -> int:
-    """The position after the last name that starts with ``prefix``."""
+    """Returns the position after the last name that starts with ``prefix``."""
     end = prefix_end(prefix)
     return len(names) if end is None else bisect_left(names, end)

@@ -1,4 +1,7 @@
-"""Finds one page of a list of keys, at a cost that follows the page: it jumps over folders and unreadable keys."""
+"""Finds one page of a KV listing, at a cost that depends on the page's size rather than on the number of keys.
+
+The search jumps over the contents of folders, and over keys that the ACL token may not read.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +15,10 @@ Range = tuple[bytes, bytes | None]
 
 
 class KeyPage:
-    """The first ``size`` names under ``prefix`` that sort after ``after``. Keys are truncated after ``separator``.
+    """The search for one page of a KV listing: the first ``size`` names under ``prefix`` that sort after ``after``.
 
-    ``ranges``: only the keys in these sorted, half-open ranges count. ``steps`` fills ``parts``, the names in batches,
-    and ``more``, whether further names follow.
+    Keys are truncated after ``separator``, and only keys in the sorted, half-open ``ranges`` are listed. Running
+    ``steps`` fills ``parts`` with batches of names, and sets ``more`` if another page follows.
     """
 
     def __init__(self, prefix: bytes, separator: bytes, after: bytes, size: int, ranges: Sequence[Range]) -> None:
@@ -24,7 +27,7 @@ class KeyPage:
         self.more = False
 
     def steps(self, rows: SortedMap[KVEntry]) -> Iterator[int]:
-        """Searches from the start. Each step looks at one block, and yields how many names there are so far.
+        """Runs the search from the beginning, one block of keys per step, and yields the number of names so far.
 
         ``rows`` must not change between the steps.
         """
@@ -47,13 +50,13 @@ class KeyPage:
                 yield self._size - room
 
     def take(self) -> Iterator[bytes]:
-        """Consumes the names. Each batch is released once it is passed: freeing a million at once would take long."""
+        """Yields the page's names once, releasing each batch after use: freeing a million at once would take long."""
         self.parts.reverse()
         while self.parts:
             yield from self.parts.pop()
 
     def _names(self, keys: Names, at: int, end: int, count: int) -> Names:
-        """Up to ``count`` names for ``keys[at:end]``."""
+        """Returns up to ``count`` names from ``keys[at:end]``, with the keys of each folder collapsed into one name."""
         if not self._separator:
             return keys[at : min(end, at + count)]
         names: list[bytes] = []
@@ -67,18 +70,18 @@ class KeyPage:
         return tuple(names)
 
     def _folder(self, key: bytes) -> bytes:
-        """The key up to and with its first separator after the prefix; empty if it has none."""
+        """Returns the key cut after the first separator that follows the prefix, or b"" if there is no separator."""
         found = key.find(self._separator, len(self._prefix)) if self._separator else -1
         return key[: found + len(self._separator)] if found >= 0 else b""
 
     def _following(self, key: bytes) -> bytes | None:
-        """The smallest key whose name sorts after this key; None if there can be none."""
+        """Returns the smallest possible key after this key and the rest of its folder, or None if there can be none."""
         folder = self._folder(key)
         return prefix_end(folder) if folder else key + b"\0"
 
 
 def has_key_outside(rows: SortedMap[KVEntry], prefix: bytes, ranges: Sequence[Range]) -> bool:
-    """Whether a key under the prefix is in none of the sorted ranges."""
+    """Returns whether a key under the prefix is in none of the sorted ranges."""
     start: bytes | None = prefix
     for first, end in ranges:
         key = None if start is None else rows.first_from(start)

@@ -1,4 +1,4 @@
-"""The record of the last backup: a key that outlasts the snapshot agent, until an operator deletes it."""
+"""Tracks the time of the last backup in a KV key, which outlives the snapshot agent until an operator deletes it."""
 
 from __future__ import annotations
 
@@ -17,19 +17,22 @@ KEY = b"consul-snapshot/last-backup"
 
 
 class LastBackup(msgspec.Struct, frozen=True, rename="pascal"):
-    """``time``: that of the newest backup. If none was ``saved``, when a snapshot agent first registered."""
+    """The time of the newest backup, as it is stored in the KV store.
+
+    If ``saved`` is false, there is no backup yet, and ``time`` is when a snapshot agent first registered.
+    """
 
     time: str
     saved: bool
 
     @property
     def seconds(self) -> float:
-        """The Unix time. Raises DecodeError."""
+        """The value of ``time`` in seconds since 1970. Raises DecodeError if the timestamp is malformed."""
         return parse_time(self.time) / SECOND
 
 
 def last_backup(store: Store) -> LastBackup | None:
-    """None if the key is missing, or holds something else."""
+    """Reads the record of the last backup from the KV store. Returns None if the key is missing or malformed."""
     if (entry := store.kv.get(KEY)) is not None:
         with suppress(msgspec.MsgspecError, UnicodeError, DecodeError):
             found = msgspec.json.decode(entry.value, type=LastBackup)
@@ -39,19 +42,23 @@ def last_backup(store: Store) -> LastBackup | None:
 
 
 def next_record(store: Store, now: float) -> LastBackup | None:
-    """What the key should be set to, by the metadata of the snapshot agents' services. None: it stays as it is."""
+    """Returns the new record of the last backup to store, or None if the stored record needs no update.
+
+    The snapshot agents report their last backups in the metadata of their services.
+    """
     known = last_backup(store)
     reported = max(_reports(store, now), key=lambda each: (each.saved, each.seconds), default=None)
     if reported is None or known is None:
         return reported
-    is_outdated = not known.saved or not reported.seconds <= known.seconds <= now  # a future time holds back no other
+    # A stored time in the future counts as outdated, so that it cannot block the reports of later backups.
+    is_outdated = not known.saved or not reported.seconds <= known.seconds <= now
     return reported if reported.saved and is_outdated and reported != known else None
 
 
 def _reports(store: Store, now: float) -> Iterator[LastBackup]:
     for instance in store.catalog.instances(SNAPSHOT_SERVICE):
         if (text := (instance.meta or {}).get(LAST_SNAPSHOT)) is not None:
-            with suppress(DecodeError):  # anybody may register such a service
+            with suppress(DecodeError):  # The time may be malformed, since anybody may register such a service.
                 if text:
                     parse_time(text)
                 yield LastBackup(text or format_time(int(now) * SECOND), bool(text))

@@ -11,12 +11,13 @@ from pyconsul.state.sessions import SessionTable
 MISSING_SESSION = "missing session"
 
 SESSION_KEYS_MAX = 8_000
-"""Invalidating a session releases all of its locks at once, and must not take longer than 50 ms."""
+"""The most keys that one session may lock. Invalidating it releases all at once, which must fit into 50 ms."""
 
 
 class Locks:
-    """Connects keys and sessions. Lock-delays are not checked here, because they depend on time; the leader checks
-    them.
+    """The lock operations on KV keys, which validate the session first.
+
+    Lock-delays are not checked here, because they depend on time. The leader checks them.
     """
 
     def __init__(self, kv: KVTable, sessions: SessionTable) -> None:
@@ -24,7 +25,10 @@ class Locks:
         self._sessions = sessions
 
     def refusal(self, key: bytes, session: str) -> str:
-        """Why the session may lock no further key; empty if it may. Checked before a lock is replicated."""
+        """Returns an error message if locking this key would exceed the session's limit on keys, and "" otherwise.
+
+        The limit is checked before a lock is replicated.
+        """
         if self._kv.count_held(session) < SESSION_KEYS_MAX or self._kv.is_held(key, session):
             return ""
         return (
@@ -33,7 +37,10 @@ class Locks:
         )
 
     def acquire(self, index: int, key: bytes, value: bytes, flags: int, session: str) -> KVEntry | None:
-        """Returns None if another session holds the key. Raises ApplyError if the session ID is missing or unknown."""
+        """Writes a key, locks it for the session, and returns the entry.
+
+        Returns None if another session holds the key. Raises ApplyError if the session ID is missing or unknown.
+        """
         if not session:
             raise ApplyError(MISSING_SESSION)
         if self._sessions.get(session) is None:
@@ -41,7 +48,10 @@ class Locks:
         return self._kv.acquire(index, key, value, flags, session)
 
     def release(self, index: int, key: bytes, value: bytes, flags: int, session: str) -> KVEntry | None:
-        """Returns None if this session does not hold the key. Raises ApplyError if the session ID is missing."""
+        """Writes a key, releases the session's lock on it, and returns the entry.
+
+        Returns None if this session does not hold the key. Raises ApplyError if the session ID is missing.
+        """
         if not session:
             raise ApplyError(MISSING_SESSION)
         return self._kv.release(index, key, value, flags, session)

@@ -16,18 +16,21 @@ _KEY = re.compile(r"[a-zA-Z0-9_-]+")
 
 
 def service_meta_error(service: Service) -> str | None:
-    """Consul's message for the first invalid pair; None if all are valid."""
+    """Validates a service's metadata. Returns Consul's message for the first error, or None."""
     is_gateway = service.kind == "mesh-gateway"
     return _error(service.meta or {}, lambda key: is_gateway and key in _GATEWAY_KEYS)
 
 
 def node_meta_error(meta: Mapping[str, str]) -> str | None:
-    """The same for the node metadata in an agent's configuration."""
+    """Validates an agent's configured node metadata. Returns Consul's message for the first error, or None."""
     return _error(meta, lambda key: False)
 
 
 def meta_filter_error(meta: Mapping[str, str]) -> str | None:
-    """The same for a metadata filter, which may use Consul's reserved keys."""
+    """Validates a metadata filter. Returns Consul's message for the first error, or None.
+
+    A filter may use Consul's reserved keys.
+    """
     return _error(meta, lambda key: True)
 
 

@@ -1,8 +1,8 @@
-"""Whether ``primary_datacenter`` is in force. No IO.
+"""Decides whether the setting ``primary_datacenter`` takes effect and makes this datacenter a secondary. No IO.
 
-Versions before 0.2.0 ignored the setting, so their data is the datacenter's own, and replication would delete it. Such
-a datacenter stays its own primary until the operator confirms the setting. Every server reads that from the replicated
-state. Design: docs/design/formats.md, "Which datacenter is a secondary one".
+Versions before 0.2.0 ignored the setting, so a datacenter that ran them has data of its own, which replication would
+delete. Such a datacenter stays its own primary until the operator confirms the setting. Every server derives the
+decision from the replicated state. See "Which datacenter is a secondary one" in docs/design/formats.md.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pyconsul.state.store import Store
 
 
 class DatacenterSettings(Protocol):
-    """The relevant settings, of an agent or of its consensus server."""
+    """The settings that determine the primary datacenter, from the configuration of an agent or its Raft server."""
 
     @property
     def datacenter(self) -> str: ...
@@ -27,12 +27,15 @@ class DatacenterSettings(Protocol):
 
 
 def is_unconfirmed(config: DatacenterSettings) -> bool:
-    """Whether another datacenter is configured as the primary, and the state decides whether that applies."""
+    """Returns whether another datacenter is configured as the primary without ``primary_datacenter_confirmed``.
+
+    In that case, the replicated state decides whether the setting applies.
+    """
     return config.primary_datacenter not in ("", config.datacenter) and not config.primary_datacenter_confirmed
 
 
 def keeps_own_data(config: DatacenterSettings, store: Store) -> bool:
-    """Whether the datacenter is its own primary although another one is configured.
+    """Returns whether the datacenter is its own primary although another one is configured.
 
     The first rule that matches decides:
 
@@ -49,20 +52,21 @@ def keeps_own_data(config: DatacenterSettings, store: Store) -> bool:
     if ca is not None:
         if ca.roots[0].signer:
             return False
-        # The key history restarts with an upgrade and with a restore: an older root came with the data.
+        # The key history restarts at an upgrade or a restore, so a CA root that is older than the history belongs to
+        # the data that was upgraded or restored.
         if not history.on or ca.create_index <= history.since:
             return True
     return store.format < FORMAT_3 and not is_blank(store) and not _has_replicated_acls(store)
 
 
 def primary_of(config: DatacenterSettings, store: Store) -> str:
-    """The datacenter that this one replicates from; empty if it is its own primary."""
+    """Returns the datacenter that this one replicates from; empty if it is its own primary."""
     name = config.primary_datacenter
     return "" if name == config.datacenter or keeps_own_data(config, store) else name
 
 
 def is_blank(store: Store) -> bool:
-    """Whether the cluster is new, or this server has not applied its log yet."""
+    """Returns whether the cluster is new, or this server has not applied its log yet."""
     return (
         store.format < FORMAT_3
         and store.catalog.nodes_index <= 1
@@ -72,13 +76,20 @@ def is_blank(store: Store) -> bool:
 
 
 def _has_replicated_acls(store: Store) -> bool:
-    """Until its bootstrap, a primary datacenter has exactly one token, the anonymous one."""
+    """Returns whether the ACL tables appear to have been replicated from a primary datacenter.
+
+    They do if there are policies but ACLs were never bootstrapped here, unless there is exactly one token: until its
+    bootstrap, a primary datacenter has just the anonymous token.
+    """
     acl = store.acl
     return not acl.bootstrap_index and len(acl.policies) > 0 and len(acl.tokens) != 1
 
 
 def not_in_force(config: DatacenterSettings) -> str:
-    """The warning while ``keeps_own_data``: what the setting would do, and the operator's two options."""
+    """Returns the warning that ``primary_datacenter`` is ignored because this datacenter has data of its own.
+
+    The warning explains what the setting would do, and the operator's two options.
+    """
     primary = config.primary_datacenter
     return (
         f'primary_datacenter = "{primary}" is not in force, because {config.datacenter} has data of its own. '

@@ -15,7 +15,7 @@ PREPARED_QUERIES = "prepared-queries"
 
 
 class PreparedQueries:
-    """Names are case-insensitive. ``index``: that of the last change of any query."""
+    """The table of prepared queries. Names are case-insensitive. ``index`` is the Raft index of the last change."""
 
     def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
@@ -34,7 +34,7 @@ class PreparedQueries:
         return self._index_table.get(PREPARED_QUERIES) or 1
 
     def list(self) -> list[PreparedQuery]:
-        """All queries, sorted by ID."""
+        """Returns all queries, sorted by ID."""
         return self.table.values()
 
     def get(self, query_id: str) -> PreparedQuery | None:
@@ -76,7 +76,7 @@ class PreparedQueries:
         self._bump_index(index)
 
     def delete(self, index: int, query_id: str) -> bool:
-        """Returns False if there is no such query."""
+        """Deletes a prepared query, and returns whether it existed."""
         if self.table.delete(query_id.lower()) is None:
             return False
         self._bump_index(index)

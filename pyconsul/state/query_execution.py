@@ -22,14 +22,14 @@ class QuerySource(NamedTuple):
 
 
 def candidates(catalog: Catalog, query: ServiceQuery) -> list[Service]:
-    """All instances of the service."""
+    """Returns all instances of a prepared query's service, before the query's filters are applied."""
     if query.peer:
-        return []  # there are no peers that could export services
+        return []  # Without cluster peering, no peer can export services.
     return (catalog.connect_instances if query.connect else catalog.instances)(query.service)
 
 
 def matching_instances(catalog: Catalog, query: ServiceQuery, services: Iterable[Service]) -> Iterator[Health]:
-    """The instances that pass the query's filters on metadata, tags and health."""
+    """Yields the instances that pass the query's filters on metadata, tags and health."""
     for service in services:
         node = catalog.node(service.node)
         if node is None or not (
@@ -46,8 +46,8 @@ def matching_instances(catalog: Catalog, query: ServiceQuery, services: Iterable
 def sort_instances(
     catalog: Catalog, query: ServiceQuery, asker: QuerySource, random: Callable[[], float], found: list[Health]
 ) -> list[Health]:
-    """The instances in random order, or with ``near`` sorted by distance."""
-    found = sorted(found, key=lambda health: random())  # three times as fast as a shuffle
+    """Returns the instances in random order, or with ``near`` sorted by distance."""
+    found = sorted(found, key=lambda health: random())  # Sorting by random keys is three times as fast as a shuffle.
     near = _near_node(catalog, query.near, asker)
     if not near:
         return found
@@ -56,7 +56,7 @@ def sort_instances(
 
 
 def _near_node(catalog: Catalog, near: str, asker: QuerySource) -> str:
-    """The node to sort by, in lower case; empty for none."""
+    """Resolves ``near`` to the lower-case name of the node to measure distances from, or "" if there is none."""
     if near == NEAR_IP:
         return next((node.node.lower() for node in catalog.nodes_at(asker.address)), "")
     return (asker.node if near == NEAR_AGENT else near).lower()

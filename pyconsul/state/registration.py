@@ -40,7 +40,7 @@ class Registration:
     def _is_renamed(old: Node, new: Node) -> bool:
         return old.node.lower() != new.node.lower()
 
-    # Whole requests
+    # Complete register and deregister requests
 
     def register(
         self, index: int, node: Node, service: Service | None, checks: Sequence[Check], skip_node_update: bool
@@ -66,8 +66,9 @@ class Registration:
                 raise ApplyError(f"failed inserting check on node {quote(name)}: {error}") from error
 
     def _validate_check(self, check: Check, node: str, service: Service | None) -> None:
-        """Raises ApplyError for a check of another node, or of a service that is neither registered nor in the
-        request.
+        """Verifies that a check belongs to the request's node, and that its service is registered or in the request.
+
+        Raises ApplyError otherwise.
         """
         if check.node and check.node.lower() != node.lower():
             raise ApplyError(
@@ -117,7 +118,10 @@ class Registration:
         catalog.node_services_changed(node.node, index)
 
     def _ensure_name_is_free(self, node: Node, address: str, allow_without_id: bool) -> None:
-        """Raises ApplyError if another node ID uses this name and its serfHealth check is not critical."""
+        """Verifies that no live node with another ID has this node's name, and raises ApplyError otherwise.
+
+        A node counts as live if it has a serfHealth check that is not critical.
+        """
         holder = self._catalog.node(node.node)
         if holder is None or holder.id.lower() == node.id.lower() or (allow_without_id and not holder.id):
             return
@@ -167,7 +171,8 @@ class Registration:
         catalog.service_table.put(msgspec.structs.replace(service, create_index=create_index, modify_index=index))
         catalog.instance_changed(service, index)
         if old is not None and old.service != service.service:
-            catalog.instance_changed(old, index)  # for tokens that may read only the old name, even if just its case
+            # Some ACL tokens may read only the old name, even if just its case changed, and must see the change too.
+            catalog.instance_changed(old, index)
         if old is not None and (old.service.lower(), connect_name(old)) != (
             service.service.lower(),
             connect_name(service),
@@ -253,7 +258,10 @@ class Registration:
     # Sessions and coordinates
 
     def create_session(self, index: int, session: Session) -> Session:
-        """Raises ApplyError for an unknown node, a missing or critical check, or an invalid ID."""
+        """Creates a session after verifying its node and checks, and returns it.
+
+        Raises ApplyError for an unknown node, a missing or critical check, or an ID that is already in use.
+        """
         if self._catalog.node(session.node) is None:
             raise ApplyError(MISSING_NODE)
         for check_id in checks_of(session):
@@ -265,7 +273,7 @@ class Registration:
         return self._sessions.create(index, session)
 
     def put_coordinates(self, index: int, coordinates: Sequence[Coordinate]) -> None:
-        """Writes a batch. Coordinates of unknown nodes are dropped."""
+        """Stores a batch of network coordinates, dropping those of unknown nodes."""
         for coordinate in coordinates:
             if self._catalog.node(coordinate.node) is not None:
                 self._catalog.coordinate_table.put(coordinate)

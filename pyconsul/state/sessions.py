@@ -24,7 +24,7 @@ _DELETE = "delete"
 
 
 def checks_of(session: Session) -> list[str]:
-    """The IDs of all checks that a session depends on."""
+    """Returns the IDs of all checks that a session depends on."""
     ids = [*session.checks, *(session.node_checks or ())]
     ids.extend(ref.id for ref in session.service_checks or ())
     return ids
@@ -41,7 +41,10 @@ Effects = list[Effect]
 
 
 class SessionTable:
-    """Sessions by case-insensitive ID. ``index``: that of the last creation or invalidation of any session."""
+    """The table of sessions, by case-insensitive ID.
+
+    ``index`` is the Raft index at which any session was last created or invalidated.
+    """
 
     def __init__(
         self,
@@ -68,23 +71,23 @@ class SessionTable:
     # Reads
 
     def get(self, session_id: str) -> Session | None:
-        """None if there is no such session, also for what is not a UUID."""
+        """Returns the session with this ID, or None if there is none, even if the ID is not a valid UUID."""
         return self.table.get(session_id.lower())
 
     def list(self) -> Sessions:
-        """All sessions, sorted by ID."""
+        """Returns all sessions, sorted by ID."""
         return self.table.values()
 
     def of_node(self, node: str) -> Sessions:
-        """The sessions of a node, sorted by ID. The node's name is case-insensitive."""
+        """Returns the sessions of a node, sorted by ID. The node's name is case-insensitive."""
         return self.table.find("node", node.lower())
 
     def of_check(self, node: str, check_id: str) -> Sessions:
-        """The sessions that depend on this check, sorted by ID."""
+        """Returns the sessions that depend on this check, sorted by ID."""
         return self.table.find("check", (node.lower(), check_id.lower()))
 
     def keys_of(self, session_id: str, most: int | None = None) -> Names:
-        """The keys that the session holds, sorted; the first ones if ``most`` is given."""
+        """Returns the keys that the session holds, sorted; the first ones if ``most`` is given."""
         return list(islice(self._kv.held_by(session_id), most))
 
     @property

@@ -21,7 +21,7 @@ _newest_of = attrgetter("newest")
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
-    """The smallest bytes after everything that starts with ``prefix``; None if there is no such limit."""
+    """Returns the smallest byte string above all that start with ``prefix``, or None if there is no such bound."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else None
 
@@ -33,10 +33,11 @@ def common_prefix(one: bytes, other: bytes) -> bytes:
 
 
 class Block(Generic[V]):
-    """A run of adjacent names, with their values. ``newest``: the largest index of a value.
+    """A run of adjacent names in a ``SortedMap``, with their values. ``newest`` is the largest Raft index among them.
 
-    ``shared``: a slice holds this block, so it must not change any more. Python's garbage collector skips the dict and
-    the tuple, because they hold no containers; traversing lists of a million names would take long.
+    ``shared`` means that a slice holds this block, so it must be copied before a change. Python's garbage collector
+    skips the block's dict and tuple, because they hold no containers; traversing lists of a million names would take
+    long.
     """
 
     __slots__ = ("_names", "newest", "rows", "shared")
@@ -52,13 +53,13 @@ class Block(Generic[V]):
 
     @property
     def names(self) -> Names:
-        """Sorted."""
+        """The block's names in sorted order, computed on first use."""
         if self._names is None:
             self._names = tuple(sorted(self.rows))
         return self._names
 
     def values(self) -> Iterator[V]:
-        """Sorted by name."""
+        """Iterates over the block's values, sorted by name."""
         return map(self.rows.__getitem__, self.names)
 
     def names_changed(self) -> None:
@@ -66,7 +67,10 @@ class Block(Generic[V]):
 
 
 class Slice(Generic[V]):
-    """A point-in-time view of part of a map, as non-empty blocks. ``bounds``: where they were in the map."""
+    """A point-in-time view of part of a ``SortedMap``, as non-empty blocks.
+
+    For a removed slice, ``bounds`` has the lower bounds that the blocks had in the map, so that they can be put back.
+    """
 
     __slots__ = ("_size", "blocks", "bounds")
 
@@ -79,16 +83,16 @@ class Slice(Generic[V]):
         return self._size
 
     def __iter__(self) -> Iterator[V]:
-        """Consumes the slice. Each block is released once it is passed, so deleted entries are freed incrementally."""
+        """Yields the values and empties the slice, releasing each block after use to free memory incrementally."""
         blocks = self.blocks[::-1]
         self.blocks = []
         while blocks:
             yield from blocks.pop().values()
 
     def within(self, ranges: Iterable[tuple[bytes, bytes | None]]) -> Slice[V]:
-        """The names in these sorted, half-open ranges.
+        """Returns the part of this slice whose names are in the sorted, half-open ``ranges``.
 
-        Only for reading the values: a block's ``newest`` may stem from a name outside the ranges.
+        Use the result only for reading values: a block's ``newest`` may stem from a name outside the ranges.
         """
         found = []
         for first, end in ranges:
@@ -102,7 +106,7 @@ class Slice(Generic[V]):
         return Slice(found)
 
     def lists(self) -> Iterator[Names]:
-        """All names, in batches of up to ``BLOCK_MAX``. Each batch is sorted lazily."""
+        """Returns all names, in batches of up to ``BLOCK_MAX``. Each batch is sorted lazily."""
         return (block.names for block in self.blocks)
 
     def names(self) -> Iterator[bytes]:
@@ -116,7 +120,7 @@ class Slice(Generic[V]):
         return self.blocks[at].rows.get(name) if at < len(self.blocks) else None
 
     def has_prefix(self, prefix: bytes) -> bool:
-        """Whether any name starts with ``prefix``."""
+        """Returns whether any name starts with ``prefix``."""
         name = self._first_from(prefix)
         return name is not None and name.startswith(prefix)
 
@@ -151,20 +155,20 @@ def _spans(
 
 
 class SortedMap(Generic[V]):
-    """``index_of`` returns the Raft index of a value. ``put`` must be called with increasing indexes.
+    """A sorted map from byte strings to immutable values that can quickly find the largest Raft index under a prefix.
 
-    Block i has the names from ``_bounds[i]`` up to ``_bounds[i + 1]``. There is always one block.
+    ``index_of`` returns the Raft index of a value. ``put`` must be called with increasing indexes.
 
-    ``_newest_of_group`` caches the largest index in each run of ``GROUP_BLOCKS`` blocks, by the run's number. A change
-    of a block drops its entry; adding or removing a block drops all.
-
-    No block is empty, unless it is the only one.
+    Block i has the names from ``_bounds[i]`` up to ``_bounds[i + 1]``. There is always at least one block, and no block
+    is empty unless it is the only one. ``_newest_of_group`` caches the largest index in each group of ``GROUP_BLOCKS``
+    blocks, by the group's number. Changing a block invalidates its group; adding or removing a block invalidates all
+    groups.
     """
 
     __slots__ = ("_blocks", "_bounds", "_index_of", "_newest_of_group", "_size")
 
     def __init__(self, index_of: Callable[[V], int], rows: Iterable[tuple[bytes, V]] = ()) -> None:
-        """``rows`` need not be sorted; of duplicate names the last wins."""
+        """Builds the map from ``rows``, which need not be sorted. If a name is repeated, its last value wins."""
         self._index_of = index_of
         self._newest_of_group: dict[int, int] = {}
         found = dict(rows)
@@ -176,7 +180,7 @@ class SortedMap(Generic[V]):
         self._ensure_first_block()
 
     def _block(self, rows: dict[bytes, V], names: Names) -> Block[V]:
-        """A new block with some of the rows."""
+        """Builds a block from the rows with these sorted names."""
         found = {name: rows[name] for name in names}
         return Block(found, self._newest(found), names)
 
@@ -196,7 +200,10 @@ class SortedMap(Generic[V]):
         return self._blocks[bisect_right(self._bounds, name) - 1].rows.get(name)
 
     def seek(self, name: bytes) -> tuple[Names, int]:
-        """The names of a block, and the position in them of the first name from ``name`` on; their end if none is."""
+        """Finds the first name at or after ``name``, and returns its block's sorted names and its position in them.
+
+        If there is no such name, the position is the end of the last block.
+        """
         number = bisect_right(self._bounds, name) - 1
         names = self._blocks[number].names
         at = bisect_left(names, name)
@@ -205,12 +212,12 @@ class SortedMap(Generic[V]):
         return names, at
 
     def first_from(self, name: bytes) -> bytes | None:
-        """The first name that does not sort before ``name``."""
+        """Returns the first name that does not sort before ``name``."""
         names, at = self.seek(name)
         return names[at] if at < len(names) else None
 
     def copy(self) -> SortedMap[V]:
-        """A map with the same contents. The two share their blocks until one of them changes."""
+        """Returns a map with the same contents. The two share their blocks until one of them changes."""
         other = SortedMap(self._index_of)
         other._blocks, other._bounds, other._size = self._blocks.copy(), self._bounds.copy(), self._size
         for block in self._blocks:
@@ -220,11 +227,11 @@ class SortedMap(Generic[V]):
     # Changes of one name
 
     def put(self, name: bytes, value: V) -> None:
-        """Adds or replaces a value. No other value may have a larger index."""
+        """Adds or replaces a value, whose Raft index must be at least that of every other value."""
         self._set(name, value).newest = self._index_of(value)
 
     def replace(self, name: bytes, value: V) -> None:
-        """Like ``put``, for a name that exists."""
+        """Replaces the value of an existing name. No other value may have a larger Raft index."""
         number = bisect_right(self._bounds, name) - 1
         block = self._blocks[number]
         if block.shared or self._newest_of_group:
@@ -233,12 +240,12 @@ class SortedMap(Generic[V]):
         block.newest = self._index_of(value)
 
     def put_back(self, name: bytes, value: V) -> None:
-        """Like ``put``, for an old value."""
+        """Restores an earlier value, as in a rollback. Unlike with ``put``, its Raft index need not be the largest."""
         block = self._set(name, value)
         block.newest = self._newest(block.rows)
 
     def add(self, name: bytes, value: V) -> None:
-        """Adds a value with any index, for a name that is not there yet."""
+        """Adds a value under a new name. Unlike with ``put``, its Raft index need not be the largest."""
         block = self._set(name, value)
         block.newest = max(block.newest, self._index_of(value))
 
@@ -262,7 +269,7 @@ class SortedMap(Generic[V]):
         self._size += len(rows)
 
     def _set(self, name: bytes, value: V) -> Block[V]:
-        """Returns the block that has the name now."""
+        """Stores a value, splitting its block if that overflows, and returns the block that holds the value."""
         number = bisect_right(self._bounds, name) - 1
         block = self._writable(number)
         rows = block.rows
@@ -281,7 +288,7 @@ class SortedMap(Generic[V]):
         return following if name in following.rows else block
 
     def remove(self, name: bytes, oldest: bool = False) -> None:
-        """Removes a name that exists. ``oldest``: no value has a smaller index."""
+        """Removes an existing name. Pass ``oldest`` if no value has a smaller Raft index, which can save a scan."""
         number = bisect_right(self._bounds, name) - 1
         block = self._writable(number)
         index = self._index_of(block.rows.pop(name))
@@ -289,11 +296,12 @@ class SortedMap(Generic[V]):
         self._size -= 1
         if not block.rows:
             self._drop(number, number + 1)
-        elif index == block.newest and not oldest:  # if it is both, all others have the same index
+        # If the removed value was both the newest and the oldest, the block's other values have the same index.
+        elif index == block.newest and not oldest:
             block.newest = self._newest(block.rows)
 
     def _writable(self, number: int) -> Block[V]:
-        """The block, for changing it: copied first if it is shared."""
+        """Returns a block that may be modified, copying it first if it is shared."""
         if self._newest_of_group:
             self._newest_of_group.pop(number // GROUP_BLOCKS, None)
         block = self._blocks[number]
@@ -302,11 +310,11 @@ class SortedMap(Generic[V]):
         return block
 
     def _split_off(self, block: Block[V], begin: int, end: int) -> Block[V]:
-        """Moves a span out of a block, into a new one."""
+        """Moves the names at positions ``begin`` to ``end`` out of a block, and returns them as a new block."""
         part = self._block(block.rows, block.names[begin:end])
         for name in part.names:
             del block.rows[name]
-        block.rows = block.rows.copy()  # a dict keeps its size when names are deleted, a copy has the size it needs
+        block.rows = block.rows.copy()  # A dict does not shrink when keys are deleted, but its copy is compact.
         block.names_changed()
         block.newest = self._newest(block.rows)
         return part
@@ -316,10 +324,10 @@ class SortedMap(Generic[V]):
         self._newest_of_group.clear()
         self._ensure_first_block()
 
-    # Whole prefixes
+    # Operations on all names with a prefix
 
     def under(self, prefix: bytes) -> Slice[V]:
-        """A slice of all names that start with ``prefix``."""
+        """Returns a slice of all names that start with ``prefix``."""
         found = []
         for _, block, begin, end in self._parts(prefix):
             if end - begin == len(block):
@@ -330,7 +338,7 @@ class SortedMap(Generic[V]):
         return Slice(found)
 
     def newest_under(self, prefix: bytes) -> int:
-        """The largest index of a value under ``prefix``; 0 if there is none. Unlike ``under``, it copies nothing."""
+        """Returns the largest Raft index of a value under ``prefix``, or 0 if there is none, without copying."""
         numbers, limit = self._numbers(prefix), prefix_end(prefix)
         newest = self._newest_in(numbers[0] + 1, numbers[-1])
         for number in {numbers[0], numbers[-1]}:
@@ -342,7 +350,7 @@ class SortedMap(Generic[V]):
         return newest
 
     def _newest_in(self, begin: int, end: int) -> int:
-        """The largest index in these blocks; 0 if there are none."""
+        """Returns the largest index in these blocks; 0 if there are none."""
         blocks, cache, size = self._blocks, self._newest_of_group, GROUP_BLOCKS
         groups = range(-(-begin // size), end // size)
         for group in set(groups).difference(cache):
@@ -361,24 +369,27 @@ class SortedMap(Generic[V]):
                 removed.append(block)
             else:
                 removed.append(self._split_off(self._writable(number), begin, end))
-        if whole:  # always adjacent
+        if whole:  # The blocks that are removed entirely are always adjacent.
             self._drop(whole[0], whole[-1] + 1)
         found = Slice(removed, bounds)
         self._size -= len(found)
         return found
 
     def restore(self, removed: Slice[V]) -> None:
-        """Undoes ``remove_under``. All names must be as they were directly after it."""
+        """Undoes ``remove_under``. The map must have the same names as it had directly after that call."""
         if not removed.blocks:
             return
         self._newest_of_group.clear()
         first, *others = removed.blocks
         gap = bisect_right(self._bounds, first.names[0])
         if gap < len(self._bounds) and self._bounds[gap] <= removed.blocks[-1].names[-1]:
-            self._bounds[gap] = self._blocks[gap].names[0]  # it was split at a name that is gone again
+            # A block was split within the removed range, at a name that has since been removed. Move that boundary past
+            # the range.
+            self._bounds[gap] = self._blocks[gap].names[0]
         head = self._blocks[0]
         if others and head.rows and head.names[0] > first.names[0]:
-            # Everything before it was removed. The first names must not go back into it, because others come between.
+            # All names before the map's first block were removed. The first restored block must not be merged into that
+            # block, because the other restored blocks belong between the two.
             self._blocks.insert(0, Block({}, 0))
             self._bounds[:1] = [b"", head.names[0]]
         self._insert(first, whole=not others)
@@ -412,11 +423,11 @@ class SortedMap(Generic[V]):
         self._bounds[number : number + 1] = [self._bounds[number], *(each.names[0] for each in new[1:])]
 
     def _parts(self, prefix: bytes) -> Iterator[tuple[int, Block[V], int, int]]:
-        """The spans of the names with this prefix, as ``_spans`` yields them."""
+        """Locates the names with this prefix, as tuples of block number, block, and begin and end within the block."""
         return _spans(self._blocks, self._numbers(prefix), prefix, prefix_end(prefix))
 
     def _numbers(self, prefix: bytes) -> range:
-        """The blocks that may have names with this prefix; at least one."""
+        """Returns the positions of the blocks that may have names with this prefix. The range is never empty."""
         bounds, limit = self._bounds, prefix_end(prefix)
         first = bisect_right(bounds, prefix) - 1
         following = len(bounds) if limit is None else bisect_left(bounds, limit, 1)

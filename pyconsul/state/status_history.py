@@ -1,13 +1,13 @@
-"""When each check changed its status, and when each service last lost a passing instance.
+"""Records when each health check changed its status, and when each service last lost a passing instance.
 
-Both tables are replicated, verified and in Raft's snapshots, but not in archives. What users see of them:
-docs/reference/http/ui.md, "Status history". The checks alone cannot date an outage, because the last passing instance
-may be gone, and failing ones may have come since. A check takes about 200 bytes with one change and 260 with eight, and
-up to 120 more for copies of its names.
+Both tables are replicated, compared between servers and saved in Raft's snapshots, but not in archives. For what users
+see of them, read "Status history" in docs/reference/http/ui.md. The checks alone cannot tell when an outage began,
+because the last passing instance may be gone, and failing ones may have been added since. A check takes about 200 bytes
+with one change and 260 with eight, and up to 120 more for copies of its names.
 
-Writers note what they are about to change. After the log entry, ``record`` compares that with the catalog, so neither a
-rollback nor a state in the middle of an entry leaves a trace. The time is from the entry's audit header; the entries
-into which the deregistration of a large node is split have none.
+Code that writes to the catalog first reports the rows that it is about to change. After the log entry, ``record``
+compares those rows with the catalog, so neither a rollback nor an intermediate state leaves a trace. The time comes
+from the entry's audit header. The entries into which the deregistration of a large node is split have no such header.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 CHANGES_MAX = 8
-"""The changes that are kept for each check. This is part of the data format."""
+"""The number of status changes that are kept for each check. This number is part of the data format."""
 CHANGE = Struct(">QB?")
 """A ``StatusChange`` as it is stored, with the position of its status in ``_STATUSES``."""
 _UNKNOWN = "unknown"
@@ -37,7 +37,11 @@ LossRow = tuple[str, int]
 
 
 class StatusChange(NamedTuple):
-    """``at``: the leader's time, in milliseconds since 1970. ``registered``: the check began with this status."""
+    """One change of a health check's status.
+
+    ``at`` is the leader's time, in milliseconds since 1970. ``registered`` means that the check was registered with
+    this status.
+    """
 
     at: int
     status: str
@@ -45,18 +49,18 @@ class StatusChange(NamedTuple):
 
 
 def changes_in(row: CheckRow | None) -> list[StatusChange]:
-    """The changes of a check, the newest first."""
+    """Unpacks the status changes in a check's row, newest first."""
     packed = row[2] if row else b""
     return [StatusChange(at, _STATUSES[code], registered) for at, code, registered in CHANGE.iter_unpack(packed)]
 
 
 def key_of(node: str, id_: str) -> Key:
-    """The catalog's key of a check or an instance. To save memory, names in lower case are not copied."""
+    """Returns the lower-case primary key of a check or instance, reusing lower-case strings to save memory."""
     return node if node.islower() else node.lower(), id_ if id_.islower() else id_.lower()
 
 
 class KeyedRows(Generic[K, V]):
-    """A part of the state without indexes or a journal. Its rows are in the order in which the log has added them."""
+    """A simple table without secondary indexes or rollback. Its rows are in the order in which the log added them."""
 
     def __init__(self, row_type: Any, key_of_row: Callable[[V], K]) -> None:
         self.row_type = row_type
@@ -75,7 +79,11 @@ class KeyedRows(Generic[K, V]):
 
 
 class StatusHistory:
-    """A check or service without a row has no known time. ``on``: the data format has a place for the rows."""
+    """The times at which checks changed their status and services lost a passing instance.
+
+    For a check or service without a row, the time is unknown. Nothing is recorded unless ``on`` is true, which requires
+    a data format that can store the rows.
+    """
 
     def __init__(self, catalog: Catalog) -> None:
         self.on = False
@@ -85,18 +93,18 @@ class StatusHistory:
         self._catalog = catalog
         self._checks_before: dict[Key, Check | None] = {}
         self._passed_before: dict[Key, str | None] = {}
-        """By instance, the result of ``_passing_service`` before the current log entry."""
+        """For each reported instance, its service's name if it was passing before the current log entry, else None."""
         self._services_before: dict[str, tuple[str, bool]] = {}
-        """By name in lower case: the name as it is spelled, and whether the service existed."""
+        """For each reported service, by lower-case name: its spelling, and whether it existed before the log entry."""
 
     def note_check(self, old: Check | None, new: Check | None) -> None:
-        """Call it before a check is written or deleted."""
+        """Remembers a check's state for ``record`` to compare. Call it before the check is written or deleted."""
         if not self.on or (old and new and (old.status, old.service_id) == (new.status, new.service_id)):
             return
         self.has_notes = True
         for check in filter(None, (old, new)):
             self._checks_before.setdefault(key_of(check.node, check.check_id), old)
-            if check.status == PASSING:  # adding or removing it changes no instance's health
+            if check.status == PASSING:  # Adding or removing a passing check changes no instance's health.
                 continue
             if not check.service_id:
                 for each in self._catalog.services_of_node(check.node):
@@ -105,7 +113,10 @@ class StatusHistory:
                 self.note_instance(service)
 
     def note_instance(self, service: Service) -> None:
-        """Call it before an instance is written or deleted, with its old record and with its new one."""
+        """Remembers whether a service instance is passing, for ``record`` to compare.
+
+        Call it before the instance is written or deleted, once with the old record and once with the new one.
+        """
         if not self.on:
             return
         self.has_notes = True
@@ -116,7 +127,10 @@ class StatusHistory:
             self._services_before[name] = service.service, self._catalog.service_table.has("name", name)
 
     def record(self, at: int) -> None:
-        """Records what a log entry has changed. If its time is unknown (0), the times that it outdates are dropped."""
+        """Records the status changes that the current log entry has made, with the time ``at``.
+
+        If ``at`` is 0, the time is unknown, and the stored times of the changed checks and services are dropped.
+        """
         for key, old in self._checks_before.items():
             self._record_check(key, old, at)
         lost = {name for key, name in self._passed_before.items() if name and self._passing_service(key) != name}
@@ -141,7 +155,7 @@ class StatusHistory:
             rows[key_of(new.node, new.check_id)] = new.node, new.check_id, change + kept
 
     def _passing_service(self, key: Key) -> str | None:
-        """The instance's service in lower case, if the instance exists, and its checks and its node's all pass."""
+        """Returns an instance's lower-case service name if its checks and its node's all pass, and None otherwise."""
         service = self._catalog.service_table.get(key)
         if service is None or any(check.status != PASSING for check in self._catalog.checks_of_instance(*key)):
             return None
@@ -149,5 +163,5 @@ class StatusHistory:
 
 
 def _identity(check: Check) -> tuple[int, str]:
-    """Differs if a check was registered anew, or for another instance."""
+    """Returns a value that changes if a check is deleted and registered again, or is moved to another instance."""
     return check.create_index, check.service_id.lower()

@@ -42,10 +42,10 @@ CA, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES, FOREIG
     16, 17, 18, 19, 20, 21, 22, 23, 24
 )  # fmt: skip
 HISTORY, TIMELINE, CHECK_CHANGES, SERVICE_LOSSES = 32, 33, 34, 35
-"""The parts of the state, by their row kinds in snapshots. Never reuse a number; 0 and 1 are reserved."""
+"""The numbers that identify the tables in snapshots and ``Store.parts``. Never reuse one; 0 and 1 are reserved."""
 
 SMALL_ROW_BYTES = 64
-"""About what a row of the index table or of the status history takes in a snapshot."""
+"""The approximate size in a snapshot of one row of the index table or of the status history."""
 TOMBSTONE_BYTES = 8
 
 SHIFT = "shift of the log"
@@ -64,9 +64,10 @@ class Contents(msgspec.Struct):
 
 
 class Store:
-    """Readers use the tables ``kv``, ``sessions`` and ``catalog``, and ``watches`` to wait for changes.
+    """The replicated state of one server: all tables, and the watches on them.
 
-    Only the state machine uses ``registration``, ``locks`` and the writing methods of the tables.
+    Readers use tables such as ``kv``, ``sessions`` and ``catalog``, and wait for changes with ``watches``. Only the
+    state machine uses ``registration``, ``locks`` and the writing methods of the tables.
 
     - ``effects``: side effects for the server to handle.
     - ``applied_index``: the last log entry that was applied.
@@ -74,12 +75,13 @@ class Store:
     - ``format``: the current data format (formats.py). It determines the semantics of log entries.
     - ``epoch``: a new object whenever a snapshot has replaced the whole state.
     - ``first_index``: the state index at which that happened. Smaller indexes may belong to another state.
-    - ``timeline``: the replicated identity of the states that indexes refer to.
+    - ``timeline``: the replicated ID that tells apart indexes that are reused after a restore or recovery.
     - ``viewer``: the authorizer of an ACL-filtered view, for cache keys; None if unfiltered.
     - ``restoring``: the state that a restore is building. ``successor``: the store that replaces this one.
-    - ``cut_restores``: from the load of a snapshot until a restore begins, the restores of which later entries came,
-      and whether each may still complete. Up to 0.5.0, a snapshot could lie inside one. It never affects the state.
-    - ``lost_restore``: set by the entry that completes such a restore, for the server to report.
+    - ``cut_restores``: the restores that began before the loaded Raft snapshot and have log entries after it, each with
+      whether it may still complete. Versions up to 0.5.0 could take a snapshot during a restore. This is tracked from
+      loading a snapshot until the next restore begins, and never affects the state.
+    - ``lost_restore``: set by the log entry that completes such a restore, for the server to report.
     """
 
     def __init__(self) -> None:
@@ -138,29 +140,29 @@ class Store:
             CHECK_CHANGES: self.status_history.checks,
             SERVICE_LOSSES: self.status_history.losses,
         }
-        """What snapshots hold, in their order."""
+        """The tables that snapshots hold, by their number, in the order in which they are written."""
         self._tables = [part for part in self.parts.values() if isinstance(part, Table)]
 
     @property
     def size(self) -> int:
-        """The bytes of all keys and tables. Tombstones and histories, which a delete adds to, do not count."""
+        """The size of all keys and tables in bytes, without tombstones and histories, which deletes enlarge."""
         return self.kv.size + sum(table.size for table in self._tables)
 
     @property
     def small_rows_size(self) -> int:
-        """About what the index table and the status history take in a snapshot. They grow with the catalog."""
+        """The approximate size of the index table and the status history in a snapshot. Both grow with the catalog."""
         statuses = self.status_history
         return SMALL_ROW_BYTES * (len(self.index_table) + len(statuses.checks.rows) + len(statuses.losses.rows))
 
     def snapshot_size(self) -> int:
-        """About how large a snapshot would be. Its cost grows with the pages of the key history."""
+        """Estimates the size of a snapshot in bytes, in time proportional to the number of pages in the key history."""
         tombstones, history = self.kv.tombstones, self.history
         left = tombstones.name_bytes + TOMBSTONE_BYTES * len(tombstones) + self.small_rows_size
         return self.size + left + history.unpaged_size + sum(page.snapshot_size() for page in history.pages)
 
     @property
     def state_index(self) -> int:
-        """The last applied log entry's index, as records and clients see it."""
+        """The index of the last applied log entry plus ``shift``, which is the index that records and clients use."""
         return self.applied_index + self.shift
 
     def use_format(self, number: int) -> None:
@@ -179,7 +181,7 @@ class Store:
         )
 
     def atomically(self, change: Callable[[], T]) -> T:
-        """Runs a change. If it fails, everything is undone."""
+        """Calls ``change`` and returns its result. If it raises an exception, all its writes are rolled back."""
         journal, effects, notes = self.journal, len(self.effects), len(self.history.notes)
         journal.begin()
         try:
@@ -217,7 +219,7 @@ class Store:
         return TxnResult([], errors) if errors else TxnResult(results, [])
 
     def freeze(self) -> Contents:
-        """A consistent view of the state at ``applied_index``, unaffected by later changes.
+        """Returns a consistent view of the state at ``applied_index``, unaffected by later changes.
 
         Tables and keys are copy-on-write: copying a million rows would block the event loop.
         """
@@ -240,11 +242,14 @@ class Store:
 
     @property
     def may_have_lost_origin(self) -> bool:
-        """Whether a restore by a version before 0.6.0 may have changed the timeline's origin."""
+        """Whether a restore by a version before 0.6.0 may have changed the timeline ID's cluster-identifying prefix."""
         return SHIFT in self.index_table and not self.timeline.has_kept_origin
 
     def end_timeline(self) -> None:
-        """For a recovery by ``peers.json``: the indexes after this one may have meant something else before."""
+        """Invalidates the timeline ID during a recovery with ``peers.json``, so that subscribers cannot resume.
+
+        The indexes that follow may already have been used for other writes before the recovery.
+        """
         if self.format >= FORMAT_5:
             self.timeline.set(RECOVERED)
 
@@ -255,7 +260,7 @@ class Store:
 
 
 class PendingRestore:
-    """A new state, built chunk by chunk while the old one is in use. ``pieces``: the chunks applied so far."""
+    """The new store that a restore builds while the old one is in use. ``pieces`` counts the chunks applied so far."""
 
     def __init__(self, id_: str) -> None:
         self.id = id_
@@ -263,10 +268,16 @@ class PendingRestore:
         self.store = Store()
 
     def finish(self, before: Store, index: int, key_index: int) -> Store:
-        """Returns the complete store. ``index``: its largest index. Later indexes exceed it and all earlier ones."""
+        """Prepares the restored store to replace ``before``, and returns it.
+
+        ``index`` is the largest index in the restored data, and ``key_index`` that of its last KV change. Later writes
+        get indexes above both ``index`` and all indexes of ``before``.
+        """
         store = self.store
         store.applied_index = before.applied_index
-        if index > 2**64 - 2**40:  # later indexes would not fit into a snapshot; leaders before 0.4.0 accepted it
+        # An index this large is ignored, because the indexes after it would not fit into a snapshot. Leaders before
+        # 0.4.0 accepted such restores.
+        if index > 2**64 - 2**40:
             index = 0
         store.shift = max(before.shift, index + 1 - before.applied_index)
         store.index_table.set(SHIFT, store.shift)

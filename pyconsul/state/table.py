@@ -31,19 +31,20 @@ class Part(Protocol):
     def row_type(self) -> Any: ...
 
     def freeze(self) -> Rows:
-        """All current rows, in a fixed order, unaffected by later writes."""
+        """Returns all current rows, in a fixed order, unaffected by later writes."""
 
     def load(self, rows: Sequence[Any]) -> None:
         """Replaces all rows by these, which are in the order of ``freeze``."""
 
     def extend(self, rows: Sequence[Any]) -> None:
-        """Adds rows to a state that is being built, outside of transactions. Of tombstones, the oldest come first."""
+        """Adds rows to a store that is being built, outside of transactions. Tombstones must be added oldest first."""
 
 
 class FrozenTable(Generic[K, V]):
-    """The rows that a table had, sorted by key. Only the keys are copied: to look up all rows takes ten times as long.
+    """A point-in-time view of a table's rows, sorted by key.
 
-    ``replaced``: the table saves a row here before it first changes it, so any thread may iterate.
+    Only the keys are copied, because looking up all rows takes ten times as long. The table saves each row in
+    ``replaced`` before it first changes the row, so any thread may iterate over the view.
     """
 
     def __init__(self, rows: dict[K, V]) -> None:
@@ -55,12 +56,13 @@ class FrozenTable(Generic[K, V]):
         return len(self._keys)
 
     def __iter__(self) -> Iterator[Any]:
-        for key in self._keys:  # a generator keeps this object alive, and so the table goes on saving rows
+        # The generator keeps this view alive, so that the table, which refers to it weakly, keeps filling `replaced`.
+        for key in self._keys:
             yield self.replaced.get(key, self._rows.get(key))
 
 
 class Table(Generic[K, V]):
-    """Rows sorted by primary key. ``size``: their bytes in a snapshot.
+    """A table of rows sorted by primary key, with secondary indexes. ``size`` is the rows' size in a snapshot.
 
     ``indexes``: functions that return the values under which a row can be found. An index holds sets of primary keys,
     which are sorted when read, so the result does not depend on hashing.
@@ -93,19 +95,19 @@ class Table(Generic[K, V]):
         return row
 
     def values(self) -> list[V]:
-        """All rows, sorted by key."""
+        """Returns all rows, sorted by key."""
         return list(map(self._rows.__getitem__, self._rows))  # faster than SortedDict.values
 
     def unsorted_values(self) -> list[V]:
-        """All rows, in an order that differs between servers. Ten times as fast as ``values``."""
+        """Returns all rows, in an order that differs between servers. Ten times as fast as ``values``."""
         return list(dict.values(self._rows))
 
     def range(self, low: K, high: K) -> Iterator[V]:
-        """Rows with ``low`` <= key < ``high``, sorted. Do not change the table while iterating."""
+        """Iterates in order over the rows with ``low <= key < high``. Do not change the table meanwhile."""
         return map(self._rows.__getitem__, self._rows.irange(low, high, inclusive=(True, False)))
 
     def find(self, index: str, value: Hashable) -> list[V]:
-        """Rows with this value in a secondary index, sorted by primary key."""
+        """Returns the rows with this value in a secondary index, sorted by primary key."""
         keys = self._indexes[index].get(value)
         if not keys:
             return []
@@ -117,21 +119,24 @@ class Table(Generic[K, V]):
         return [rows[key] for key in sorted(keys)]  # type: ignore[type-var]
 
     def first(self, index: str, value: Hashable, matches: Callable[[V], bool]) -> V | None:
-        """The first row of ``find`` that matches. Nothing is sorted if that is the very first."""
+        """Returns the first row with this value in a secondary index for which ``matches`` is true, or None.
+
+        If the row with the smallest primary key matches, no sorting is needed.
+        """
         keys = self._indexes[index].get(value)
         row = self.get(min(keys)) if keys else None  # type: ignore[type-var]
         return row if row is not None and matches(row) else next(filter(matches, self.find(index, value)), None)
 
     def keys_with(self, index: str, value: Hashable) -> list[K]:
-        """The primary keys of the rows that ``find`` would return, in no order."""
+        """Returns the primary keys of the rows with this value in a secondary index, in no particular order."""
         return list(self._indexes[index].get(value, ()))
 
     def has(self, index: str, value: Hashable) -> bool:
-        """Whether ``find`` would return any row."""
+        """Returns whether any row has this value in a secondary index."""
         return value in self._indexes[index]
 
     def values_in(self, index: str) -> list[Any]:
-        """All values of a secondary index, in no order."""
+        """Returns all values of a secondary index, in no order."""
         return list(self._indexes[index])
 
     def key_of(self, row: V) -> K:
@@ -162,7 +167,7 @@ class Table(Generic[K, V]):
 
     def load(self, rows: Iterable[V]) -> None:
         invariant(not self._journal.record, "a table is loaded inside a transaction")
-        self._rows, self._frozen = SortedDict(), set()  # frozen tables keep the old rows
+        self._rows, self._frozen = SortedDict(), set()  # Existing FrozenTable views keep the old dict of rows.
         self.size = 0
         for index in self._indexes.values():
             index.clear()
@@ -186,7 +191,7 @@ class Table(Generic[K, V]):
             if old is not None:
                 for value in function(old):
                     keys = index.get(value)
-                    if keys is not None:  # a row may have a value twice
+                    if keys is not None:  # The set may be gone already if the row has the same value twice.
                         keys.discard(key)
                         if not keys:
                             del index[value]
@@ -218,7 +223,7 @@ class IndexTable:
         return name in self._index_table
 
     def get(self, name: str) -> int:
-        """Returns 0 if it was never set."""
+        """Returns the Raft index that is stored under this name, or 0 if there is none."""
         return self._index_table.get(name, 0)
 
     def set(self, name: str, index: int) -> None:

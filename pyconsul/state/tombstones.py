@@ -1,4 +1,4 @@
-"""Tombstones: they keep the index of a list from decreasing when keys are deleted.
+"""Stores KV tombstones, which keep the index of a prefix listing from decreasing when keys are deleted.
 
 A tombstone is the deleted key or prefix, and the index of the delete. A later delete of the same name replaces it. A
 command in the log removes it some time later. Rules: docs/reference/http/keys.md, "Index of key reads".
@@ -13,7 +13,7 @@ from pyconsul.state.journal import Journal
 from pyconsul.state.sorted_map import SortedMap
 
 SEARCHED_BYTES_MAX = 1024
-"""``largest_over`` needs a lookup for each byte. For a longer name, it takes the newest of all tombstones."""
+"""The longest name for which ``largest_over`` looks up each prefix. For a longer one, it uses the newest tombstone."""
 
 
 class TombstoneView:
@@ -37,9 +37,11 @@ class TombstoneView:
 
 
 class Tombstones:
-    """``_by_age`` lists (index, name), oldest first. ``_replaced`` counts, by name, its items that a later delete has
-    replaced. Snapshots omit those, so they must have no effect, even if a restored snapshot has put the indexes out of
-    order. ``name_bytes``: the length of all names.
+    """The table of deleted keys and prefixes, each with the Raft index of its deletion.
+
+    ``_by_age`` lists (index, name), oldest first. For each name, ``_replaced`` counts the items in that list that a
+    later delete has superseded. Snapshots omit superseded items, so they must have no effect, even if a restored
+    snapshot has put the indexes out of order. ``name_bytes`` is the total length of all names.
     """
 
     row_type = tuple[bytes, int]
@@ -65,7 +67,7 @@ class Tombstones:
         return self._by_age[0][0] if self._by_age else 0
 
     def add(self, name: bytes, index: int) -> None:
-        """Adds a tombstone. It is not reaped before those of earlier calls, even if its index is smaller."""
+        """Adds a tombstone. Tombstones are reaped in the order in which they were added, whatever their indexes."""
         old = self._index_of.get(name)
         if self._journal.record:
             self._journal.add(self._undo, name, old)
@@ -77,19 +79,19 @@ class Tombstones:
         self._by_age.append((index, name))
 
     def largest_under(self, prefix: bytes, above: int = 0) -> int:
-        """The largest index of the tombstones under a prefix, or ``above`` if that is larger."""
+        """Returns the largest index of the tombstones under a prefix, or ``above`` if that is larger."""
         if self.newest <= above:
             return above
         return max(above, self._index_of.newest_under(prefix))
 
     def largest_over(self, name: bytes, above: int) -> int:
-        """The largest index of the tombstones that are a prefix of the name, or ``above`` if that is larger."""
+        """Returns the largest index of the tombstones that are a prefix of the name, or ``above`` if that is larger."""
         if self.newest <= above or len(name) > SEARCHED_BYTES_MAX:
             return max(above, self.newest)
         return max([above, *(self._index_of.get(name[:length]) or 0 for length in range(1, len(name)))])
 
     def index_at(self, count: int) -> int:
-        """The index of the ``count``-th oldest tombstone; 0 if there are fewer."""
+        """Returns the index of the ``count``-th oldest tombstone; 0 if there are fewer."""
         return self._by_age[count - 1][0] if len(self._by_age) >= count else 0
 
     def reap(self, index: int) -> int:
@@ -116,7 +118,7 @@ class Tombstones:
         return TombstoneView(list(self._by_age), len(self._index_of))
 
     def by_name(self) -> Iterator[tuple[bytes, int]]:
-        """All tombstones as they are now, sorted by name. Unlike ``freeze``, it copies nothing."""
+        """Returns all tombstones as they are now, sorted by name. Unlike ``freeze``, it copies nothing."""
         blocks = self._index_of.under(b"").blocks
         return (row for block in blocks for row in zip(block.names, block.values(), strict=True))
 

@@ -45,7 +45,7 @@ _NODE_ID = re.compile(r"[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]
 
 
 def is_read(ops: Sequence[TxnOp]) -> bool:
-    """Whether a transaction consists of reads only, so that it need not be replicated."""
+    """Returns whether a transaction consists of reads only, so that it need not be replicated."""
     for op in ops:  # noqa: SIM110 - all() with a generator is slower
         if op.verb in KV_WRITES if type(op) is KVOp else op.verb != "get":
             return False
@@ -53,12 +53,18 @@ def is_read(ops: Sequence[TxnOp]) -> bool:
 
 
 def is_plain(ops: Sequence[TxnOp]) -> bool:
-    """Whether all operations name a key and lock none. That is the common case, and needs no precheck."""
+    """Returns whether all operations are KV operations with a key, and none is a lock.
+
+    That is the common case, and needs no ``precheck``.
+    """
     return all(type(op) is KVOp and op.key and op.verb != "lock" for op in ops)
 
 
 def precheck(ops: Sequence[TxnOp], lock_delayed: Callable[[bytes], bool] = lambda key: False) -> list[OpError]:
-    """Errors that can be found before running any operation. ``lock_delayed``: which keys have a lock-delay now."""
+    """Returns the errors that can be found in a transaction without running any operation.
+
+    ``lock_delayed`` tells whether a key is currently under lock-delay.
+    """
     if is_plain(ops):
         return []
     return [OpError(at, what) for at, op in enumerate(ops) if (what := _precheck(op, lock_delayed))]
@@ -83,7 +89,7 @@ def _precheck(op: TxnOp, lock_delayed: Callable[[bytes], bool]) -> str:
 
 
 def node_error(node: Node) -> str:
-    """Consul's message if a node cannot be written or deleted; empty if it can."""
+    """Validates a node that is to be written or deleted. Returns Consul's error message, or "" if it is valid."""
     if not node.node:
         return "Must provide node"
     if node.id and len(node.id.encode("utf-8", "surrogatepass")) != 36:
@@ -94,7 +100,7 @@ def node_error(node: Node) -> str:
 
 
 def service_error(service: Service) -> str:
-    """Consul's message if a service cannot be written or deleted; empty if it can."""
+    """Validates a service that is to be written or deleted. Returns Consul's error message, or "" if it is valid."""
     if service.id and not service.service:
         return "Must provide service name (Service.Service) when service ID is provided"
     if service.address in _WILDCARDS:
@@ -103,7 +109,10 @@ def service_error(service: Service) -> str:
 
 
 class Runner:
-    """Runs operations on a store. ``index``: the index of the log entry; 0 for a read-only transaction."""
+    """The executor of a transaction's operations on the store's tables.
+
+    Its methods take the index of the log entry as ``index``, or 0 for a read-only transaction.
+    """
 
     def __init__(self, kv: KVTable, locks: Locks, catalog: Catalog, registration: Registration) -> None:
         self._kv = kv
@@ -112,11 +121,11 @@ class Runner:
         self._registration = registration
 
     def precheck(self, ops: Sequence[TxnOp]) -> list[OpError]:
-        """Errors that can be found before running any operation."""
+        """Returns the errors that can be found in a transaction without running any operation."""
         return precheck(ops)
 
     def run(self, index: int, ops: Sequence[TxnOp]) -> tuple[list[OpResult], list[OpError]]:
-        """Returns all results and all errors, in the order of the operations."""
+        """Runs all operations, even after one has failed, and returns their results and their errors in order."""
         results: list[OpResult] = []
         errors: list[OpError] = []
         for at, op in enumerate(ops):
@@ -290,13 +299,19 @@ class TxnTarget(msgspec.Struct, Generic[Row], frozen=True):
     lookup: Callable[[], Row | None]
     """Reads the row that ``get`` or a write returns."""
     cas_lookup: Callable[[], Row | None]
-    """Reads the row that check-and-set compares: a node is returned by ID, but overwritten by name."""
+    """Reads the row whose index a check-and-set compares.
+
+    It differs from ``lookup`` for nodes, which are returned by ID but overwritten by name.
+    """
     put: Callable[[], object]
     delete: Callable[[], object]
 
 
 def apply_verb(verb: str, target: TxnTarget[Row]) -> Row | None:
-    """The row after the operation; None if it was deleted. Raises ApplyError."""
+    """Applies a transaction verb to a catalog row, and returns the resulting row, or None after a delete.
+
+    Raises ApplyError if the operation fails.
+    """
     if verb == "get":
         found = target.lookup()
         if found is None:
@@ -319,5 +334,5 @@ def apply_verb(verb: str, target: TxnTarget[Row]) -> Row | None:
 
 
 def is_stale(now: Node | Service | Check | None, wanted: Node | Service | Check) -> bool:
-    """Whether check-and-set must fail. ``wanted.modify_index`` 0 means that the row must not exist."""
+    """Returns whether check-and-set must fail. ``wanted.modify_index`` 0 means that the row must not exist."""
     return (0 if now is None else now.modify_index) != wanted.modify_index

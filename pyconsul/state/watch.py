@@ -19,7 +19,7 @@ Name = TypeVar("Name", bound=Hashable)
 
 
 def _nothing() -> None:
-    """The callback of a cancelled watch."""
+    """Does nothing. It replaces the callback of a cancelled watch."""
 
 
 class Handle:
@@ -37,19 +37,19 @@ class Handle:
         return self._bucket is not None
 
     def cancel(self) -> None:
-        """Removes the callback. It will not be called, even if it is about to be."""
+        """Removes the callback. It will not be called, even if the watch has fired and the call is still pending."""
         self.wake = _nothing
         bucket, self._bucket = self._bucket, None
         if bucket is not None:
             bucket.remove(self._name, self)
 
     def disarm(self) -> None:
-        """Marks it as fired. Only for the bucket that holds it."""
+        """Marks the watch as fired. Only the ``_Buckets`` object that holds the watch may call this."""
         self._bucket = None
 
 
 class _Buckets(Generic[Name], dict[Name, dict[Handle, None]]):
-    """Watches by name, in the order of their registration."""
+    """The registered watches, grouped by the key or topic that they watch, in the order of their registration."""
 
     def add(self, name: Name, wake: Wake) -> Handle:
         handle = Handle(self, name, wake)
@@ -91,7 +91,7 @@ class _Buckets(Generic[Name], dict[Name, dict[Handle, None]]):
 
 
 class _PrefixBuckets(_Buckets[bytes]):
-    """Watches by prefix. It knows the lengths of all watched prefixes, so each key needs only a few lookups."""
+    """The registered watches on key prefixes. It tracks their lengths, so matching a key needs only a few lookups."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -135,7 +135,7 @@ class Watches:
         self.feed = ChangeFeed()
         self.recent = RecentChanges()
 
-    # Registration
+    # Methods that register a one-shot callback
 
     def key(self, key: bytes, wake: Wake) -> Handle:
         """Fires when the key is created, changed or deleted."""
@@ -182,27 +182,27 @@ class Watches:
         return self._topics.add(("connect", name.lower()), wake)
 
     def outdated_topics(self, wake: Wake) -> Handle:
-        """Fires when topics of the feed need ``ChangeFeed.refresh``."""
+        """Fires when a gateway change outdates the change feed's Connect topics, which then need ``refresh``."""
         return self._topics.add(("outdated",), wake)
 
     def is_table_watched(self, name: str) -> bool:
         return ("table", name) in self._topics
 
     def __len__(self) -> int:
-        """The number of registered callbacks."""
+        """Returns the number of registered callbacks."""
         return self._keys.count() + self._prefixes.count() + self._topics.count()
 
-    # For the tables
+    # Methods by which the tables report changes while a log entry is applied
 
     def touch_key(self, index: int, key: bytes, entry: KVEntry | None) -> None:
-        """``entry``: None if the key was deleted."""
+        """Reports to watches and subscribers that a key was written, or deleted if ``entry`` is None."""
         if self._prefixes or key in self._keys:
             self._touched_keys.append(key)
         self.recent.note_key(index, key, entry)
         self.pending = True
 
     def touch_tree(self, index: int, prefix: bytes, deleted: Slice[KVEntry]) -> None:
-        """All keys with the prefix were deleted."""
+        """Reports to watches and subscribers that all keys with the prefix were deleted."""
         if self._keys or self._prefixes:
             self._touched_slices.append(deleted)
         self.recent.note_tree(index, prefix, deleted)
@@ -213,19 +213,25 @@ class Watches:
         self.pending = True
 
     def touch_item(self, kind: str, name: str, key: Hashable) -> None:
-        """An item in a topic of the change feed may have changed."""
+        """Reports that an item, such as a service instance, may have changed in a topic of the change feed."""
         if self.feed.touch(kind, name, key):
             self.pending = True
 
     def touch_members(self, kind: str, name: str) -> None:
-        """A topic may have gained or lost items, which themselves are unchanged. Call it after the write."""
+        """Reports that a change feed topic may have gained or lost items that are themselves unchanged.
+
+        Call it after the write.
+        """
         self.touch(kind, name)
         topic = self.feed.topics.get((kind, name))
         for key in () if topic is None else topic.added_or_removed():
             self.touch_item(kind, name, key)
 
     def touch_all_connect(self) -> None:
-        """The terminating gateways of any service may have changed. This outdates the feed's Connect topics."""
+        """Reports that the terminating gateways of any service may have changed.
+
+        All watches on Connect instances will fire, and the change feed's Connect topics become outdated.
+        """
         self.feed.generation += 1
         self.touch("outdated")
         self._touched_all_connect = self.pending = True
@@ -236,12 +242,12 @@ class Watches:
             self.pending = True
 
     def touch_absent(self, kind: str, exists: Callable[[str], bool]) -> None:
-        """Touches all topics of this kind whose names do not exist after this entry."""
+        """Triggers all watches of this kind on names, such as services, that do not exist after the log entry."""
         if self._topics:
             self._touched_absent[kind] = exists
             self.pending = True
 
-    # For the state machine
+    # Methods that the state machine calls after a log entry
 
     def discard(self) -> None:
         """Forgets the changes since the last ``fire``, because the command was rolled back."""
