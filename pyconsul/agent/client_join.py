@@ -19,8 +19,8 @@ from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 OUTAGE_FIRST_SECONDS = 5.0
-"""How long a client agent without a live server waits before its first attempt to join again. A restart or a migration
-of the servers is often over by then.
+"""How long a client agent without a live server waits before its first attempt to join again, not counting the
+random delay. A restart or a migration of the servers is often over by then.
 """
 OUTAGE_SECONDS_PER_MEMBER = 2.0
 """The most random delay that each member of the pool adds between two attempts. On average half of it applies, so a

@@ -33,7 +33,7 @@ from pyconsul.telemetry.names import Metric
 from pyconsul.version import CONSUL_API_VERSION
 
 if TYPE_CHECKING:
-    # This import is for types only, because client agents do not load the server's modules.
+    # This import is for types only, because client agents have no consensus server.
     from pyconsul.server.consensus_server import ConsensusServer
 
 KIBIBYTE = 1024

@@ -212,7 +212,7 @@ class RetryJoin:
         return self._name == "LAN" and self._pool.count() > 1
 
     def _is_over(self) -> bool:
-        """Returns whether retrying can stop, because the cluster was joined by other means or no retry is left."""
+        """Returns whether retrying can stop, because another source has joined the cluster or no retry is left."""
         return self.is_exhausted or (self._has_joined and self._pool.has_other_members())
 
 

@@ -203,7 +203,10 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     async def _read_key(self, key: str) -> bytes | None:
-        """Returns the value of a KV key by a stale read, or None if it does not exist. Raises PyconsulError."""
+        """Returns the value of a KV key by a stale read. Raises PyconsulError.
+
+        The result is None if the key does not exist, or if a client agent's request gets any status but 200.
+        """
 
     @abstractmethod
     async def _leave_cluster(self) -> list[str]:

@@ -545,7 +545,10 @@ class Holder:
         self._transport.stop()
 
     def watch(self, on_lost: Callable[[], None]) -> None:
-        """Registers ``on_lost``, which another thread calls once if the lock is lost, or this call if it already is."""
+        """Registers ``on_lost``, which is called once, from another thread, when the held lock is lost.
+
+        If the lock is lost already, this method calls ``on_lost`` itself.
+        """
         self._on_lost = on_lost
         if self._is_lost.is_set():
             self._notify_lost()

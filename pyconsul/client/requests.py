@@ -255,7 +255,7 @@ class Requests:
         while True:
             answer = await self.retry(read, partial(is_retryable, True), retry_s)
             yield answer
-            # If the index went backwards, the cluster's data was replaced. Index 0 makes the next read return at once.
+            # An index that went backwards, as after a restore, is reset to 0, so that the next read returns at once.
             index = waits_for = max(answer.index, 1) if answer.index >= index else 0
             retry_s = math.inf
 

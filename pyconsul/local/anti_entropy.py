@@ -187,7 +187,7 @@ class AntiEntropy:
         return self.status.problem(self._clock.monotonic())
 
     def problem_of(self, service_id: str) -> str:
-        """Returns why the last sync failed to get this service or its checks into the catalog, or "" if it did not."""
+        """Returns why the last sync failed to get this service or its checks into the catalog, or "" on success."""
         state, status = self._state, self.status
         if not status.is_failing or service_id not in state.services:
             return ""
@@ -285,7 +285,7 @@ class AntiEntropy:
         except CallerError as error:
             if not _is_denied(error):
                 raise
-            # The agent token may not read. Go on with an empty catalog, since the services' own tokens may still work.
+            # The agent token was denied. Go on with an empty catalog, since the services' own tokens may still work.
             catalog = Store().catalog
         if not await self._decide_owner(catalog):
             return False

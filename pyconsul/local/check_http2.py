@@ -88,7 +88,10 @@ async def run_grpc(
 
 
 def _socket_path(address: str) -> str:
-    """Returns the path in a gRPC address ``unix:PATH``, or "" for other addresses, such as ``unix:8080``."""
+    """Returns the path in a gRPC address ``unix:PATH``, or "" for any other address.
+
+    ``unix:8080`` has no path: it is a port of a host named ``unix``.
+    """
     scheme, _, path = address.partition(":")
     return path if scheme == "unix" and not path.isdecimal() else ""
 

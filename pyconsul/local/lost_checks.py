@@ -57,7 +57,7 @@ def are_stand_ins(checks: Iterable[LocalCheck]) -> list[str]:
 
 
 def stand_ins_for(check_id: str, service_id: str) -> list[str]:
-    """Returns the IDs that this check's placeholder may have if the check's file was damaged."""
+    """Returns the possible IDs of the critical check that stands in for this check if its file was damaged."""
     return [f"{STAND_IN_PREFIX}{each[:HASH_LENGTH]}:{service_id}" for each in hashes_of(check_id)]
 
 

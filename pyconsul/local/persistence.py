@@ -39,8 +39,8 @@ T = TypeVar("T")
 OURS = ".json"
 RESERVE, RESERVE_BYTES = "reserve", 32 << 10
 MANY_CHECKS, SLOW_SYNC_SECONDS = 64, 0.001
-"""The number of files, and the duration of an fsync, from either of which independent fsyncs run concurrently and so
-share a flush of the disk. Below both, handing the work to other threads costs more than it saves.
+"""Thresholds for the number of files and the duration of an fsync. If either is reached, independent fsyncs run
+concurrently, and so share a flush of the disk. Below both, handing the work to other threads costs more than it saves.
 """
 _threads = WorkThread("check_files", 16)
 _is_consuls = re.compile("[0-9a-f]{32}|[0-9a-f]{64}").fullmatch

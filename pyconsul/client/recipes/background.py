@@ -49,7 +49,10 @@ class AsyncRecipe(ABC):
 
     @abstractmethod
     async def _leave_inherited(self) -> None:
-        """Leaves the block in a forked child, and cleans up only if no other process, including the owner, is in it."""
+        """Leaves the ``with`` block in a forked child.
+
+        It cleans up only if the process that entered the block has exited, and no other process is still in the block.
+        """
 
     async def __aenter__(self) -> Self:
         if self._helper is not None:

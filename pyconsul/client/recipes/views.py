@@ -213,7 +213,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         try:
             latest = (await requests.changed(self._source.path, query, 0, retry_s=0)).index
         except ClientError:
-            return False  # the reload meets the same error, and handles it
+            return False  # The view is then loaded again, and that request handles the error.
         self._is_in_outage = False
         if timeline == NO_TIMELINE or requests.transport.now() - self._current_at > RESUMABLE_S:
             return False
@@ -226,7 +226,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         """
         on_resumed = partial(self._confirm, checked_at if index else -math.inf)
         streams = Streams(requests, self._confirm, True, self._note_outage, on_resumed)
-        snapshot: Rows = {}  # readers keep the former state until this is complete
+        snapshot: Rows = {}  # Readers see the view's former rows until the new snapshot is complete.
         async with aclosing(streams.follow([self._source.topic], index, event_of, timeline=timeline)) as events:
             async for event in events:
                 if event.kind == "reset":
