@@ -6,7 +6,7 @@ from functools import partial
 
 from pyconsul.raft.core import RaftRole
 from tests.sim.runtime import IO, Crash, Process, Runtime
-from tests.sim.servers.convergence import calm_down, check_agreement
+from tests.sim.servers.convergence import calm_down, check_agreement, finish_last_write
 from tests.sim.servers.defects import Defects
 from tests.sim.servers.fake_gossip import Hearsay
 from tests.sim.servers.fakes import surroundings
@@ -80,6 +80,7 @@ class ServerSimulation:
             self.runtime.run(self.setting.quiet_from)
             calm_down(self)
             self.runtime.run(self.runtime.now + self.setting.quiet_seconds)
+            finish_last_write(self)
             check_agreement(self)
             self.defects.check()
             self.checker.linearizable()

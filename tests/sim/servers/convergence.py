@@ -81,6 +81,13 @@ def _last_read(cluster: ServerSimulation, each: Node, key: bytes) -> None:
     process.spawn(read)
 
 
+def finish_last_write(cluster: ServerSimulation) -> None:
+    """Gives a write in flight half a second to be applied, since a session may expire just before the end."""
+    cores = [each.raft.core for each in cluster.nodes.values() if each.running]
+    if any(core.applied_index < core.last_index for core in cores):
+        cluster.runtime.run(cluster.runtime.now + 0.5)
+
+
 def check_agreement(cluster: ServerSimulation) -> None:
     """Raises Violation."""
     leading = cluster.leading()
