@@ -95,7 +95,8 @@ def test_rewritten_archive_keeps_the_records_that_consul_wrote(name: str) -> Non
     _, header, ours = consul_format.read(archive_of(contents_of(original)))
     _, _, theirs = consul_format.read(original)
     assert header["LastIndex"] == json.loads((DATA / f"{name}.json").read_text())["index"]
-    assert [kind for kind, _ in theirs if kind != 29].sort() == [kind for kind, _ in ours].sort()
+    # Chunks (29) are dropped, and the tables with an index record (16) differ. The loop below compares the indexes.
+    assert sorted(kind for kind, _ in theirs if kind not in (16, 29)) == sorted(kind for kind, _ in ours if kind != 16)
     for kind, record in theirs:
         if kind == 16 and record["Key"] in (b"kvs", b"tombstones"):  # which are one here
             (ours_is,) = [each["Value"] for number, each in ours if number == 16 and each["Key"] == record["Key"]]
