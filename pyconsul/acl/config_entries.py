@@ -12,7 +12,7 @@ _PUBLIC_KINDS = ("mesh", "proxy-defaults", "sameness-group")
 def read_permission(kind: str) -> str:
     """Returns the permission needed to read a config entry of this kind, or an empty string if none is needed.
 
-    The permission applies to the entry's name.
+    Service and intention permissions apply to the entry's name, whereas ``mesh:read`` is global.
     """
     if kind == INTENTIONS:
         return "intention:read"

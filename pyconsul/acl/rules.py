@@ -6,8 +6,9 @@ Rules have the same meaning as in Consul, including these quirks:
 - ``acl = "Write"`` grants nothing: on unnamed resources, access levels with capital letters grant no permissions.
 - ``node { policy = "read" }`` is a rule for the node that is called ``policy``.
 
-Unlike in Consul, a level with capital letters still restricts access (see ``rules_of``). ``policy_lint`` warns the
-author of a policy about these quirks.
+But a level with capital letters restricts access even where Consul ignores it: on an unnamed resource, or as a
+``"Deny"`` beside another rule for the same name (see ``rules_of``). ``policy_lint`` warns the author of a policy about
+these quirks.
 """
 
 from __future__ import annotations

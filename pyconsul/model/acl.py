@@ -72,7 +72,7 @@ class Rule(msgspec.Struct, array_like=True, frozen=True):
     ``claim`` says how the rule is merged with other rules for the same name:
 
     - Empty: the rule has the normal precedence.
-    - ``WEAK``: any other rule takes precedence.
+    - ``WEAK``: the level was written with capital letters, so any normal rule takes precedence.
     - ``FOLLOWS``: the rule is only implied by the permission for a service.
     - ``UNREADABLE``: the rule stands for a policy that cannot be parsed, and denies everything.
     """
@@ -88,8 +88,8 @@ class Policy(msgspec.Struct, array_like=True, frozen=True, tag=1):
     """An ACL policy: a named set of rules.
 
     ``text`` is the source of the rules. ``rules`` is the result of parsing it when the policy was written, so the
-    policy keeps its meaning in every later version. ``datacenters`` lists where the policy applies; empty means
-    everywhere.
+    policy keeps its meaning in later versions (``pyconsul.acl.rules.rules_of`` has the two exceptions). ``datacenters``
+    lists where the policy applies; empty means everywhere.
     """
 
     id: str
@@ -187,7 +187,7 @@ ROLE = table_of(
 
 
 class Token(msgspec.Struct, array_like=True, frozen=True, tag=3):
-    """An ACL token. Requests carry its ``secret``; everywhere else it is identified by its ``accessor``.
+    """An ACL token. Requests carry its ``secret``; its ``accessor`` identifies it without revealing the secret.
 
     ``management`` marks the legacy token type that Consul had up to 1.10, and is stored for snapshot archives.
     ``auth_method`` names the auth method if a login created the token. ``expires_ns`` is 0 if the token never expires.

@@ -114,8 +114,8 @@ class CaState(msgspec.Struct, array_like=True, frozen=True):
 class Certificate(msgspec.Struct, array_like=True, frozen=True):
     """A leaf certificate that the CA has issued.
 
-    ``chain`` is the certificate in PEM, followed by the intermediates that link it to earlier roots. ``index`` is
-    larger than the index of every certificate issued before.
+    ``chain`` is the certificate in PEM, followed by any intermediates: the signer of a secondary datacenter, and those
+    that link it to earlier roots. ``index`` is larger than the index of every certificate issued before.
     """
 
     serial: str

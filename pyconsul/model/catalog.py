@@ -324,7 +324,7 @@ write_health = protobuf_message(HEALTH)
 class Coordinate(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """A node's network coordinate, from which round-trip times are estimated.
 
-    ``vec``, ``error``, ``adjustment`` and ``height`` are in seconds.
+    ``vec``, ``adjustment`` and ``height`` are in seconds. ``error`` is the relative error of the estimates.
     """
 
     node: str

@@ -1,7 +1,7 @@
 """The features of Consul's service mesh that pyconsul's servers lack, and the records that need them.
 
-Such config entries and services are accepted. This table gives the warnings of writes, restores and ``migrate``, and a
-list on the compatibility page.
+Such config entries and services are accepted, except for writes of intentions whose source is a peer. This table gives
+the warnings of writes, restores and ``migrate``, and a list on the compatibility page.
 """
 
 from __future__ import annotations

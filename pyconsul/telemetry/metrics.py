@@ -110,7 +110,7 @@ class Sample:
             self._retain((value, times))
 
     def _retain(self, value: WeightedValue) -> None:
-        """Stores a value for the quantiles.
+        """Stores a value for the quantiles, which use one in ``_step`` values.
 
         When the buffer is full, drops every second value and halves the sampling rate.
         """
@@ -189,8 +189,8 @@ class Interval(NamedTuple):
 class Metrics:
     """The registry of one agent's counters, samples and gauges.
 
-    ``retention_seconds`` is how long a labelled series stays in the Prometheus output after its last event. 0 disables
-    the Prometheus format.
+    ``retention_seconds`` is how long a labelled series stays in the Prometheus output after its last event. A series
+    whose only label is ``network`` never expires. 0 disables the Prometheus format.
     """
 
     def __init__(self, naming: Naming | None = None, retention_seconds: float = 0.0) -> None:

@@ -39,8 +39,8 @@ def subscribe(endpoints: RpcEndpoints, time_slices: TimeSlices, request: bytes, 
         send_in_task(stream, remote_events(endpoints, time_slices, asked))
         return
     if asked.index and (refusal := api.consensus.health.refusal(ReadMode.STALE)):
-        # This status lets the agent keep its materialized view. The view has already outlasted one failure, and may be
-        # needed for longer.
+        # An agent that sends an index is resuming after a failure. Unlike ABORTED, this status lets it keep its
+        # materialized view, which it may need for longer.
         raise GrpcStatusError(UNAVAILABLE, str(refusal))
     subject = HealthSubject(asked.name, asked.topic == SERVICE_HEALTH_CONNECT, bool(asked.peer))
     subscription = endpoints.publisher.subscribe(

@@ -16,7 +16,7 @@ from pyconsul.server.readiness import NO_LEADER, why_not_ready
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.tags import ServerInfo
 
-if TYPE_CHECKING:  # Client agents do not load the server's modules.
+if TYPE_CHECKING:  # Client agents import this module, too, but do not load `consensus_server`.
     from pyconsul.server.consensus_server import ConsensusServer
 
 POLL_AFTER_SECONDS, SILENT_SECONDS_MAX = 0.2, 0.6

@@ -65,13 +65,13 @@ class LeaderForwarder:
         self.is_active = False
         """Whether reads that must be fresh go to the leader."""
         self.is_shedding = False
-        """Whether this server is a follower that is starved of CPU time. It then refuses calls, which is cheaper than
-        serving or forwarding them."""
+        """Whether this server is a follower that is starved of CPU time. It then refuses most calls of Consul's RPC,
+        which is cheaper than serving or forwarding them."""
         self.waiting: dict[Movable, None] = {}
         """The pending requests that can safely be restarted elsewhere."""
         self.on_leader_changed: Callable[[], None] = lambda: None
         self._plain_reads: deque[tuple[Deferred, Endpoint, Caller, Request, Query]] = deque()
-        """The latest reads of a single key. Tracking them in ``waiting`` would make each a tenth slower."""
+        """The latest KV reads that each ask for one key. Tracking them in ``waiting`` would make them 10% slower."""
         self._leader = leader
         self._own_id = own_id
         self._was_cut_off = False
