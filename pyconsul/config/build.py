@@ -85,9 +85,10 @@ def load(
 def read(
     argv: Sequence[str], *, network: HostNetwork | None = None, hostname: Callable[[], str] = socket.gethostname
 ) -> RuntimeConfig:
-    """Reads the configuration like ``load``, but does not validate the log level and the TLS settings.
+    """Reads the configuration like ``load``, but skips ``check_setup``.
 
-    A reload, which applies only some settings, starts with this function.
+    That step validates the log level, the TLS files, auto-config and the data directory's contents. A reload, which
+    applies only some settings, starts with this function.
     """
     return _Builder(from_command_line(argv), network or HostNetwork(), hostname).build()
 
@@ -299,8 +300,9 @@ class _Builder:
     def _http_max_conns_per_client(self) -> int:
         """Returns the limit on HTTP connections per client address, as configured or derived from the descriptor limit.
 
-        The default is lowered to a third of the file descriptors that are available to clients. One address may have
-        this many connections, and as many again in their TLS handshake, which leaves a third for all other addresses.
+        The default is capped at a third of the file descriptors that are available to clients, but is never below
+        Consul's default. One address may have this many connections, and as many again in their TLS handshake, so the
+        cap leaves a third for all other addresses.
         """
         key = "limits.http_max_conns_per_client"
         if self._values.is_set(key):

@@ -595,7 +595,7 @@ class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """The log's level, format and destinations. ``level`` is kept as written, and is validated when logging starts."""
+    """The log's level, format and destinations. ``level`` is kept as written, and is validated by ``check_setup``."""
 
     level: str = setting(
         "log_level",

@@ -51,9 +51,9 @@ def setting(
 ) -> Any:  # fmt: skip
     """Declares a struct field that holds the value of the configuration key with the dotted path ``name``.
 
-    ``flag`` names the key's command-line flag. With ``live``, a reload applies changes to the key; otherwise they need
-    a restart. ``unserved`` marks a key that has no effect, although its value is shown or validated, and gives the
-    reason.
+    ``flag`` names the key's command-line flag. With ``live``, a reload applies changes to the key. Otherwise they need
+    a restart, except in the sections that a reload replaces as a whole: TLS and the ACL tokens. ``unserved`` marks a
+    key that has no effect, although its value is shown or validated, and gives the reason.
     """
     return _Setting(Key(name, "", default, help, flag, IGNORED if unserved else SERVED, reason=unserved), live)
 
@@ -97,7 +97,7 @@ def _typed(key: Key) -> object:
 
 
 def live_fields(section: type[msgspec.Struct]) -> set[str]:
-    """Returns the names of the section's fields that a configuration reload can change."""
+    """Returns the names of the section's fields that are declared as reloadable, with ``live=True``."""
     return {name for name, given in _settings(section) if given.live}
 
 

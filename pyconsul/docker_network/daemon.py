@@ -72,7 +72,7 @@ PAUSE = RetryPolicy(0.02, 1.0)
 The failure may be a race with a user's command, or Docker may keep rejecting the same request.
 """
 UNUSED_SECONDS = 120.0
-"""How long an allocated address may stay unused before it counts as leaked.
+"""The interval of the checks for leaked addresses. An allocated address may stay unused for one to two intervals.
 
 This must exceed the time from Docker's request for an address until the container has it.
 """

@@ -46,7 +46,7 @@ class DockerEngine(EngineApi):
         self._reconnected: set[str] = set()
         """The IDs of the networks for which ``reconnect`` is finished.
 
-        No container still refers to an earlier network with the same name as one of these.
+        Each container of an earlier network with the same name has been reconnected, unless the engine refused that.
         """
         self._containers: dict[tuple[str, str], dict[str, Container]] = {}
         """Cached container details.

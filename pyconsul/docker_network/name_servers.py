@@ -18,7 +18,7 @@ from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 
 CONNECTIONS_MAX = 1000
-"""The limit on DNS connections per client address.
+"""The limit on DNS connections over TCP, per client address.
 
 It is high because all containers outside overlay networks share the host's address.
 """

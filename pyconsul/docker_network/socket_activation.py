@@ -16,7 +16,7 @@ LISTENING = b"00010000"
 DESCRIPTORS_MAX = 4096
 """How many file descriptors are examined per process.
 
-A listening socket comes early, and a proxy may have a million.
+A listening socket is among a process's first descriptors, whereas a proxy may have a million in total.
 """
 MANAGER = (b"systemd", b"(")
 """The process names of systemd, and of its children until they execute a service."""

@@ -284,8 +284,8 @@ class GossipCore:
             except PeerError as error:
                 # The protocol has no rejection message: the other side decides by itself.
                 self.context.log(LOGGER, logging.ERROR, f"memberlist: Failed push/pull merge: {error}")
-                # The peer runs its merge check only for a join. Otherwise it would accept all our members, so it gets
-                # an empty state.
+                # The peer runs its merge check only for a join. In a periodic push/pull it would accept all our
+                # members, so it gets an empty state.
                 return self.swim.state(True, to_stranger=True) if message.join else NO_MEMBERS
             return reply
         raise DecodeError(f"unexpected {type(message).__name__} as first message of a stream")

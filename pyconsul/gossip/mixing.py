@@ -30,7 +30,10 @@ from pyconsul.gossip.swim import push_pull_interval
 
 LEADS_MAX = 8
 TRIES = 3
-"""How often a peer's member list must show no mix before the peer is dropped. It may learn of this server late."""
+"""How many reads of a peer's member list must show no mix with Consul's cluster before the peer is no longer asked.
+
+One read is not enough, because the peer may learn of this server a little later.
+"""
 RECHECK_PROBES = 10
 """The pause, in probe intervals, between reads of a member list while the pool is mixed, and between relayed claims."""
 LOG_SECONDS = 60.0
@@ -56,9 +59,10 @@ class Mixing:
         self._relayed_at = self._logged_at = -math.inf
 
     def heard(self, claim: Alive, source: Endpoint) -> None:
-        """Handles a refused alive message: if it is about a server of Consul, starts checking for a mix.
+        """Handles a refused alive message: if it is about a server of Consul, the two clusters may be mixed.
 
-        The message is also relayed to pyconsul's servers, because pyconsul's agents do not gossip it.
+        Only servers check that. So the message is relayed to pyconsul's servers, at a limited rate, because pyconsul's
+        agents do not gossip it.
         """
         if role_in_consul(claim) != SERVER_ROLE:
             return
@@ -71,7 +75,7 @@ class Mixing:
                 self._serf.swim.send(server.address, server.port, [claim.encode()])
 
     def seen(self, nodes: Sequence[NodeState]) -> None:
-        """Starts checking for a mix if a refused push/pull lists both this agent and servers of Consul."""
+        """On a server, starts checking for a mix if a refused push/pull lists both this agent and servers of Consul."""
         self._follow(map(endpoint_of, self._servers_beside_us(nodes)))
 
     def read_done(self, nodes: Sequence[NodeState]) -> None:

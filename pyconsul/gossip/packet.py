@@ -24,7 +24,7 @@ COMPOUND_PARTS_MAX = 255
 # The size limit of an incoming datagram, also after decompression. Serf's longest message has 9 KiB.
 RECEIVED_MAX = 16 * 1024
 COMPRESS_HEAD = pack({"Algo": 0, "Buf": b""})[:-1]
-COMPRESS_SIZE_MIN = 64  # Compression never shortens smaller messages: its wrapper alone takes 16 bytes.
+COMPRESS_SIZE_MIN = 64  # Compression rarely shortens smaller messages: its wrapper alone takes up to 16 bytes.
 
 
 class Security(msgspec.Struct):

@@ -88,7 +88,7 @@ class SwimDelegate(Protocol):
     def name_conflict(self, node: SwimNode, claim: Alive) -> None: ...
 
     def is_contested(self, name: str) -> bool:
-        """Returns whether a running agent claims this member's name from another address."""
+        """Returns whether a running agent at another address claims the name of the member ``name``."""
 
     def refuse_alive(self, node: NodeState) -> str | None:
         """Returns a reason to ignore the claim that this node is alive, or None to accept it."""

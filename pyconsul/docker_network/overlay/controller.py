@@ -274,7 +274,8 @@ class Controller:
         before the engine was queried; otherwise the write is left to the next call.
 
         Call it after every change in the engine or the store, and periodically, but never concurrently. It raises
-        EngineError or RetryError only after attempting all steps.
+        EngineError or RetryError at once if it cannot read the store or list the engine's networks. An error in a later
+        step is raised only after all steps have been attempted.
         """
         self._states.apply_to_all(NetworkEvent.RECONCILIATION_BEGAN)
         view = await self._read()
