@@ -82,7 +82,7 @@ def test_each_server_of_a_rolling_restart_is_accepted_in_seconds(seed: int, serv
         assert set(events_about(cluster, moved)) == {"member-join"}
 
 
-def test_claims_about_the_old_address_are_outranked(seed: int) -> None:
+def test_a_moved_server_gets_a_higher_incarnation_than_it_had_at_its_old_address(seed: int) -> None:
     cluster = formed(seed)
     original = cluster.by_name["m0"]
     for count in range(9):
@@ -93,7 +93,7 @@ def test_claims_about_the_old_address_are_outranked(seed: int) -> None:
     assert cluster.by_name["m1"].core.swim.nodes["m0"].incarnation > original.core.swim.incarnation
 
 
-def test_a_move_is_accepted_under_packet_loss(seed: int) -> None:
+def test_a_servers_new_address_is_accepted_under_packet_loss(seed: int) -> None:
     cluster = formed(seed)
     cluster.loss = 0.05
     move(cluster, "m0")
@@ -190,7 +190,7 @@ def test_one_server_that_reaches_the_original_keeps_the_clone_out(seed: int) -> 
     assert not events_about(cluster, clone)
 
 
-def test_neither_of_two_copies_is_accepted_early(seed: int) -> None:
+def test_neither_of_two_copies_of_a_moved_server_is_accepted_early(seed: int) -> None:
     cluster = formed(seed)
     first = move(cluster, "m0")
     second = join_servers(cluster, start_copy(cluster, first, 101))
@@ -198,7 +198,7 @@ def test_neither_of_two_copies_is_accepted_early(seed: int) -> None:
     assert not events_about(cluster, first) + events_about(cluster, second)
 
 
-def test_a_server_that_stops_again_is_not_accepted(seed: int) -> None:
+def test_a_moved_server_that_stops_again_is_not_accepted(seed: int) -> None:
     cluster = formed(seed)
     moved = move(cluster, "m0")
     cluster.run(3.5)
@@ -210,7 +210,7 @@ def test_a_server_that_stops_again_is_not_accepted(seed: int) -> None:
 @pytest.mark.parametrize(
     ("own_tags", "client_format"), [({"id": "other"}, "5"), ({"role": "node"}, "5"), ({}, "4"), ({}, "")]
 )
-def test_another_identity_or_an_older_agent_means_the_full_wait(
+def test_a_new_address_is_not_accepted_early_with_another_identity_or_an_older_agent_in_the_pool(
     seed: int, own_tags: dict[str, str], client_format: str
 ) -> None:
     cluster = formed(seed, more=[client_tags("client", "dc1", 0) | {"format": client_format}])

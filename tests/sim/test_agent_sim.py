@@ -50,7 +50,7 @@ def test_the_api_stays_correct_and_available_with_further_seeds() -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_gives_the_same_story_in_each_process() -> None:
+def test_a_seed_gives_the_same_output_in_each_process() -> None:
     command = [sys.executable, "-m", "tests.sim.agent_cluster", "4", "--faults", "power-loss:leader"]
     first, second = (
         subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout

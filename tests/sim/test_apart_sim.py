@@ -58,7 +58,7 @@ def test_clusters_that_are_kept_apart_refuse_joins_in_both_directions(role: str)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_failed_member_that_has_moved_to_consul_is_not_called_back(seed: int) -> None:
+def test_gossip_does_not_reconnect_to_a_failed_member_that_has_moved_to_a_consul_cluster(seed: int) -> None:
     """If a reconnect told it our members, Consul's agents would send requests to the servers of both clusters."""
     cluster, old, _, new = two_clusters(seed)
     cluster.crash(start(cluster, MOVED, "node", ours=False, join=new).name)
@@ -69,7 +69,7 @@ def test_a_failed_member_that_has_moved_to_consul_is_not_called_back(seed: int) 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_failed_agent_of_consul_that_has_no_servers_is_called_back(seed: int) -> None:
+def test_gossip_reconnects_to_a_failed_consul_agent_that_returns_without_servers(seed: int) -> None:
     cluster, _, _, new = two_clusters(seed)
     cluster.crash(start(cluster, MOVED, "node", ours=False, join=new).name)
     cluster.run(45.0)
@@ -79,7 +79,7 @@ def test_a_failed_agent_of_consul_that_has_no_servers_is_called_back(seed: int) 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_our_agent_in_the_place_of_a_killed_one_tells_the_old_cluster_nothing(seed: int) -> None:
+def test_our_agent_that_replaces_a_killed_consul_agent_does_not_merge_the_two_pools(seed: int) -> None:
     """If a push/pull told our members, Consul's agents would send requests to the servers of both clusters."""
     cluster, old, bystander, new = two_clusters(seed)
     start(cluster, MOVED, "node", ours=False, join=old)
@@ -93,7 +93,7 @@ def test_our_agent_in_the_place_of_a_killed_one_tells_the_old_cluster_nothing(se
 
 @pytest.mark.gate
 @pytest.mark.parametrize("seed", SEEDS)
-def test_all_servers_notice_a_mix_within_seconds_and_its_end(seed: int) -> None:
+def test_all_servers_warn_within_seconds_of_a_merge_with_a_consul_cluster_until_it_ends(seed: int) -> None:
     cluster, old, bystander, new = two_clusters(seed)
     ours = [new, *(start(cluster, 10 + n, "consul" if n < 2 else "node", ours=True, join=new) for n in range(12))]
     servers = ours[:3]

@@ -38,7 +38,7 @@ def test_discovery_follows_the_health_of_programs_with_further_seeds() -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_gives_the_same_story_of_discovery_in_each_process() -> None:
+def test_a_discovery_seed_gives_the_same_output_in_each_process() -> None:
     command = [sys.executable, "-m", "tests.sim.discovery_cluster", "0", "--faults"]
     first, second = (
         subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout

@@ -190,7 +190,7 @@ def test_the_log_is_compacted_while_index_and_term_pass_32_bits() -> None:
     assert positions == [(False, False), (True, True)]
 
 
-def test_the_numbers_of_probes_wrap_around() -> None:
+def test_probe_sequence_numbers_wrap_around_without_a_false_suspicion() -> None:
     cluster = Ageing()
 
     def cross() -> None:
@@ -207,7 +207,9 @@ def test_the_numbers_of_probes_wrap_around() -> None:
     cluster.twice(cross)
 
 
-def test_events_and_queries_go_round_their_buffers_and_pass_32_bits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_events_and_queries_are_delivered_once_while_buffers_wrap_and_clocks_pass_32_bits(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Each event also adds a line to the file of known members."""
     monkeypatch.setattr(snapshot, "SIZE_MIN", 4096)
     cluster = Ageing()

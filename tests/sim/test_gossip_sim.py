@@ -35,7 +35,7 @@ def formed(size: int, seed: int, loss: float = 0.0) -> GossipSimulation:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_a_crash_is_noticed_in_the_time_of_the_formula(size: int) -> None:
+def test_all_members_detect_a_crash_within_the_probe_and_suspicion_timeouts(size: int) -> None:
     cluster = formed(size, seed=first_seed() + size)
     cluster.crash("m1")
     _, shortest, longest = bounds(LAN, size)
@@ -89,7 +89,7 @@ def test_a_user_event_reaches_everybody_once(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", [3, 30])
-def test_a_paused_member_is_suspected_and_lives(size: int) -> None:
+def test_a_briefly_paused_member_is_suspected_but_never_declared_dead(size: int) -> None:
     cluster = formed(size, seed=400 + size)
     suspected = False
     cluster.pause("m1", 3.0)
@@ -127,21 +127,21 @@ def keeps_to_formulas(run: Measured, size: int, loss: float, event_factor: float
 
 
 @pytest.mark.parametrize(("size", "loss"), [(3, 0.05), (30, 0.05), pytest.param(300, 0.05, marks=pytest.mark.slow)])
-def test_crashes_and_events_keep_to_the_formulas(size: int, loss: float) -> None:
+def test_crashes_and_events_spread_within_the_predicted_times_with_no_false_death(size: int, loss: float) -> None:
     run = measure(size, loss, seed=1, watched=20.0)
     assert run.false_dead == 0
     keeps_to_formulas(run, size, loss)
 
 
 @pytest.mark.parametrize("size", [3, 30, pytest.param(scaled(300, at_least=100), marks=pytest.mark.soak)])
-def test_at_20_percent_loss_nobody_that_lives_is_dead_for_longer_than_a_refutation_takes(size: int) -> None:
+def test_at_20_percent_loss_a_live_member_counts_as_dead_no_longer_than_a_refutation_takes(size: int) -> None:
     keeps_to_formulas(measure(size, 0.2, seed=1, watched=60.0 if size < 100 else 30.0), size, 0.2)
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("loss", [0.05, 0.0, 0.2])
-def test_a_large_pool_keeps_to_the_formulas(loss: float) -> None:
+def test_crashes_and_events_spread_within_the_predicted_times_in_a_large_pool(loss: float) -> None:
     size = scaled(1000, at_least=100)
     # With 20 % loss suspicions fill all datagrams, and events have to wait.
     keeps_to_formulas(measure(size, loss, seed=1, watched=5.0), size, loss, event_factor=30 if loss == 0.2 else 3)
@@ -149,7 +149,7 @@ def test_a_large_pool_keeps_to_the_formulas(loss: float) -> None:
 
 @pytest.mark.parametrize("push_pull_first", [False, True])
 @pytest.mark.parametrize("size", [2, 5])
-def test_a_leave_is_no_failure(size: int, push_pull_first: bool) -> None:
+def test_a_member_that_leaves_is_reported_as_left_and_never_as_failed(size: int, push_pull_first: bool) -> None:
     cluster = formed(size, seed=600)
     cluster.run(2.0)
     cluster.loss = 0.05

@@ -42,12 +42,12 @@ def mistake():
 
 
 @each_simulator
-def test_the_expected_violation_counts(simulator):
+def test_a_bug_counts_as_found_by_its_expected_violation(simulator):
     search(simulator, lambda self: None)
 
 
 @each_simulator
-def test_another_violation_does_not_count(simulator):
+def test_a_bug_does_not_count_as_found_by_another_violation(simulator):
     with pytest.raises(pytest.fail.Exception, match="'stale read' not found"):
         search(simulator, lambda self: None, "stale read")
 

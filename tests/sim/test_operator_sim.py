@@ -29,7 +29,7 @@ SCENARIOS = (
 
 @pytest.mark.gate
 @pytest.mark.parametrize("step", STEPS)
-def test_a_cluster_needs_no_help_after_a_step_without_a_mistake(step: str) -> None:
+def test_a_cluster_needs_no_help_after_a_correct_operator_step(step: str) -> None:
     number = seeds.first_seed() + STEPS.index(step)
     counts = run_seed(number, [FOUNDINGS[number % len(FOUNDINGS)], step]).counts
     assert counts[f"step: {step}"] and counts["writes"]
@@ -46,7 +46,7 @@ def test_no_second_cluster_harms_the_first(plan: str, number: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("mistake", MISTAKES)
 @pytest.mark.parametrize("step", STEPS)
-def test_a_cluster_heals_after_a_step_with_a_mistake(step: str, mistake: str) -> None:
+def test_a_cluster_heals_after_an_operator_step_with_a_mistake(step: str, mistake: str) -> None:
     number = seeds.first_seed() + STEPS.index(step) + MISTAKES.index(mistake)
     counts = run_seed(number, [FOUNDINGS[number % len(FOUNDINGS)], f"{step}:{mistake}"]).counts
     assert counts[f"mistake: {mistake}"] and counts["writes"]
@@ -61,7 +61,7 @@ def test_no_order_of_steps_loses_data_with_further_seeds() -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_gives_the_same_story_of_an_operator_in_each_process() -> None:
+def test_an_operator_seed_gives_the_same_output_in_each_process() -> None:
     command = [sys.executable, "-m", "tests.sim.operator_cluster", "0", "--plan", "tutorial", "replace:killed"]
     first, second = (
         subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout

@@ -164,7 +164,7 @@ def test_two_running_containers_with_one_address_are_a_conflict_until_one_stops(
     assert not run.conflicts()
 
 
-def test_a_network_that_is_being_made_is_left_alone() -> None:
+def test_reconciliation_keeps_a_network_that_is_being_created_until_its_plugin_dies() -> None:
     runtime = Runtime(1)
     host = Host(runtime, "docker1", "192.0.2.1")
 
@@ -181,7 +181,7 @@ def test_a_network_that_is_being_made_is_left_alone() -> None:
     assert not runtime.seen["RetryError"]
 
 
-def test_an_address_that_is_asked_for_again_is_new() -> None:
+def test_reconciliation_keeps_an_address_that_a_restarting_container_has_requested_again() -> None:
     """A container with an address of its own restarts: it is not connected yet when the time passes."""
     runtime = Runtime(1)
     host = Host(runtime, "docker1", "192.0.2.1")

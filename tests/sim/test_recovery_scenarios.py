@@ -97,7 +97,7 @@ def test_a_returning_majority_stops_and_its_client_agent_moves_to_the_recovered_
 
 
 @pytest.mark.gate
-def test_a_majority_that_returns_before_the_recovery_has_a_leader_gives_way_afterwards() -> None:
+def test_a_majority_that_returns_before_the_recovery_has_a_leader_is_superseded_afterwards() -> None:
     """The waiting survivor answered the old leader with its new term, which closed the gap between the two."""
 
     async def scenario(cluster) -> None:
@@ -114,7 +114,7 @@ def test_a_majority_that_returns_before_the_recovery_has_a_leader_gives_way_afte
     play(scenario, "expect-5")
 
 
-def test_a_follower_whose_link_returns_after_its_leaders_gives_way_too() -> None:
+def test_a_follower_whose_link_returns_after_its_leaders_is_superseded_too() -> None:
     async def scenario(cluster) -> None:
         survivor, lost = await split(cluster)
         follower, leader = sorted(lost, key=lambda each: each.leads)
@@ -128,7 +128,7 @@ def test_a_follower_whose_link_returns_after_its_leaders_gives_way_too() -> None
     play(scenario)
 
 
-def test_the_recovery_of_a_non_voter_stops_nobody_and_both_leaders_name_it() -> None:
+def test_the_recovery_of_a_non_voter_stops_no_server_and_both_leaders_log_it() -> None:
     async def scenario(cluster) -> None:
         await asyncio.sleep(15.0)  # a new leader would promote it at once
         leader, new = next(each for each in cluster.servers if each.leads), Host(cluster, "s4")
@@ -168,7 +168,7 @@ def test_a_lone_server_that_was_left_out_rejoins_the_recovered_cluster() -> None
 
 
 @pytest.mark.gate
-def test_the_recovery_of_a_removed_server_stops_nobody_and_all_servers_name_it() -> None:
+def test_the_recovery_of_a_removed_server_stops_no_server_and_all_servers_warn_of_it() -> None:
     async def scenario(cluster) -> None:
         removed, *others = cluster.servers
         removed.kill()
@@ -221,7 +221,7 @@ def test_a_recovered_copy_that_has_no_leader_yet_does_not_take_the_place_of_its_
     play(scenario)
 
 
-def test_a_majority_with_a_server_of_an_older_release_only_warns(monkeypatch) -> None:
+def test_a_returning_majority_with_a_server_of_an_older_release_warns_and_keeps_serving(monkeypatch) -> None:
     """That server cannot be told to stop. It would be left alone, and the recovered leader would replace its data."""
     own_tags, older = tags.own_tags, {FORMAT_TAG: str(FORMAT_7)}
     monkeypatch.setattr(tags, "own_tags", lambda: own_tags() | (older if current_process().name == "s3" else {}))
@@ -252,7 +252,7 @@ def test_a_voter_that_bootstraps_on_an_empty_disk_stops_nobody_and_is_not_called
 
 
 @pytest.mark.gate
-def test_a_follower_does_not_stop_on_its_leaders_word_alone() -> None:
+def test_a_follower_does_not_stop_for_a_recovery_that_only_its_leader_claims() -> None:
     async def scenario(cluster) -> None:
         follower, accused, leader = sorted(cluster.servers, key=lambda each: each.leads)
         client = leader.agent.consensus.pool.client(follower.address)

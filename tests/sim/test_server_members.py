@@ -26,7 +26,7 @@ def catalog_status(cluster: ServerSimulation, name: str) -> str | None:
     return None if check is None else check.status
 
 
-def test_a_dead_server_is_noticed_by_all_and_by_the_catalog_and_taken_back() -> None:
+def test_gossip_and_catalog_notice_a_dead_server_and_accept_it_again_after_its_restart() -> None:
     cluster = Calm()
     with surroundings(cluster):
         cluster.begin()
@@ -47,7 +47,7 @@ def test_a_dead_server_is_noticed_by_all_and_by_the_catalog_and_taken_back() -> 
         check_agreement(cluster)
 
 
-def test_the_leader_of_two_may_die_as_soon_as_there_is_a_third() -> None:
+def test_a_cluster_of_two_survives_its_leaders_death_a_second_after_a_third_server_joins() -> None:
     cluster = Calm()
     cluster.setting.expect, cluster.setting.stabilization = 2, "10s"
     *first, third = cluster.nodes.values()
@@ -69,7 +69,7 @@ def test_the_leader_of_two_may_die_as_soon_as_there_is_a_third() -> None:
 
 
 @pytest.mark.gate
-def test_a_server_that_leaves_is_no_member_of_anything_until_it_is_back() -> None:
+def test_a_server_that_leaves_is_out_of_gossip_catalog_and_raft_until_it_restarts() -> None:
     cluster = Calm()
     with surroundings(cluster):
         cluster.begin()

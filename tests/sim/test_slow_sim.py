@@ -25,7 +25,7 @@ STALLS_OF_SLOW_IDLE_DISKS = 301
 BUGS = Bugs()
 
 
-def test_twelve_seeds_have_every_event_and_the_far_end_of_every_condition() -> None:
+def test_twelve_seeds_cover_every_event_and_the_extreme_of_every_condition() -> None:
     drawn = [Conditions.of(seeds.first_seed() + number) for number in NUMBERS]
     assert {each.event for each in drawn} == set(EVENTS)
     for name, (_, far) in RANGES.items():
@@ -45,9 +45,7 @@ def test_slow_servers_serve_as_well_as_their_hosts_allow(number: int) -> None:
     ("seed", "event"),
     [(STALLS_OF_SLOW_IDLE_DISKS, "none"), (MOST_STOLEN, "full disk"), (LONGEST_LINKS, FAILED_TRANSFER)],
 )
-def test_a_transfer_among_slow_servers_is_neither_needless_nor_missing_nor_of_lasting_harm(
-    seed: int, event: str
-) -> None:
+def test_slow_servers_transfer_leadership_exactly_when_needed_and_without_lasting_harm(seed: int, event: str) -> None:
     run_seed(seed, event)
 
 
@@ -91,7 +89,7 @@ SHOWN_BY = {
 @pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("name", BUGS)
-def test_a_deliberately_harmful_reaction_is_found(name: str) -> None:
+def test_a_deliberately_harmful_reaction_to_slowness_is_found(name: str) -> None:
     """Searches the seeds that have the same mix of conditions as the noted one."""
     seed, event = SHOWN_BY[name]
     find(BUGS[name], partial(run_seed, event=event), seed, LONG_SEEDS_MAX, step=len(MIXES))

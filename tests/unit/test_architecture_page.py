@@ -10,7 +10,7 @@ from tests.support.paths import ROOT
 PAGE = (ROOT / "docs" / "design" / "architecture.md").read_text()
 
 
-def test_the_table_of_packages_has_the_order_that_is_enforced() -> None:
+def test_the_table_of_packages_follows_the_layers_of_the_import_linter() -> None:
     settings = configparser.ConfigParser()
     settings.read(ROOT / ".importlinter")
     layers = settings["importlinter:contract:layers"]["layers"].split("\n")
@@ -22,7 +22,7 @@ def test_the_table_of_packages_has_the_order_that_is_enforced() -> None:
     assert named == sorted(named, key=floor.__getitem__)
 
 
-def test_the_functions_that_a_request_passes_are_there() -> None:
+def test_the_functions_listed_on_the_path_of_a_request_exist() -> None:
     passed = re.findall(r"^\| `([\w.]+)` \| `([\w/]+)\.py` \|", PAGE, re.MULTILINE)
     assert ("Endpoint.dispatch", "api/endpoint") in passed
     for name, file in passed:

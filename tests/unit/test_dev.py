@@ -52,7 +52,7 @@ def test_commands_that_run_no_tests_install_no_test_tools(dev: ModuleType) -> No
     assert dev.asked == [str(dev.ROOT), f"{dev.ROOT}[test,ui-test,site]"]
 
 
-def test_a_system_without_pip_is_told_the_remedy_and_tried_again(
+def test_a_failed_venv_creation_names_the_apt_package_and_is_retried_by_the_next_run(
     dev: ModuleType, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     works = venv.create
@@ -71,7 +71,7 @@ def test_a_system_without_pip_is_told_the_remedy_and_tried_again(
 
 
 @pytest.mark.parametrize(("command", "program"), [("serve", ["pyconsul", "agent"]), ("test", ["python", "-m"])])
-def test_the_server_and_the_tests_take_the_place_of_the_script(
+def test_serve_and_test_replace_the_scripts_process_by_exec(
     dev: ModuleType, monkeypatch: pytest.MonkeyPatch, command: str, program: list[str]
 ) -> None:
     """So that a signal ends them, not only the script."""
@@ -88,7 +88,9 @@ def test_the_server_and_the_tests_take_the_place_of_the_script(
     assert became[0][:2] == [str(dev.BIN / program[0]), program[1]] and became[0][-1] == "-x"
 
 
-def test_a_mistyped_command_is_named_below_the_list(dev: ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_mistyped_command_prints_the_usage_and_an_error_that_names_it(
+    dev: ModuleType, capfd: pytest.CaptureFixture[str]
+) -> None:
     assert dev.main(["serv"]) == 2
     shown = capfd.readouterr()
     assert "dev.py serve " in shown.out and shown.err == "There is no command serv.\n"

@@ -48,7 +48,7 @@ async def test_a_missing_endpoint_is_recognised():
     assert peer_errors.lacks_endpoint(reply.status, reply.body) and error_texts.NO_ENDPOINT.matches(reply.body)
 
 
-def test_a_server_is_not_left_because_a_remote_datacenter_has_no_leader():
+def test_a_remote_datacenters_no_leader_error_is_not_taken_for_a_local_one():
     text = str(errors.NoLeaderError())
     assert peer_errors.lacks_leader(500, text.encode())
     assert not peer_errors.lacks_leader(500, peer_errors.with_rpc_prefix(text).encode())

@@ -26,7 +26,7 @@ def cases_in(source: str) -> set[str]:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row[0].strip())
-def test_a_row_names_tests_that_are_there(row: list[str]) -> None:
+def test_each_row_of_the_expiry_table_names_tests_that_exist(row: list[str]) -> None:
     named = NAMED.findall(row[-1])
     assert named
     for file, name in named:
@@ -34,7 +34,7 @@ def test_a_row_names_tests_that_are_there(row: list[str]) -> None:
         assert any(name in names_in(path.read_text()) for path in paths if path.match(file)), f"{file}::{name}"
 
 
-def test_every_case_has_a_row() -> None:
+def test_every_expiry_case_has_a_row_in_the_table() -> None:
     cases = cases_in((ROOT / "tests/process/agents/test_expiry.py").read_text())
     assert cases
     assert cases <= {name for _, name in NAMED.findall(PAGE)}

@@ -72,7 +72,7 @@ def unused_images(root):
 
 
 @pytest.mark.parametrize("find", [pages_outside_the_index, dead_links, dead_paths_in_source, unused_images])
-def test_the_manual_is_free_of(find):
+def test_the_manual_has_no_unindexed_page_dead_link_dead_path_or_unused_image(find):
     assert not find(ROOT), "\n".join(map(str, find(ROOT)))
 
 
@@ -87,7 +87,7 @@ def test_the_manual_is_free_of(find):
         (unused_images, "docs/images/unused.png", ""),
     ],
 )
-def test_a_mistake_in_a_manual_is_found(find, file, text, tmp_path):
+def test_each_check_of_the_manual_finds_a_planted_mistake(find, file, text, tmp_path):
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs/README.md").write_text("# Index\n\n[Top](#index)")
     assert not find(tmp_path)

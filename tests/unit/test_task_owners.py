@@ -59,7 +59,7 @@ def is_bare_start(node: ast.AST) -> bool:
     return name in ("create_task", "ensure_future", "Thread") or (name == "Tasks" and not node.args + node.keywords)
 
 
-def test_a_new_task_needs_tasks_with_on_failure_or_an_entry_in_the_list() -> None:
+def test_no_task_or_thread_starts_without_a_failure_handler_unless_it_is_listed_as_exempt() -> None:
     package = ROOT / "pyconsul"
     sources = {path.relative_to(package).as_posix(): path.read_text() for path in package.rglob("*.py")}
     found = Counter(

@@ -22,7 +22,7 @@ CONNECTION_BYTES_MAX = 2 * 1024 * 1024
 
 @pytest.mark.gate
 @pytest.mark.parametrize("name", SOME)
-def test_a_flood_never_blocks_the_loop(name: str, one_server: Cluster) -> None:
+def test_a_request_flood_never_blocks_the_event_loop(name: str, one_server: Cluster) -> None:
     """The cluster's end judges the log."""
     agent = one_server.agents[0]
     agent.kv_put("small", b"x" * 100)
@@ -41,7 +41,7 @@ def test_no_flood_causes_a_change_of_leader(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_clients_cannot_take_much_memory(one_server: Cluster) -> None:
+def test_largest_bodies_and_unread_responses_take_bounded_memory_per_connection(one_server: Cluster) -> None:
     """Half of the connections send all but the end of the largest body, the others ask for a long list and read
     nothing."""
     agent = one_server.agents[0]

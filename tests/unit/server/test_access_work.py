@@ -66,7 +66,7 @@ async def test_the_next_leader_completes_an_interrupted_acl_setup(consensus: Loc
     assert may_manage(consensus, SECRET)
 
 
-async def test_another_initial_token_lets_operators_back_in(consensus: LocalConsensus) -> None:
+async def test_a_new_initial_management_token_works_after_the_old_token_was_deleted(consensus: LocalConsensus) -> None:
     await leader(consensus).begin()
     consensus.apply(AclDelete(TOKENS, [SECRET]))
     other = "99999999-2222-3333-4444-555555555555"
@@ -85,7 +85,7 @@ async def test_a_deleted_initial_token_is_never_made_again(consensus: LocalConse
         assert secret not in consensus.store.acl.tokens
 
 
-async def test_the_rules_of_built_in_policies_are_renewed(consensus: LocalConsensus) -> None:
+async def test_a_new_leader_resets_the_rules_of_a_built_in_policy_but_keeps_its_name(consensus: LocalConsensus) -> None:
     consensus.apply(AclSet(Policy(MANAGEMENT_ID, "renamed", "mine", 'acl = "write"')))
     await leader(consensus).begin()
     policy = consensus.store.acl.policies.get(MANAGEMENT_ID)

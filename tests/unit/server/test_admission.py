@@ -33,7 +33,9 @@ def peers(server) -> set[str]:
     return {each.id for each in server.raft.core.configuration.servers}
 
 
-async def test_a_silent_server_keeps_only_itself_out_and_is_named(cluster: Cluster, caplog) -> None:
+async def test_an_unresponsive_server_is_logged_and_does_not_keep_other_servers_out_of_raft(
+    cluster: Cluster, caplog
+) -> None:
     cluster.configure(bootstrap_expect=0)
     await cluster.start(1)
     await cluster.stop(1)
@@ -46,7 +48,7 @@ async def test_a_silent_server_keeps_only_itself_out_and_is_named(cluster: Clust
     await cluster.voters(3)
 
 
-async def test_a_server_of_another_datacenter_does_not_count_for_a_founding(cluster: Cluster) -> None:
+async def test_a_server_of_another_datacenter_does_not_count_for_bootstrap_expect(cluster: Cluster) -> None:
     cluster.tags[1] = {"dc": "dc2"}
     first, _ = await cluster.start(0), await cluster.start(1)
     await asyncio.sleep(10)
@@ -63,7 +65,7 @@ async def test_no_new_server_is_added_until_the_other_cluster_is_gone(cluster: C
     await until(lambda: peers(new) == {one.config.node_id, new.config.node_id}, "the new server is added", 15)
 
 
-async def test_an_outside_leader_that_could_not_be_asked_is_asked_again(cluster: Cluster) -> None:
+async def test_the_check_of_an_unreachable_leader_outside_the_configuration_is_retried(cluster: Cluster) -> None:
     leader, away = await cluster.lose_a_follower()
     may_follow, away_id = leader.raft.peers.may_follow, cluster._configs[away].node_id
     for _ in range(2):
@@ -74,7 +76,9 @@ async def test_an_outside_leader_that_could_not_be_asked_is_asked_again(cluster:
 
 
 @pytest.mark.parametrize("multiplier", [1, 5, 10])
-async def test_an_outside_candidate_is_heard_at_its_next_request_but_not_for_ever(cluster: Cluster, multiplier) -> None:
+async def test_a_non_member_candidate_is_accepted_from_its_second_request_for_a_limited_time(
+    cluster: Cluster, multiplier
+) -> None:
     """Its first request is dropped. From multiplier 5 on, all others were too, and a majority elected no leader."""
     cluster.configure(raft=msgspec.structs.replace(default(RaftTiming), multiplier=multiplier))
     await cluster.start_voters()

@@ -127,17 +127,17 @@ def keys_in(log: BatchingLog) -> int:
     return len(log.store.kv.under(b""))
 
 
-async def test_many_pieces_share_a_sync() -> None:
+async def test_many_pieces_of_a_restore_share_a_sync() -> None:
     await restore(log := BatchingLog())
     assert keys_in(log) == KEYS and len(log.batches) <= KEYS // 4
 
 
-async def test_other_writes_wait_behind_few_pieces_on_a_thin_link() -> None:
+async def test_a_restore_on_a_slow_link_queues_few_pieces_ahead_of_other_writes() -> None:
     await restore(log := BatchingLog(seconds_per_entry=0.4))
     assert keys_in(log) == KEYS and max(map(len, log.batches)) <= 5
 
 
-async def test_pieces_that_overtake_others_are_sent_again() -> None:
+async def test_a_restore_completes_although_its_pieces_are_reordered() -> None:
     log = BatchingLog()
     log.reorders = True
     await restore(log)

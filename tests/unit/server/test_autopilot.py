@@ -58,13 +58,13 @@ class TestHealth:
             {"last_index": 749},
         ],
     )
-    def test_one_thing_wrong_is_enough(self, change: dict[str, object]) -> None:
+    def test_one_failed_criterion_makes_a_server_and_the_cluster_unhealthy(self, change: dict[str, object]) -> None:
         state = Autopilot(0).update(0, WALL, [LEADER, follower("b", **change), follower("c")], POLICY)
         assert (state.healthy, state.failure_tolerance) == (False, 0)
         assert [server.healthy for server in state.servers] == [True, False, True]
 
     @pytest.mark.parametrize("sick", ["a", "b"])
-    def test_a_server_with_a_problem_does_not_count_and_is_not_removed(self, sick: str) -> None:
+    def test_a_server_with_a_problem_is_unhealthy_but_is_not_removed(self, sick: str) -> None:
         autopilot, problems = Autopilot(0), {sick: [Problem(DISK_STALLED, "slow", WALL)]}
         state = autopilot.update(0, WALL, [LEADER, follower("b"), follower("c")], POLICY, problems)
         assert (state.healthy, state.failure_tolerance, state.problems) == (False, 0, problems)
@@ -86,7 +86,7 @@ class TestHealth:
             autopilot.update(seconds * SECOND, WALL, [LEADER, newcomer(last_index=index)], POLICY, problems)
             assert autopilot.promotions(seconds * SECOND, POLICY) == promoted
 
-    def test_just_within_the_limits_is_healthy(self) -> None:
+    def test_a_server_exactly_at_the_contact_and_lag_limits_is_healthy(self) -> None:
         edge = follower("b", last_contact_ns=SECOND // 5, last_index=750)
         assert Autopilot(0).update(0, WALL, [LEADER, edge], POLICY).healthy
 
@@ -94,7 +94,7 @@ class TestHealth:
         state = Autopilot(0).update(0, WALL, [LEADER, follower("b"), newcomer(id="c")], POLICY)
         assert state.failure_tolerance == 0
 
-    def test_stable_since_is_the_last_change(self) -> None:
+    def test_stable_since_is_the_time_of_the_last_change_of_health(self) -> None:
         autopilot = Autopilot(0)
         for second, status, since in (
             (0, "alive", 0),
@@ -107,27 +107,27 @@ class TestHealth:
             state = autopilot.update(now_ns, WALL + now_ns, [LEADER, follower(node_status=status)], POLICY)
             assert state.servers[1].stable_since_ns == WALL + since * SECOND
 
-    def test_words_for_gossip_statuses(self) -> None:
+    def test_gossip_status_numbers_map_to_autopilot_status_names(self) -> None:
         assert [status_name(number) for number in range(5)] == [NONE, "alive", LEFT, LEFT, FAILED]
 
 
 class TestPromotion:
-    def test_one_that_makes_the_number_of_voters_odd_need_not_wait(self) -> None:
+    def test_a_healthy_server_that_makes_the_number_of_voters_odd_is_promoted_at_once(self) -> None:
         autopilot = Autopilot(0)
         assert look(autopilot, 60.0, follower("b"), newcomer("c", last_index=100)) == []
         assert look(autopilot, 61.0, follower("b"), newcomer("c"), newcomer("d")) == ["c"]
         assert look(autopilot, 62.0, follower("b"), follower("c"), newcomer("d")) == []
 
-    def test_the_first_servers_need_not_wait(self) -> None:
+    def test_the_first_servers_are_promoted_without_the_stabilization_time(self) -> None:
         assert look(Autopilot(0), 1.0, newcomer()) == ["b"]
 
-    def test_later_ones_wait_until_they_were_healthy_for_the_stabilization_time(self) -> None:
+    def test_later_servers_are_promoted_after_being_healthy_for_the_stabilization_time(self) -> None:
         autopilot = Autopilot(0)
         assert look(autopilot, 60.0, newcomer()) == []
         assert look(autopilot, 69.9, newcomer()) == []
         assert look(autopilot, 70.0, newcomer()) == ["b"]
 
-    def test_any_sickness_starts_the_wait_anew(self) -> None:
+    def test_an_unhealthy_moment_restarts_the_stabilization_time(self) -> None:
         autopilot = Autopilot(0)
         assert look(autopilot, 60.0, newcomer()) == []
         assert look(autopilot, 65.0, newcomer(node_status=FAILED)) == []
@@ -141,10 +141,10 @@ class TestPromotion:
         assert look(autopilot, 189.0, newcomer(), policy=policy) == []
         assert look(autopilot, 190.0, newcomer(), policy=policy) == ["b"]
 
-    def test_voters_and_read_replicas_are_left_alone(self) -> None:
+    def test_voters_and_read_replicas_are_not_promoted(self) -> None:
         assert look(Autopilot(0), 1.0, follower("b"), newcomer(id="c", read_replica=True)) == []
 
-    def test_a_server_that_was_away_begins_anew(self) -> None:
+    def test_the_stabilization_time_restarts_for_a_server_that_was_removed_and_returns(self) -> None:
         autopilot = Autopilot(0)
         look(autopilot, 60.0, newcomer())
         look(autopilot, 65.0)
@@ -157,7 +157,7 @@ class TestRemoval:
         autopilot.update(0, WALL, [LEADER, *others], POLICY)
         return [server.id for server in autopilot.removals(POLICY, lost, at_once)]
 
-    def test_a_failed_server_goes_when_it_is_failed_twice_in_a_row(self) -> None:
+    def test_a_server_is_removed_when_it_is_seen_as_failed_twice_in_a_row(self) -> None:
         autopilot = Autopilot(0)
         dead, alive = follower("b", node_status=FAILED), follower("c")
         assert self.removals(autopilot, dead, alive) == []
@@ -165,19 +165,19 @@ class TestRemoval:
         assert self.removals(autopilot, dead, alive) == []
         assert self.removals(autopilot, dead, alive) == ["b"]
 
-    def test_a_replacement_makes_it_go_at_once(self) -> None:
+    def test_a_failed_server_is_removed_at_once_when_it_has_a_replacement(self) -> None:
         dead = follower("b", node_status=FAILED)
         assert self.removals(Autopilot(0), dead, follower("c"), follower("d"), at_once=True) == ["b"]
 
-    def test_servers_that_left_are_not_its_business(self) -> None:
+    def test_autopilot_does_not_remove_servers_that_have_left(self) -> None:
         assert self.removals(Autopilot(0), follower("b", node_status=LEFT), follower("c"), at_once=True) == []
 
-    def test_unknown_servers_go_only_when_they_count_as_lost(self) -> None:
+    def test_servers_unknown_to_gossip_are_removed_only_when_they_count_as_lost(self) -> None:
         stranger = follower("b", node_status=NONE)
         assert self.removals(Autopilot(0), stranger, follower("c"), at_once=True) == []
         assert self.removals(Autopilot(0), stranger, follower("c"), at_once=True, lost="b") == ["b"]
 
-    def test_nothing_is_removed_when_the_configuration_says_so(self) -> None:
+    def test_no_server_is_removed_if_cleanup_dead_servers_is_off(self) -> None:
         autopilot = Autopilot(0)
         autopilot.update(0, WALL, [LEADER, follower("b", node_status=FAILED), follower("c")], POLICY)
         assert autopilot.removals(policy_of({"CleanupDeadServers": False}), (), True) == []
@@ -194,11 +194,13 @@ class TestRemoval:
             ("", 3, 0, ""),
         ],
     )
-    def test_a_majority_and_the_minimum_stay(self, dead: str, voters: int, min_quorum: int, expected: str) -> None:
+    def test_removals_keep_a_majority_of_the_voters_and_min_quorum(
+        self, dead: str, voters: int, min_quorum: int, expected: str
+    ) -> None:
         servers, policy = [server(id_) for id_ in dead], AutopilotPolicy(min_quorum=min_quorum)
         assert "".join(each.id for each in removable(servers, voters, policy)) == expected
 
-    def test_the_dead_without_a_vote_may_all_go(self) -> None:
+    def test_all_dead_non_voters_may_be_removed(self) -> None:
         servers = [server("b", voter=False), server("c"), server("d", voter=False), server("e")]
         assert [each.id for each in removable(servers, 3, POLICY)] == ["b", "c", "d"]
 
@@ -208,10 +210,10 @@ def server(id_: str, voter: bool = True) -> AutopilotServer:
 
 
 class TestPolicy:
-    def test_the_defaults_are_those_of_a_new_cluster(self) -> None:
+    def test_a_missing_autopilot_configuration_gives_the_default_policy(self) -> None:
         assert policy_of(DEFAULTS) == policy_of(None) == AutopilotPolicy()
 
-    def test_everything_is_read(self) -> None:
+    def test_each_autopilot_setting_is_read_into_the_policy(self) -> None:
         config: dict[str, bool | int | str] = {
             "CleanupDeadServers": False,
             "LastContactThreshold": "1s",
@@ -221,5 +223,5 @@ class TestPolicy:
         }
         assert policy_of(config) == AutopilotPolicy(False, SECOND, 7, 3, 60 * SECOND)
 
-    def test_a_duration_that_cannot_be_read_is_the_default(self) -> None:
+    def test_an_invalid_duration_falls_back_to_the_default(self) -> None:
         assert policy_of({"LastContactThreshold": "soon"}).last_contact_threshold_ns == SECOND // 5

@@ -18,11 +18,11 @@ def server(name: str, expect: int = 2, bootstrap: bool = False, **tags: str) -> 
     return info
 
 
-def test_too_few_servers_wait() -> None:
+def test_bootstrap_waits_while_fewer_servers_than_expected_are_known() -> None:
     assert decide(2, [server("a")]) == Wait(missing=1)
 
 
-def test_enough_servers_all_become_voters_in_one_order() -> None:
+def test_the_expected_servers_all_become_voters_in_sorted_order() -> None:
     decision = decide(2, [server("b"), server("a")])
     assert isinstance(decision, QueryPeers)
     assert decision.configuration.servers == (
@@ -31,13 +31,13 @@ def test_enough_servers_all_become_voters_in_one_order() -> None:
     )
 
 
-def test_three_that_expect_two_and_see_each_other_start_with_three() -> None:
+def test_three_servers_that_expect_two_bootstrap_with_all_three() -> None:
     decision = decide(2, [server("a"), server("b"), server("c")])
     assert isinstance(decision, QueryPeers)
     assert len(decision.configuration.servers) == 3
 
 
-def test_other_expectations_are_a_conflict_that_names_the_member() -> None:
+def test_a_different_bootstrap_expect_is_a_conflict_that_names_the_member() -> None:
     decision = decide(2, [server("a"), server("b", expect=3)])
     assert isinstance(decision, Conflict)
     assert "member=b expect=3 ours=2" in decision.why
@@ -47,7 +47,7 @@ def test_a_server_in_bootstrap_mode_is_a_conflict() -> None:
     assert isinstance(decide(2, [server("a"), server("b", expect=0, bootstrap=True)]), Conflict)
 
 
-def test_servers_that_expect_nothing_do_not_disturb() -> None:
+def test_a_server_without_bootstrap_expect_is_no_conflict() -> None:
     assert isinstance(decide(2, [server("a"), server("b", expect=0)]), QueryPeers)
 
 

@@ -31,7 +31,7 @@ class OldServers(LocalConsensus):
 ENTRIES = [ConfigEntry("service-defaults", name, {"Protocol": "http"}) for name in ("web", "db")]
 
 
-async def test_only_missing_entries_are_written() -> None:
+async def test_only_missing_config_entries_are_written() -> None:
     consensus = LocalConsensus(SystemClock(), "n", "", "")
     await consensus.write(ConfigEntrySet(ConfigEntry("service-defaults", "db", {"Protocol": "tcp"})))
     await write_bootstrap_entries(consensus, ENTRIES, logging.getLogger("test"))

@@ -48,6 +48,6 @@ async def test_a_server_that_joins_a_cluster_does_not_bootstrap(peers: dict[str,
     assert await work(peers).cluster_exists() is found
 
 
-async def test_a_cluster_may_be_at_the_last_of_many_discovered_addresses() -> None:
+async def test_an_existing_cluster_is_found_at_the_last_of_many_discovered_addresses() -> None:
     discovered = [f"10.0.1.{number}" for number in range(100)]
     assert await work({"10.0.1.99:8300": ["10.0.1.99:8300"]}).cluster_exists(discovered)

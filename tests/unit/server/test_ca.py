@@ -65,7 +65,7 @@ async def test_the_first_root_is_self_signed_and_created_once(setting: Setting) 
     assert current(consensus) == first
 
 
-async def test_a_change_of_lifetimes_keeps_the_root_and_one_of_the_key_does_not(setting: Setting) -> None:
+async def test_a_new_leaf_ttl_keeps_the_root_and_a_new_key_size_rotates_it(setting: Setting) -> None:
     authority, consensus, clock = setting
     (first,) = current(consensus).roots
     await authority.configure("consul", {"LeafCertTTL": "1h"})
@@ -186,7 +186,7 @@ async def test_wrong_configurations_are_refused(
 
 
 @pytest.mark.parametrize("bits", [384, 384.0, "384"])
-async def test_numbers_count_in_every_type_that_consul_takes(setting: Setting, bits: Any) -> None:
+async def test_numeric_settings_are_accepted_as_int_float_or_string(setting: Setting, bits: Any) -> None:
     authority, consensus, _ = setting
     await authority.configure("consul", {"PrivateKeyBits": bits, "LeafCertTTL": 7200e9, "RootCertTTL": None})
     leaf = await authority.certify("web", new_csr()[1])
@@ -242,7 +242,7 @@ async def test_an_rsa_key_is_validated_only_once(setting: Setting, monkeypatch: 
     assert [call.kwargs for call in load.call_args_list] == [{"unsafe_skip_rsa_key_validation": True}]
 
 
-async def test_a_root_that_has_expired_is_named(setting: Setting) -> None:
+async def test_signing_with_an_expired_root_fails_with_root_expired(setting: Setting) -> None:
     authority, _, clock = setting
     clock.now += 11 * 365 * DAY
     with pytest.raises(CallerError, match="root expired"):
@@ -259,7 +259,7 @@ async def test_an_operators_root_is_accepted_in_any_form(setting: Setting) -> No
         await authority.configure("consul", {"PrivateKeyBits": 384})
 
 
-async def test_a_key_with_a_passphrase_is_named(setting: Setting) -> None:
+async def test_a_private_key_with_a_passphrase_is_refused_with_the_remedy(setting: Setting) -> None:
     private = serialization.load_pem_private_key(create_ca(9, "consul", "", "", []).key_pem, None)
     hidden = serialization.BestAvailableEncryption(b"secret")
     locked = private.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, hidden)

@@ -29,11 +29,13 @@ ROOMY = Capacity(40 * MIB, 0, 100 * MIB, 50 * MIB, "", "", "")
         ({"free_bytes": None, "measurement_error": "no such file"}, "data-dir", "data-dir"),
     ],
 )
-def test_the_warnings_of_disk_and_quota(changes: dict[str, Any], at_leader: str, at_follower: str) -> None:
+def test_leader_and_follower_warn_of_disk_and_quota_only_when_room_is_short(
+    changes: dict[str, Any], at_leader: str, at_follower: str
+) -> None:
     found = [" ".join(warnings_of(replace(ROOMY, **changes), is_leader, 0, 0)) for is_leader in (True, False)]
     assert found == [at_leader, at_follower]
 
 
-def test_memory_is_short_from_four_fifths_of_a_known_limit_on() -> None:
+def test_a_server_warns_above_four_fifths_of_a_known_memory_limit() -> None:
     assert not warnings_of(ROOMY, False, 79 * MIB, 100 * MIB) and not warnings_of(ROOMY, False, 79 * MIB, 0)
     assert warnings_of(ROOMY, False, 81 * MIB, 100 * MIB) == {"memory": "it uses 81.0 MiB of its 100.0 MiB of memory"}

@@ -149,7 +149,7 @@ async def test_a_lost_leader_is_replaced_and_comes_back_by_a_snapshot(cluster: C
     assert await back.consensus.write(KVCas(b"while", b"again", 0, 0)) is False
 
 
-async def test_few_large_writes_are_worth_a_snapshot_too(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_few_large_writes_trigger_a_snapshot(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot_policy, "LOG_BYTES", 1 << 20)
     cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     server = await cluster.start(0)

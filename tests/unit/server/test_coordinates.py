@@ -36,7 +36,7 @@ class Written:
         await until(lambda: len(self.batches) >= count, f"{count} batches")
 
 
-async def test_the_last_coordinate_of_a_node_counts() -> None:
+async def test_a_batch_has_only_the_last_coordinate_of_each_node() -> None:
     written = Written()
     batches = CoordinateBatches(written.write, logging.getLogger("test"), 0.01)
     for coordinate in (at("a", 1.0), at("b", 2.0), at("A", 3.0)):
@@ -62,6 +62,6 @@ async def test_pending_coordinates_are_bounded_and_a_failed_write_is_survived() 
     await batches.stop()
 
 
-def test_many_agents_send_more_rarely() -> None:
+def test_the_interval_of_coordinate_updates_grows_with_the_number_of_agents() -> None:
     assert send_interval(3) == send_interval(960) == 15.0
     assert send_interval(6400) == 100.0

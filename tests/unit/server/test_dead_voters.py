@@ -37,7 +37,7 @@ async def test_a_replaced_identity_loses_its_vote_although_leaders_last_only_sec
     assert set(leader.raft.core.voters) == {each.config.node_id for each in cluster.running}
 
 
-async def test_a_successor_is_ready_when_it_votes_and_its_predecessor_does_not(cluster: Cluster) -> None:
+async def test_a_replacement_server_is_ready_once_it_votes_and_its_predecessor_does_not(cluster: Cluster) -> None:
     cluster.configure(autopilot={"MinQuorum": 3, "ServerStabilizationTime": "2s"})
     leader, away = await cluster.lose_a_follower()
     await asyncio.sleep(3.0)
@@ -53,7 +53,7 @@ async def test_a_successor_is_ready_when_it_votes_and_its_predecessor_does_not(c
 
 
 @pytest.mark.parametrize("was_leader", [True, False])
-async def test_a_successor_is_not_ready_while_gossip_takes_its_predecessor_for_alive(cluster, was_leader) -> None:
+async def test_a_replacement_is_not_ready_while_gossip_sees_its_predecessor_alive(cluster, was_leader) -> None:
     """A new leader promotes it at once. It was ready then, and stopping the next server lost the quorum."""
     leader = await cluster.start_voters()
     old = leader if was_leader else next(each for each in cluster.running if each is not leader)
@@ -83,7 +83,7 @@ async def test_a_fourth_server_is_ready_although_another_voters_disk_is_full(clu
 
 
 @pytest.mark.parametrize("settings", [{"MinQuorum": 4}, {"CleanupDeadServers": False}])
-async def test_autopilots_settings_keep_a_predecessor_and_its_successor_is_ready(cluster: Cluster, settings) -> None:
+async def test_a_replacement_is_ready_if_autopilot_settings_keep_its_predecessor(cluster: Cluster, settings) -> None:
     cluster.configure(autopilot=settings)
     leader, away = await cluster.lose_a_follower()
     new = await start_successor(cluster, away)
@@ -111,7 +111,7 @@ async def test_a_voter_that_may_only_be_late_keeps_its_vote_for_the_grace_period
     await until(lambda: len(leader.raft.core.voters) == 2, "its removal", 4 * CLEANUP_SECONDS)
 
 
-async def test_a_restarted_server_is_nobodys_successor(cluster: Cluster) -> None:
+async def test_a_restarted_server_is_ready_without_waiting_for_a_predecessors_removal(cluster: Cluster) -> None:
     _, away = await cluster.lose_a_follower()
     server = await cluster.start(away)
     await until_readiness(server, "")

@@ -73,7 +73,7 @@ def test_a_session_ends_after_twice_its_ttl_without_renewal(bench: Bench) -> Non
     assert [command for command, _ in bench.written] == [SessionDestroy(ID)]
 
 
-def test_a_session_whose_end_is_on_its_way_cannot_be_renewed(bench: Bench) -> None:
+def test_a_session_whose_expiry_is_uncommitted_cannot_be_renewed(bench: Bench) -> None:
     """The uncommitted entry in the log would end the session although its renewal was acknowledged."""
     bench.pass_time(20.1)
     assert bench.expiry.renew(ID) is None
@@ -82,7 +82,7 @@ def test_a_session_whose_end_is_on_its_way_cannot_be_renewed(bench: Bench) -> No
     assert bench.expiry.renew(ID) is None
 
 
-def test_when_the_end_could_not_be_replicated_the_session_goes_on(bench: Bench) -> None:
+def test_a_session_whose_expiry_was_refused_can_be_renewed(bench: Bench) -> None:
     bench.pass_time(20.1)
     _, done = bench.written.pop()
     done(OverloadedError("no space"))
@@ -91,7 +91,7 @@ def test_when_the_end_could_not_be_replicated_the_session_goes_on(bench: Bench) 
     assert [command for command, _ in bench.written] == [SessionDestroy(ID)]
 
 
-def test_when_it_is_not_known_whether_the_end_was_replicated_the_session_is_given_up(bench: Bench) -> None:
+def test_a_session_whose_expiry_has_an_unknown_outcome_cannot_be_renewed_and_expires_again(bench: Bench) -> None:
     """With a full disk, the entry is in the leader's log and may yet be committed. It would then end a session whose
     renewal was acknowledged.
     """
@@ -110,7 +110,7 @@ def test_a_new_term_forgets_the_pending_session_expiries(bench: Bench) -> None:
     assert bench.expiry.renew(ID) is not None
 
 
-def test_many_tombstones_are_removed_bit_by_bit(bench: Bench) -> None:
+def test_many_tombstones_are_reaped_in_bounded_batches(bench: Bench) -> None:
     bench.apply(SessionDestroy(ID))
     for number in range(2 * REAPED_MAX + 1):
         bench.apply(KVSet(b"%d" % number, b""))

@@ -38,7 +38,7 @@ async def test_a_new_cluster_takes_the_newest_format_once_gossip_knows_its_serve
 
 
 @pytest.mark.parametrize("is_founding", [False, True])
-async def test_the_delay_counts_from_the_upgrade_of_the_last_server(is_founding: bool) -> None:
+async def test_the_format_upgrade_delay_counts_from_the_upgrade_of_the_last_server(is_founding: bool) -> None:
     leader = FakeLeader()
     leader.store.use_format(FORMAT_4)
     formats = leader.formats(is_founding)
@@ -52,7 +52,9 @@ async def test_the_delay_counts_from_the_upgrade_of_the_last_server(is_founding:
 
 
 @pytest.mark.parametrize("is_founding", [False, True])
-async def test_without_a_history_the_format_stays_with_one_warning(is_founding: bool, caplog) -> None:
+async def test_with_key_history_disabled_the_format_is_not_raised_and_one_warning_is_logged(
+    is_founding: bool, caplog
+) -> None:
     leader = FakeLeader()
     formats, leader.format_gate = leader.formats(is_founding, enabled=False, upgrade_delay_seconds=0.0), FORMAT_5
     assert [await format_after(DAY, leader, formats) for _ in range(2)] == [FORMAT_2, FORMAT_2]
@@ -86,7 +88,7 @@ async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_a
         assert formats.status() == FormatStatus(*expected)
 
 
-async def test_the_format_stays_until_what_must_precede_it_is_written() -> None:
+async def test_the_format_is_not_raised_if_its_preparatory_writes_fail() -> None:
     leader = FakeLeader()
     formats, leader.format_gate = leader.formats(upgrade_delay_seconds=0.0), FORMAT_5
     leader.preparation_fails = True
@@ -109,7 +111,7 @@ async def test_all_servers_of_a_new_cluster_have_one_timeline_also_after_a_failo
     assert {(store.format, store.timeline.id) for store in stores} == {(FORMAT_5, timeline)}
 
 
-async def test_a_restarted_cluster_without_keys_is_not_new(cluster: Cluster) -> None:
+async def test_a_restarted_cluster_without_keys_keeps_its_format(cluster: Cluster) -> None:
     for enabled in (False, True):
         cluster.configure(key_history=default(KeyHistory, enabled=enabled), bootstrap_expect=1)
         await cluster.start(0)

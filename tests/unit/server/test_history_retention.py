@@ -40,7 +40,7 @@ async def test_the_first_leader_starts_the_history_also_after_queued_writes(comm
     assert leader.store.history.on and leader.store.format == FORMAT_4
 
 
-async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
+async def test_a_new_cluster_starts_the_history_although_services_register_first() -> None:
     leader = FakeLeader()
     duty = leader.duty()
     leader.do(OF_AN_OLDER_VERSION[1])
@@ -70,7 +70,7 @@ async def test_without_an_upgrade_delay_the_history_waits_only_for_the_last_serv
         assert leader.store.history.on is begins
 
 
-async def test_one_setting_turns_the_history_off() -> None:
+async def test_disabling_key_history_turns_a_running_history_off() -> None:
     leader = FakeLeader()
     await leader.duty().check()
     leader.do(KVSet(b"a", b""))
@@ -127,7 +127,9 @@ def test_a_prefix_that_would_not_exclude_what_it_seems_to_is_refused(prefix: str
         agent_config(key_history={"exclude_prefixes": [prefix]})
 
 
-async def test_old_changes_go_also_from_a_page_with_newer_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_expired_changes_are_dropped_from_a_page_that_also_has_newer_changes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", 1000)
     leader = FakeLeader()
     duty = leader.duty(max_age_seconds=30 * DAY)
@@ -178,7 +180,7 @@ async def test_a_new_leader_drops_expired_changes_after_the_grace_period() -> No
 @pytest.mark.parametrize("is_new_leader", [False, True])
 @pytest.mark.parametrize("error", [-40 * DAY, 4000 * DAY])
 @pytest.mark.parametrize("page_bytes", [1, 250, 10_000])
-async def test_changes_with_a_wrong_time_neither_take_others_along_nor_hold_them_back(
+async def test_changes_with_a_wrong_time_neither_hasten_nor_delay_the_expiry_of_others(
     error: float, is_new_leader: bool, page_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", page_bytes)
@@ -228,7 +230,9 @@ CHURN = {
 @pytest.mark.gate
 @pytest.mark.parametrize("name", CHURN)
 @pytest.mark.parametrize("size", [1500, 20_000])
-async def test_churn_pushes_out_its_own_changes(name: str, size: int) -> None:
+async def test_at_the_size_limit_churning_keys_lose_their_history_and_a_quiet_key_keeps_its_own(
+    name: str, size: int
+) -> None:
     (quiet, key_of), leader, random = CHURN[name], FakeLeader(), Random(1)
     duty = leader.duty(max_bytes=LIMIT)
     await duty.check()
@@ -246,7 +250,7 @@ async def test_churn_pushes_out_its_own_changes(name: str, size: int) -> None:
     assert leader.store.history.gaps
 
 
-async def test_few_prefixes_have_a_beginning_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_number_of_prefixes_with_a_history_gap_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history_limits, "GAPS_MAX", 3)
     leader, random = FakeLeader(), Random(1)
     duty = leader.duty(max_bytes=LIMIT)

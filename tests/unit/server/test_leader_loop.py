@@ -96,7 +96,7 @@ async def test_a_leader_on_a_full_disk_goes_on_and_writes_the_first_configuratio
     assert machine.store.catalog.node("c1") is not None
 
 
-async def test_a_server_of_another_cluster_takes_the_place_of_nobody() -> None:
+async def test_a_server_of_another_cluster_at_a_voters_former_address_does_not_replace_it() -> None:
     """After a restart, it has the address that a server of ours had before."""
     ours = Configuration((Server("s1-id", "10.0.0.1:8300", True), Server("s2-id", "10.0.0.2:8300", True)))
     info = ServerInfo("s2", "s2-id", "dc1", "10.0.0.12", 8300, 0, False, False, "3", "1.16.1", ALIVE)
@@ -153,7 +153,7 @@ async def test_a_member_that_failed_before_the_election_gets_a_grace_period() ->
 
 
 @pytest.mark.parametrize("turns", range(5))
-async def test_a_leader_that_wakes_up_can_be_stopped_at_any_moment(turns: int) -> None:
+async def test_the_leader_loop_can_be_cancelled_at_any_moment_of_a_wake_up(turns: int) -> None:
     machine = StateMachine(Store())
 
     async def write(command: Command[bool]) -> bool:
@@ -173,7 +173,7 @@ async def test_a_leader_that_wakes_up_can_be_stopped_at_any_moment(turns: int) -
         assert running.cancelled(), running
 
 
-async def test_a_leader_that_has_restored_a_snapshot_removes_its_nodes_at_once() -> None:
+async def test_a_leader_past_its_grace_period_deregisters_nodes_unknown_to_gossip_at_once() -> None:
     machine = StateMachine(Store())
     for action in member_actions(CLIENT, machine.store, Configuration(()), "s1-id", "dc1"):
         assert isinstance(action, Register)

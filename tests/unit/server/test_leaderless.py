@@ -149,7 +149,7 @@ def test_each_cause_of_a_missing_leader_is_explained(
     assert str(explain(configuration, servers, expect, HERE)) == text
 
 
-def test_a_name_that_two_servers_have_is_why_one_is_missing() -> None:
+def test_a_duplicate_node_name_is_given_as_the_cause_of_a_missing_server() -> None:
     found = explain(NEW, [server("a"), server("b")], 3, HERE, [("10.0.0.98:8301", "10.0.0.99:8301")])
     assert str(found) == (
         "The agents at 10.0.0.98:8301 and 10.0.0.99:8301 have the same node name, so one of them is left out. "

@@ -68,7 +68,7 @@ async def test_only_a_former_member_that_does_not_answer_in_time_is_lost():
     assert LOST_SECONDS <= elapsed() <= LOST_SECONDS + 2 * TIMEOUT_SECONDS
 
 
-async def test_the_time_begins_when_the_leader_has_rejoined():
+async def test_the_timeout_for_lost_members_begins_when_the_leader_has_rejoined():
     pool = RestartedPool("back", "dead")
     search = lost(pool, "back", "dead")
     await asyncio.sleep(100)
@@ -78,7 +78,7 @@ async def test_the_time_begins_when_the_leader_has_rejoined():
     assert elapsed() >= 100 + LOST_SECONDS
 
 
-async def test_hundreds_of_silent_hosts_are_asked_side_by_side():
+async def test_hundreds_of_silent_hosts_are_probed_concurrently():
     names = [f"n{number}" for number in range(300)]
     pool = RestartedPool(*names)
     pool.join("back")

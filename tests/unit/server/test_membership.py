@@ -51,7 +51,7 @@ def test_a_renamed_server_is_known_by_its_live_name() -> None:
         ]
 
 
-def test_raft_goes_on_with_its_server_when_that_is_copied() -> None:
+def test_the_server_at_the_configured_address_wins_over_a_copy_with_its_id() -> None:
     original, copy = server("s2", "10.0.0.2", ALIVE), server("copy", "10.0.0.3", ALIVE)
     configuration = Configuration((Server("s2-id", "10.0.0.2:8300", True),))
     for members in ((original, copy), (copy, original)):

@@ -70,7 +70,7 @@ async def test_a_new_server_that_stays_behind_leaves_stale_reads_to_the_leader(n
     assert new.consensus.health.refusal(ReadMode.STALE)
 
 
-async def test_a_restart_does_not_turn_a_part_of_the_log_into_the_state(cluster, new) -> None:
+async def test_a_new_server_with_a_partial_log_serves_no_stale_read_after_a_restart(cluster, new) -> None:
     await cluster.stop(2)
     assert (await start_third(cluster)).consensus.read_now(ReadMode.STALE) is None
 
@@ -114,7 +114,7 @@ async def test_a_restarted_leader_serves_stale_reads_although_the_end_of_its_log
     assert consensus.store.kv.get(b"kept") and not consensus.store.kv.get(b"stuck")
 
 
-async def test_a_new_server_does_not_call_a_token_unknown(new) -> None:
+async def test_a_new_server_answers_a_token_with_no_leader_instead_of_acl_not_found(new) -> None:
     consensus = new.consensus
     tokens = TokenResolver(
         consensus.store_in_service, SystemClock(), "dc1", default=True, check_has_state=consensus.check_has_state

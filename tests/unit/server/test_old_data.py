@@ -56,7 +56,7 @@ def compare(now: Store, then: Store) -> None:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)
-def test_the_log_of_a_release_leads_to_the_state_that_it_had(release: Release) -> None:
+def test_replaying_the_log_of_a_release_gives_the_state_that_the_release_had(release: Release) -> None:
     for now, then in logs.replay(release.name):
         assert now.format == then.format <= release.format
         compare(now, then)

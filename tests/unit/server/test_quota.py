@@ -172,7 +172,7 @@ LIMITS = pytest.mark.parametrize("space", [None, DEDICATED, EXHAUSTED], ids=["qu
 
 
 @LIMITS
-async def test_a_leak_of_keys_keeps_out_no_instance_and_no_token(
+async def test_keys_at_the_limit_do_not_block_new_service_instances_or_tokens(
     cluster: Cluster, set_disks: SetDisks, space: Space | None
 ) -> None:
     leader = await at_the_limit(cluster, set_disks, space)
@@ -189,7 +189,7 @@ async def test_a_leak_of_keys_keeps_out_no_instance_and_no_token(
 
 @LIMITS
 @pytest.mark.parametrize(("leaked", "other"), [(instance, token), (token, instance)], ids=["instances", "tokens"])
-async def test_a_leak_of_instances_or_tokens_is_stopped_and_lets_the_other_pass(
+async def test_a_leak_of_instances_or_tokens_is_stopped_without_blocking_the_other_kind(
     cluster: Cluster, set_disks: SetDisks, space: Space | None, leaked: Any, other: Any
 ) -> None:
     leader = await at_the_limit(cluster, set_disks, space)
@@ -230,7 +230,7 @@ async def test_a_burst_of_instances_gets_no_more_room_than_a_slow_leak(cluster: 
     assert 0 < refusals.count("") < 10
 
 
-async def test_a_leak_of_instances_keeps_out_no_keys_while_they_are_few(cluster: Cluster) -> None:
+async def test_instances_at_the_quota_still_leave_room_for_a_few_keys(cluster: Cluster) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
     leader = await cluster.start_voters()
     await leak(leader, instance)
@@ -281,7 +281,7 @@ async def test_a_reload_sets_and_lifts_the_quota(cluster: Cluster) -> None:
         ((0, 1), DEDICATED, True),
     ],
 )
-async def test_growth_needs_room_at_a_majority(
+async def test_growth_is_refused_unless_a_majority_has_disk_space(
     cluster: Cluster, set_disks: SetDisks, numbers: tuple[int, ...], space: Space, is_refused: bool
 ) -> None:
     leader, followers = await filled(cluster)
@@ -302,7 +302,9 @@ async def test_a_server_that_is_down_neither_refuses_growth_nor_counts_as_room(
     assert leader.capacity().refusal == quota.DISK_SHORT
 
 
-async def test_servers_of_an_older_release_are_not_asked(cluster: Cluster, set_disks: SetDisks) -> None:
+async def test_full_disks_of_servers_of_an_older_release_do_not_refuse_growth(
+    cluster: Cluster, set_disks: SetDisks
+) -> None:
     cluster.tags = {number: {"format": str(FORMAT_5)} for number in range(3)}
     leader, followers = await filled(cluster)
     await set_disks(followers, DEDICATED)

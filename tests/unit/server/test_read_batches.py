@@ -88,7 +88,7 @@ async def test_a_read_after_a_sent_read_index_request_gets_its_own() -> None:
     assert list(answers) == ["before", "after"]
 
 
-async def test_reads_that_were_refused_are_held_and_asked_again_each() -> None:
+async def test_reads_whose_read_index_was_refused_are_held_and_retried() -> None:
     raft, consensus, answers = site()
     for name in ("a", "b"):
         ask(consensus, answers, name, ReadMode.CONSISTENT)
@@ -124,7 +124,7 @@ async def test_reads_end_with_an_error_when_no_leader_comes() -> None:
     assert {type(answer) for answer in answers.values()} == {NoLeaderError}
 
 
-def test_reads_do_not_wait_without_end_for_what_is_not_applied() -> None:
+def test_a_read_fails_if_its_index_is_not_applied_in_time() -> None:
     """As at a follower whose disk is full."""
     now, answers = 0.0, []
     core: Any = SimpleNamespace(applied_index=5, read_index=lambda context, lease=False: None)

@@ -51,7 +51,7 @@ async def mixed(cluster: Cluster) -> Cluster:
     return cluster
 
 
-async def test_what_the_oldest_server_cannot_read_waits_for_its_upgrade(mixed: Cluster) -> None:
+async def test_a_command_that_the_oldest_server_cannot_read_is_refused_until_its_upgrade(mixed: Cluster) -> None:
     for server in mixed.running:
         for command, what in ((ENTRY, "this"), (WITH_NEW_VERB, "get-or-empty")):
             with pytest.raises(
@@ -112,14 +112,14 @@ async def test_a_departed_server_counts_with_its_last_announced_format(mixed: Cl
         await mixed.running[0].consensus.write(ENTRY)
 
 
-async def test_the_log_tells_from_where_on_it_is_in_a_newer_format(cluster: Cluster) -> None:
+async def test_a_format_set_command_raises_the_format_of_the_store(cluster: Cluster) -> None:
     leader = await cluster.start_voters()
     assert leader.consensus.store.format == FORMAT_2
     assert await leader.consensus.write(FormatSet(FORMAT_3, "0.2.0")) is True
     assert leader.consensus.store.format == FORMAT_3
 
 
-async def test_an_older_server_does_not_join_newer_data(cluster: Cluster) -> None:
+async def test_a_server_too_old_for_the_data_format_is_not_added_to_raft_until_its_upgrade(cluster: Cluster) -> None:
     for number in range(2):
         await cluster.start(number)
     leader = await cluster.leader()
@@ -132,7 +132,7 @@ async def test_an_older_server_does_not_join_newer_data(cluster: Cluster) -> Non
     await cluster.voters(3)
 
 
-async def test_an_older_leader_is_not_asked_what_it_takes_over_from_other_datacenters(cluster: Cluster) -> None:
+async def test_an_older_leader_is_not_asked_for_its_replication_status(cluster: Cluster) -> None:
     """It takes over nothing, and does not know the question."""
     leader = await cluster.start_voters()
     follower = next(server for server in cluster.running if server is not leader)

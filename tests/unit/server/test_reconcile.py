@@ -65,7 +65,7 @@ def test_the_node_of_a_member_follows_its_renamed_datacenter() -> None:
     assert member_actions(renamed, made.store, Configuration(()), "s1-id", "prod") == []
 
 
-def test_a_leader_on_a_host_that_has_moved_tells_its_new_address() -> None:
+def test_a_leader_that_has_moved_updates_its_own_address_in_raft() -> None:
     configuration = Configuration((Server("s1-id", "10.0.0.1:8300", True),))
     info = ServerInfo("s1", "s1-id", "dc1", "10.0.0.7", 8300, 0, False, False, "3", "1.16.1", ALIVE)
     moved = MemberView("s1", "s1-id", "10.0.0.7", "consul", "dc1", ALIVE, info, (2, 1, 5))
@@ -81,7 +81,7 @@ def test_a_new_member_is_registered_with_what_gossip_knows() -> None:
     assert actions(empty, member()) == []
 
 
-def test_what_the_agent_has_told_of_itself_is_kept() -> None:
+def test_reconciliation_keeps_the_tagged_addresses_and_meta_that_the_agent_registered() -> None:
     failed = Check("c1", SERF_CHECK_ID, "", CRITICAL)
     known = machine(Register(Node("c1-id", "c1", "10.0.0.9", "dc1", ADDRESSES, META), None, [failed]))
     assert actions(known, member(status=FAILED)) == []
@@ -157,7 +157,7 @@ def test_a_renamed_server_stays_in_raft_while_its_old_name_is_forgotten() -> Non
     assert reaped_actions(hosts.members["old"], hosts.machine.store, hosts.configuration, "s1-id") == []
 
 
-def test_a_server_whose_name_changes_case_stays() -> None:
+def test_a_server_whose_name_changes_case_stays_in_the_catalog_and_in_raft() -> None:
     hosts = after_a_restart(("web", "s2-id", "10.0.0.2"), ("Web", "s2-id", "10.0.0.2"))
     node = hosts.machine.store.catalog.node("Web")
     assert node is not None and node.node == "Web" and len(hosts.configuration.servers) == 2
@@ -172,7 +172,7 @@ def test_a_member_whose_node_name_differs_in_case_is_not_deregistered() -> None:
     assert gone_actions([], made.store, "s1-id") == [Deregister("C1")]
 
 
-def test_a_copied_machine_does_not_take_the_place_of_the_first() -> None:
+def test_a_copied_machine_is_registered_only_after_the_original_has_left() -> None:
     hosts = after_a_restart(("s2", "s2-id", "10.0.0.2"))
     original = hosts.members["s2"]
     hosts.members["copy"] = msgspec.structs.replace(original, name="copy", host="10.0.0.3")

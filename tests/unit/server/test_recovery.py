@@ -59,7 +59,7 @@ def path(tmp_path: Path) -> Path:
     return folder
 
 
-def test_an_unknown_kind_of_entry_is_not_passed_over() -> None:
+def test_an_unknown_kind_of_entry_fails_with_the_advice_to_start_the_newer_version() -> None:
     machine = StateMachine(Store())
     with pytest.raises(StorageError, match="start the newer version"):
         apply_entry(machine, Entry(1, 1, 7, b""))
@@ -86,7 +86,7 @@ def test_without_peers_json_nothing_is_recovered(path: Path) -> None:
     assert "peers.json" in (path / "peers.info").read_text()
 
 
-def test_the_named_servers_are_the_configuration_and_the_whole_log_counts(
+def test_a_recovery_takes_the_configuration_from_peers_json_and_applies_the_whole_log(
     path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     (path / "peers.json").write_text(PEERS)
@@ -102,7 +102,7 @@ def test_the_named_servers_are_the_configuration_and_the_whole_log_counts(
     storage.close()
 
 
-def test_peers_json_is_read_as_editors_save_it(path: Path) -> None:
+def test_peers_json_may_have_utf_16_crlf_other_case_and_unknown_fields(path: Path) -> None:
     text = PEERS.replace('"id"', '"ID"').replace('"address"', '"Address"').replace("{", '{"name": "first", ')
     (path / "peers.json").write_bytes(text.replace("\n", "\r\n").encode("utf-16"))
     assert recovered(path)[0] == SnapshotMeta(5, 2, NEW, 5)
@@ -117,7 +117,9 @@ def test_a_second_recovery_at_the_same_index_replaces_the_first(path: Path) -> N
         assert value == b"2"
 
 
-def test_a_crash_before_the_file_is_gone_leads_to_the_same(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_crash_before_peers_json_is_removed_leads_to_the_same_recovery(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (path / "peers.json").write_text(PEERS)
 
     def killed(self: object) -> None:

@@ -50,7 +50,7 @@ class Rounds:
         return made
 
 
-async def test_rounds_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_replication_rounds_are_rate_limited_after_a_burst(monkeypatch: pytest.MonkeyPatch) -> None:
     rounds = Rounds(monkeypatch)
     made = await rounds.run()
     assert rounds.after == list(range(ENOUGH))
@@ -58,7 +58,9 @@ async def test_rounds_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (made.progress.index, made.progress.healthy, made.progress.error) == (ENOUGH - 1, True, "")
 
 
-async def test_failures_wait_longer_each_time_and_then_everything_is_compared(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_rounds_back_off_exponentially_and_restart_from_index_zero(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     rounds = Rounds(monkeypatch, *range(3, 11))
     made = await rounds.run()
     waits = [later - before for before, later in zip(rounds.began[2:], rounds.began[3:], strict=False)]

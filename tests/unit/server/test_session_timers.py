@@ -32,7 +32,7 @@ def test_sessions_that_expire_together_end_in_batches() -> None:
     assert [timers.expired(20.0) for _ in range(3)] == [ids[:-1], ids[-1:], []]
 
 
-def test_a_renewal_starts_its_time_again() -> None:
+def test_a_renewal_restarts_the_ttl_of_its_session() -> None:
     timers = SessionTimers()
     timers.start(session("a", "10s"), 0.0)
     timers.start(session("b", "10s"), 1.0)
@@ -48,7 +48,7 @@ def test_sessions_without_a_ttl_have_no_deadline() -> None:
     assert len(timers) == 0 and timers.next_deadline() is None
 
 
-def test_a_new_leader_gives_everybody_the_full_time() -> None:
+def test_a_new_leader_gives_every_session_its_full_ttl() -> None:
     timers = SessionTimers()
     timers.start(session("gone", "10s"), 0.0)
     timers.restart([session("a", "10s"), session("b", "20s"), session("c", "")], 50.0)
@@ -57,7 +57,7 @@ def test_a_new_leader_gives_everybody_the_full_time() -> None:
     assert timers.expired(90.0) == ["b"]
 
 
-def test_a_session_that_ended_by_other_means_is_not_told() -> None:
+def test_a_stopped_timer_does_not_report_its_session_as_expired() -> None:
     timers = SessionTimers()
     timers.start(session("a", "10s"), 0.0)
     timers.stop("a")
@@ -65,7 +65,7 @@ def test_a_session_that_ended_by_other_means_is_not_told() -> None:
     assert timers.expired(100.0) == []
 
 
-def test_renewals_do_not_pile_up() -> None:
+def test_repeated_renewals_keep_the_timer_heap_bounded() -> None:
     timers = SessionTimers()
     for second in range(10_000):
         timers.start(session("a", "10s"), float(second))
@@ -91,7 +91,7 @@ def test_timers_agree_with_a_plain_dict(steps: list[tuple[str, str, int]]) -> No
         assert timers.next_deadline() == min(model.values(), default=None)
 
 
-def test_a_lock_delay_belongs_to_the_key_and_ends() -> None:
+def test_a_lock_delay_applies_only_to_its_keys_and_expires() -> None:
     delays = LockDelays()
     delays.start([b"a", b"b"], 15_000_000_000, 100.0)
     assert delays.delayed(b"a", 114.9) and not delays.delayed(b"c", 100.0)
@@ -108,7 +108,7 @@ def test_a_lock_delay_is_at_most_a_minute_and_none_below_zero() -> None:
     assert not delays.delayed(b"b", 0.0) and not delays.delayed(b"c", 0.0)
 
 
-def test_the_longer_of_two_delays_holds() -> None:
+def test_the_longer_of_two_lock_delays_of_a_key_applies() -> None:
     delays = LockDelays()
     delays.start([b"a"], 10_000_000_000, 0.0)
     delays.start([b"a"], 1_000_000_000, 5.0)

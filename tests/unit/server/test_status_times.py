@@ -27,7 +27,9 @@ async def agreed_changes(cluster: Cluster, count: int) -> list[StatusChange]:
 
 
 @pytest.mark.parametrize("key_history", [True, False])
-async def test_the_times_survive_a_change_of_leader_and_a_restart(cluster: Cluster, key_history: bool) -> None:
+async def test_the_times_of_check_status_changes_survive_a_failover_and_a_restart(
+    cluster: Cluster, key_history: bool
+) -> None:
     cluster.configure(key_history=default(KeyHistory, enabled=key_history))
     leader = await cluster.start_voters()
     await leader.consensus.write(FormatSet(FORMAT_5, RELEASES[FORMAT_5]))

@@ -47,7 +47,7 @@ def server() -> AclState:
     return made
 
 
-def test_changes_hold_for_the_next_request(server: AclState) -> None:
+def test_policy_and_token_changes_apply_to_the_next_request(server: AclState) -> None:
     assert server.may("secret", "key:write")
     server.policy('key "a" { policy = "read" }')
     assert not server.may("secret", "key:write")
@@ -62,13 +62,13 @@ def test_changes_hold_for_the_next_request(server: AclState) -> None:
         server.resolver.resolve("secret")
 
 
-def test_rights_of_a_policy_that_an_earlier_version_misread_end(server: AclState) -> None:
+def test_a_policy_that_an_earlier_version_misread_no_longer_grants_access(server: AclState) -> None:
     """It took ``acl = "Write"`` for full rights."""
     server.apply(AclSet(Policy("p", "p", "", 'acl = "Write"', [Rule("acl", "", False, "write")])))
     assert not server.may("secret", "acl:write")
 
 
-def test_each_request_is_measured(server: AclState) -> None:
+def test_each_token_resolution_is_measured(server: AclState) -> None:
     for secret in ("secret", "secret", ""):
         server.resolver.resolve(secret)
     with pytest.raises(UnknownTokenError):
@@ -96,7 +96,7 @@ def test_a_restored_policy_with_the_same_index_has_its_own_rules(server: AclStat
     assert not server.may("secret", "key:read")
 
 
-def test_a_local_token_holds_in_its_datacenter_only(server: AclState) -> None:
+def test_a_local_token_is_valid_only_in_its_datacenter(server: AclState) -> None:
     local = Token("l", "local", local=True)
     server.apply(AclSet(local))
     server.apply(AclSet(Token("e", "expired", local=True, expires_ns=1)))
@@ -115,7 +115,7 @@ def test_an_expired_token_is_unknown(server: AclState) -> None:
         server.resolver.resolve("short")
 
 
-def test_without_a_token_the_anonymous_one_acts(server: AclState) -> None:
+def test_a_request_without_a_token_uses_the_anonymous_token(server: AclState) -> None:
     assert server.resolver.resolve("").accessor_id == ANONYMOUS_ID
     assert not server.may("", "key:read")
     server.apply(AclSet(Token(ANONYMOUS_ID, "anonymous", policies=["p"])))
@@ -123,7 +123,7 @@ def test_without_a_token_the_anonymous_one_acts(server: AclState) -> None:
     assert AclState(default=True).may("", "key:write")
 
 
-def test_policies_of_other_datacenters_do_not_count(server: AclState) -> None:
+def test_a_policy_scoped_to_another_datacenter_grants_nothing(server: AclState) -> None:
     server.policy('key "a" { policy = "write" }', datacenters=["dc2"])
     assert not server.may("secret", "key:write")
 

@@ -78,7 +78,7 @@ def test_an_exception_in_apply_stops_every_running_server_at_that_entry(
 
 
 @pytest.mark.parametrize("kind", [KeyError, MemoryError])
-def test_the_message_names_the_entry_and_the_place_but_not_the_key_or_the_value(
+def test_an_apply_error_names_the_entry_and_the_source_line_but_not_the_key_or_the_value(
     cluster: ReplicaSet, plant: Plant, kind: type[Exception], caplog: pytest.LogCaptureFixture
 ) -> None:
     servers = start(cluster, "ab")
@@ -100,7 +100,7 @@ def test_the_message_names_the_entry_and_the_place_but_not_the_key_or_the_value(
     assert "private" not in repr([vars(record) for record in caplog.records])
 
 
-def test_the_message_for_an_entry_without_a_command_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_apply_error_of_a_noop_entry_says_that_it_has_no_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StateMachine, "skip", raising(KeyError()))
     with pytest.raises(InvariantError, match=r"\(term 1, no command\)"):
         EntryApplier(LOGGER).apply(StateMachine(Store()), Entry(1, 1, NOOP, b""))
@@ -133,7 +133,7 @@ def test_an_entry_that_raises_in_a_replayed_log_of_format_4_is_dropped_with_the_
 
 
 @pytest.mark.parametrize(("number", "kind"), [(FORMAT_5, KeyError), (FORMAT_4, MemoryError), (FORMAT_4, OSError)])
-def test_a_replay_stops_in_format_5_and_at_an_error_of_the_host(
+def test_an_entry_that_raises_in_a_replay_stops_the_server_in_format_5_or_on_a_memory_or_os_error(
     cluster: ReplicaSet, plant: Plant, number: int, kind: type[Exception]
 ) -> None:
     [server] = start(cluster, number=number)
@@ -167,7 +167,9 @@ def test_a_skipped_entry_has_no_effect_and_stays_skipped_without_the_setting(
 
 
 @pytest.mark.parametrize("part", range(3), ids=["index", "term", "size"])
-def test_a_setting_that_differs_in_one_part_skips_nothing(cluster: ReplicaSet, plant: Plant, part: int) -> None:
+def test_raft_skip_entries_with_a_wrong_index_term_or_size_skips_nothing(
+    cluster: ReplicaSet, plant: Plant, part: int
+) -> None:
     [server] = start(cluster)
     plant(KeyError)
     numbers = stop_at_entry(server).split("-")

@@ -38,7 +38,7 @@ def leader(cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch) -> Replica:
     return leader
 
 
-def test_other_writes_neither_fail_nor_wait_for_all_sessions(leader: Replica) -> None:
+def test_other_writes_neither_fail_nor_wait_while_many_sessions_are_being_ended(leader: Replica) -> None:
     leader.raft.proposals_max = 2 * PARTS_MAX
     ended = leader.propose(check_is("x", CRITICAL), Deregister("y"))
     written = leader.write(b"k")
@@ -49,7 +49,7 @@ def test_other_writes_neither_fail_nor_wait_for_all_sessions(leader: Replica) ->
     assert ended == [True, True] and not leader.raft.machine.store.sessions.list() and not leader.raft.is_writing
 
 
-def test_a_later_write_to_the_same_node_does_not_overtake(leader: Replica) -> None:
+def test_a_later_write_to_the_same_node_does_not_overtake_a_queued_cascade(leader: Replica) -> None:
     outcomes = leader.propose(check_is("x", CRITICAL), check_is("X", PASSING))
     leader.disk.release()
     assert outcomes == [True, True]

@@ -85,7 +85,7 @@ def test_a_small_cascading_delete_is_not_split() -> None:
         assert list(split_cascade(command, store)) == []
 
 
-def test_sessions_of_a_service_end_in_steps() -> None:
+def test_sessions_of_a_deregistered_service_end_in_entries_of_their_own() -> None:
     machine = filled(1, 0, 0)
     machine.store.registration.put_check(1, Check("big", "more", "more", PASSING, service_id="s0"))
     for number in range(KEYS_AT_ONCE + 1):
@@ -96,7 +96,7 @@ def test_sessions_of_a_service_end_in_steps() -> None:
     assert entries == KEYS_AT_ONCE + 2 and machine.store.sessions.list() == []
 
 
-def test_logins_of_an_auth_method_end_in_steps() -> None:
+def test_tokens_of_a_deleted_auth_method_are_deleted_in_bounded_entries() -> None:
     machine = StateMachine(Store())
     machine.store.acl.set(1, AuthMethod("ci", "jwt"))
     for number in range(2 * TOKENS_AT_ONCE + 1):
@@ -106,7 +106,7 @@ def test_logins_of_an_auth_method_end_in_steps() -> None:
     assert not machine.store.acl.tokens.values() and not machine.store.acl.auth_methods.values()
 
 
-def test_sessions_of_other_checks_stay() -> None:
+def test_deregistering_a_check_ends_only_the_sessions_that_depend_on_it() -> None:
     store = filled(1, 3, KEYS_AT_ONCE // 2).store
     assert list(split_cascade(Deregister("big", check_id="c0"), store)) == []
     first = list(split_cascade(Deregister("big", check_id="alive"), store))

@@ -101,7 +101,7 @@ def test_a_snapshot_that_cannot_fit_is_retried_rarely_and_soon_after_a_delete(
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_a_state_that_has_shrunk_leaves_the_disk_at_once(cluster: ReplicaSet, is_restarted: bool) -> None:
+def test_a_large_delete_frees_its_disk_space_within_a_few_ticks(cluster: ReplicaSet, is_restarted: bool) -> None:
     server = with_two_snapshots(cluster)
     server.write(b"kept")
     server.propose(KVDeleteTree(b"data/"))
@@ -134,7 +134,7 @@ def test_a_failed_measurement_is_logged_once_and_retried_and_stops_nothing(
     assert len(logged(caplog, "cannot measure the free disk space")) == 1
 
 
-def test_the_design_page_has_the_levels_of_the_code() -> None:
+def test_the_disk_space_levels_in_the_design_page_match_the_code() -> None:
     page = (Path(__file__).parents[4] / "docs/design/storage.md").read_text()
     rows = re.findall(r"^\| `([A-Z_]+)` \| ([\d.]+) (?:\*S\* \+ (\d+) MiB)?", page, re.MULTILINE)
     assert [(name, (float(factor), int(mib or 0))) for name, factor, mib in rows] == [(e.name, e.value) for e in Level]
@@ -161,7 +161,7 @@ def test_a_tiny_state_outlasts_any_number_of_writes_on_a_nearly_full_disk(cluste
         cluster.tick()
 
 
-def test_an_idle_server_on_a_short_disk_takes_no_snapshots(cluster: ReplicaSet) -> None:
+def test_an_idle_server_that_is_low_on_disk_space_takes_no_snapshots(cluster: ReplicaSet) -> None:
     server = alone_on(cluster, int(2.5 * STATE_BYTES))
     write_all_keys(server)
     cluster.wait(3)
@@ -248,7 +248,7 @@ def test_a_snapshot_that_keeps_failing_on_a_critical_disk_is_not_retried_for_sma
     assert len(logged(caplog, "failed to take snapshot")) == 1
 
 
-def test_nothing_is_dropped_for_a_snapshot_that_does_not_read_back(
+def test_old_snapshots_and_the_log_are_kept_if_the_newest_snapshot_is_unreadable(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     server = with_two_snapshots(cluster)
@@ -289,7 +289,7 @@ def test_a_follower_makes_room_for_the_leaders_snapshot(cluster: ReplicaSet) -> 
     assert follower.value(b"missed") == b"v"
 
 
-def test_the_file_of_an_abandoned_transfer_is_removed_from_a_short_disk(
+def test_the_file_of_an_abandoned_snapshot_transfer_is_removed_when_disk_space_is_low(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshot_sender, "CHUNK_BYTES", 100)
@@ -313,7 +313,7 @@ def assert_keeps_up(leader: Replica, follower: Replica) -> None:
     assert follower.core.applied_index == leader.core.applied_index and not follower.snapshots.error
 
 
-def test_a_snapshot_that_is_being_sent_is_deleted_before_one_that_follows_the_last_at_once(
+def test_back_to_back_snapshots_fit_on_a_small_disk_while_an_older_snapshot_is_being_sent(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The one just written still counted as free space, so a third one was begun, and filled the disk."""

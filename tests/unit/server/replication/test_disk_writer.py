@@ -87,7 +87,7 @@ async def test_batches_queued_during_a_sync_share_the_next_one() -> None:
     await writer.writer.stop()
 
 
-async def test_a_full_disk_is_told_and_tried_again() -> None:
+async def test_a_full_disk_is_reported_and_the_save_is_retried() -> None:
     writer = Writer()
     writer.disk.fail = [DiskFullError("full"), DiskFullError("full")]
     await writer.save(1)
@@ -96,7 +96,7 @@ async def test_a_full_disk_is_told_and_tried_again() -> None:
     await writer.writer.stop()
 
 
-async def test_after_a_failure_nothing_is_reported_as_done() -> None:
+async def test_after_a_storage_error_no_save_is_reported_as_done() -> None:
     writer = Writer()
     writer.disk.fail = [StorageError("EIO")]
     done = writer.save(1)

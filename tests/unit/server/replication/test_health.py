@@ -243,7 +243,7 @@ def test_an_idle_server_that_misses_every_other_tick_is_not_starved(cluster):
     assert kinds(health) == (None, None)
 
 
-def test_rounds_confirm_a_leader_that_has_given_up_its_lease(cluster, three):
+def test_a_leader_without_a_lease_stays_healthy_while_a_quorum_confirms_it(cluster, three):
     leader, follower, leading, following = three
     cluster.hold(lambda message: type(message) is TimeoutNow)
     leader.call(leader.core.transfer_leadership, follower.id)

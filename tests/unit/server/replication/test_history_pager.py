@@ -79,7 +79,7 @@ def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "PAGE_BYTES", 1000)
 
 
-def test_pages_are_on_the_disk_as_long_as_somebody_needs_them() -> None:
+def test_page_files_are_removed_when_their_history_is_dropped_and_at_a_restart() -> None:
     server = PagedServer(MemoryFiles())
     server.tick()
     pages = server.store.history
@@ -93,7 +93,7 @@ def test_pages_are_on_the_disk_as_long_as_somebody_needs_them() -> None:
     assert server.paths() == []
 
 
-def test_pages_do_not_gather_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pages_in_memory_stay_bounded_under_continuous_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "PAGE_BYTES", 100)
     server = PagedServer(MemoryFiles())
     for number in range(2000):
@@ -157,7 +157,9 @@ def test_the_report_of_damaged_pages_has_their_number_and_their_last_index(caplo
 
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EROFS, errno.EACCES, errno.EMFILE])
 @pytest.mark.parametrize("call", ["create", "write", "remove", "make_dir"])
-def test_an_error_of_a_write_loses_nothing(call: str, code: int, caplog: pytest.LogCaptureFixture) -> None:
+def test_an_io_error_while_pages_are_written_loses_no_history(
+    call: str, code: int, caplog: pytest.LogCaptureFixture
+) -> None:
     files = FaultyFiles()
     server = PagedServer(files)
     files.write_at_most = 50
@@ -184,7 +186,7 @@ def test_a_file_that_cannot_be_removed_does_not_prevent_a_start(caplog: pytest.L
     assert logged(caplog, NOT_REMOVED) == [{"error": str(server.storage.history.startup_error)}]
 
 
-def test_a_crash_at_any_point_leaves_an_empty_folder() -> None:
+def test_a_start_after_a_crash_at_any_point_removes_all_page_files() -> None:
     for point in range(40):
         files = StoppingFiles()
         server = PagedServer(files)
@@ -236,7 +238,7 @@ def test_a_damaged_page_is_dropped_and_reported(damage: str, finder: str, caplog
 
 
 @pytest.mark.parametrize("number", [FORMAT_3, FORMAT_4])
-def test_damage_does_not_get_into_a_snapshot(number: int) -> None:
+def test_a_damaged_page_is_left_out_of_a_snapshot(number: int) -> None:
     server = PagedServer(MemoryFiles(), number)
     server.tick()
     flip(server, server.paths()[2])
@@ -257,7 +259,7 @@ def test_a_damaged_page_in_a_snapshot_of_the_last_release_is_tolerated(caplog: p
     assert len(caplog.records) == 1 and WRITES - 11 <= server.known() < WRITES
 
 
-def test_a_lack_of_file_descriptors_is_no_damage() -> None:
+def test_a_page_that_cannot_be_read_for_lack_of_file_descriptors_is_not_dropped() -> None:
     files = FaultyFiles()
     server = PagedServer(files)
     server.tick()

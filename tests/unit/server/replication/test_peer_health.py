@@ -23,7 +23,7 @@ def kinds(peers: PeerHealth) -> dict[str, list[str]]:
 
 
 @pytest.mark.parametrize("older", ["", "b"])
-def test_a_problem_is_known_with_its_beginning_until_it_ends(cluster: ReplicaSet, older: str) -> None:
+def test_the_leader_reports_a_peers_problem_unchanged_until_it_ends(cluster: ReplicaSet, older: str) -> None:
     leader, sick, healthy = cluster.start()
     peers = watched(Disks(cluster, older), leader)
     assert peers.problems() == {} and peers.successor() == sick.id
@@ -59,7 +59,7 @@ def test_a_silent_server_keeps_its_problem_and_does_not_delay_the_report_of_anot
     assert set(peers.problems()) == {silent.id, other.id}
 
 
-def test_a_server_without_contact_is_not_asked_and_is_no_successor(cluster: ReplicaSet) -> None:
+def test_an_unreachable_server_is_neither_polled_nor_chosen_as_successor(cluster: ReplicaSet) -> None:
     leader, lost, other = cluster.start()
     disks = Disks(cluster)
     lost.call(lost.on_full, True)
@@ -71,7 +71,7 @@ def test_a_server_without_contact_is_not_asked_and_is_no_successor(cluster: Repl
     assert (disks.asked, peers.problems(), peers.successor()) == ([other.id], {}, other.id)
 
 
-def test_a_follower_asks_nobody(cluster: ReplicaSet) -> None:
+def test_a_follower_does_not_poll_the_health_of_its_peers(cluster: ReplicaSet) -> None:
     _, follower, _ = cluster.start()
     disks = Disks(cluster)
     watched(disks, follower)
@@ -79,7 +79,7 @@ def test_a_follower_asks_nobody(cluster: ReplicaSet) -> None:
     assert disks.asked == []
 
 
-def test_a_new_leader_asks_at_once(cluster: ReplicaSet) -> None:
+def test_a_new_leader_polls_the_health_of_its_peers_at_once(cluster: ReplicaSet) -> None:
     leader, follower, sick = cluster.start()
     peers = watched(Disks(cluster), follower)
     sick.call(sick.raft.take_out_of_service, "it differs")
@@ -89,7 +89,7 @@ def test_a_new_leader_asks_at_once(cluster: ReplicaSet) -> None:
     assert kinds(peers) == {sick.id: [OUT_OF_SERVICE]}
 
 
-def test_a_new_server_is_asked_before_autopilot_looks_at_it(cluster: ReplicaSet) -> None:
+def test_the_health_of_a_new_server_is_polled_before_autopilot_evaluates_it(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     newcomer = cluster.add("b")
     newcomer.start()

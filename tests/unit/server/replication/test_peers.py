@@ -33,7 +33,9 @@ def test_a_member_accepts_messages_only_from_peers_and_servers_that_gossip_knows
     assert (follower.core.term == 9) is is_accepted
 
 
-def test_an_outsider_is_heard_only_without_a_leader_and_if_it_is_of_the_same_cluster(cluster: ReplicaSet) -> None:
+def test_a_non_members_message_is_ignored_while_there_is_a_leader_or_if_it_is_of_another_cluster(
+    cluster: ReplicaSet,
+) -> None:
     leader, follower = cluster.start("ab")
     for each in (leader, follower):
         each.raft.peers.known_addresses.update(gossiped="g:8300")

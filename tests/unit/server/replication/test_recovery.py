@@ -113,7 +113,7 @@ def test_recovered_servers_with_logs_of_different_length_agree_on_the_longer_one
 
 
 @pytest.mark.parametrize("term", [2, TERM_GAP - 1, TERM_GAP, 5 * TERM_GAP + 7])
-def test_a_recovery_skips_more_than_the_gap_of_terms_and_another_list_leads_to_another_term(
+def test_a_recovery_skips_a_whole_term_gap_and_each_peers_json_leads_to_another_term(
     cluster: ReplicaSet, term: int
 ) -> None:
     servers = cluster.start()
@@ -126,7 +126,7 @@ def test_a_recovery_skips_more_than_the_gap_of_terms_and_another_list_leads_to_a
     assert len(terms) == 3 and {each // TERM_GAP for each in terms} == {term // TERM_GAP + 2}
 
 
-def test_a_list_without_this_server_is_refused_and_can_be_corrected(cluster: ReplicaSet) -> None:
+def test_peers_json_without_this_server_is_refused_and_the_log_opens_once_it_is_removed(cluster: ReplicaSet) -> None:
     server = survivor(cluster)
     stop_with_peers(server, "bc")
     with pytest.raises(ConfigError, match=r"peers\.json: this server is missing; its id is a$"):
@@ -219,7 +219,7 @@ def test_a_recovery_of_a_log_of_format_4_drops_an_entry_that_raises(
 # Every start
 
 
-def test_the_instructions_are_written_at_a_start_and_a_full_disk_only_postpones_them(
+def test_peers_info_is_written_at_a_start_and_a_full_disk_only_postpones_it(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = cluster.start("a")

@@ -88,7 +88,7 @@ def test_a_released_snapshot_inside_a_restore_opens_and_the_loss_is_logged(
     assert reports(caplog) == [level]
 
 
-def test_a_follower_that_installs_such_a_snapshot_logs_the_loss(
+def test_a_follower_that_installs_a_snapshot_taken_inside_a_restore_logs_the_loss(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, _, follower = cluster.start()

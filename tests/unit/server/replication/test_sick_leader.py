@@ -70,7 +70,7 @@ def test_a_non_voter_with_space_does_not_count_for_the_quorum(cluster: ReplicaSe
     assert successors(cluster) == []
 
 
-def test_a_voter_that_does_not_respond_in_time_counts_as_full(cluster: ReplicaSet) -> None:
+def test_a_voter_that_does_not_respond_in_time_counts_as_having_a_full_disk(cluster: ReplicaSet) -> None:
     leader, slow, _ = cluster.start()
     Disks(cluster).delays[slow.id] = 2 * CALL_SECONDS_MAX
     report_full(leader)
@@ -78,7 +78,7 @@ def test_a_voter_that_does_not_respond_in_time_counts_as_full(cluster: ReplicaSe
     assert successors(cluster) == [] and types(leader.write(b"k")) == [OverloadedError]
 
 
-def test_the_leader_asks_again_until_a_quorum_has_space(cluster: ReplicaSet) -> None:
+def test_a_leader_with_a_full_disk_retries_the_transfer_until_a_quorum_has_space(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     Disks(cluster)
     report_full(follower, leader)
@@ -100,7 +100,7 @@ def test_a_disk_that_fills_repeatedly_causes_one_round_of_queries_per_interval(c
     assert disks.asked == [follower.id] * 2
 
 
-def test_a_follower_with_a_full_disk_asks_nobody_until_it_is_elected(cluster: ReplicaSet) -> None:
+def test_a_follower_with_a_full_disk_polls_no_peer_until_it_is_elected(cluster: ReplicaSet) -> None:
     leader, follower, other = cluster.start()
     disks = Disks(cluster)
     report_full(follower)
@@ -280,7 +280,7 @@ def test_the_successor_of_a_slow_leader_stays_until_the_backoff_and_its_timers_h
     cluster.until(lambda: not successor.raft.is_leader)
 
 
-def test_a_disk_that_hangs_for_minutes_does_not_wait_for_the_timer_of_a_long_session(
+def test_a_leader_whose_disk_hangs_for_minutes_steps_down_despite_a_long_session_ttl(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sick_leader, "DEAD_DISK_TICKS", 600)
@@ -293,7 +293,7 @@ def test_a_disk_that_hangs_for_minutes_does_not_wait_for_the_timer_of_a_long_ses
     cluster.until(lambda: not successor.raft.is_leader)
 
 
-def test_a_full_disk_does_not_wait_for_the_backoff(cluster: ReplicaSet) -> None:
+def test_a_leader_with_a_full_disk_transfers_leadership_despite_the_backoff(cluster: ReplicaSet) -> None:
     successor, _ = succeed_a_slow_leader(cluster)
     cluster.tick(2)
     successor.fail_disk()
@@ -312,7 +312,9 @@ def test_a_transfer_by_an_operator_starts_no_backoff(cluster: ReplicaSet) -> Non
 
 
 @pytest.mark.parametrize(("behind", "successor"), [("b", "c"), ("bc", "b")])
-def test_a_full_leader_hands_over_although_followers_are_behind(cluster: ReplicaSet, behind, successor) -> None:
+def test_a_leader_with_a_full_disk_hands_over_although_followers_are_behind(
+    cluster: ReplicaSet, behind, successor
+) -> None:
     leader, *_ = cluster.start()
     Disks(cluster)
     cluster.hold(lambda message: type(message) is ReadIndexRequest and message.sender in behind)

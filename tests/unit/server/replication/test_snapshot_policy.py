@@ -29,7 +29,9 @@ def taken(keys: int, rested: bool, turn: float, until: int, step: int = 1) -> li
         (6 * 96 * 4 + 6, True, 768, 768),
     ],
 )
-def test_snapshots_follow_entries_and_keys(keys: int, rested: bool, first: int, between: int) -> None:
+def test_the_entries_between_snapshots_grow_with_the_number_of_keys(
+    keys: int, rested: bool, first: int, between: int
+) -> None:
     assert taken(keys, rested, 0.0, 5000)[:3] == [first, first + between, first + 2 * between]
 
 
@@ -49,7 +51,7 @@ def test_the_cost_of_snapshots_per_write_is_bounded_for_every_size_of_the_state(
         assert keys / since <= 4
 
 
-def test_few_large_entries_are_worth_a_snapshot_as_soon_as_they_outweigh_the_state() -> None:
+def test_a_snapshot_is_due_when_the_log_bytes_reach_both_the_limit_and_the_size_of_the_state() -> None:
     assert not is_due_by_bytes(LOG_BYTES - 1, 0, 0.0)
     assert is_due_by_bytes(LOG_BYTES, 0, 0.0)
     assert not is_due_by_bytes(LOG_BYTES, 0, 0.3)

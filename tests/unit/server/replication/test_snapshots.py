@@ -185,7 +185,7 @@ def test_compaction_deletes_one_segment_per_job_and_lets_writes_pass_in_between(
 
 
 @pytest.mark.parametrize(("step", "rest"), [(2**-8, REST_SHARE * 2**-8), (2**-5, REST_SECONDS_MAX)])
-def test_a_snapshot_rests_after_each_step_in_proportion_to_its_duration(
+def test_a_snapshot_pauses_after_each_step_in_proportion_to_its_duration(
     cluster: ReplicaSet, step: float, rest: float
 ) -> None:
     [server] = cluster.start("a")

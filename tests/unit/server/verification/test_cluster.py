@@ -127,7 +127,7 @@ async def test_with_repair_off_a_server_serves_nothing_also_after_a_restart_but_
     assert value(follower) == b"right" and value(follower, b"refused") is None
 
 
-async def test_if_the_copy_fails_nothing_is_replaced_until_it_succeeds(
+async def test_a_repair_replaces_nothing_until_the_diverged_state_is_saved(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader, follower, _ = await start_with_key(cluster)
@@ -147,7 +147,7 @@ async def test_if_the_copy_fails_nothing_is_replaced_until_it_succeeds(
     assert value(follower) == b"right"
 
 
-async def test_servers_verify_by_themselves(cluster: Cluster) -> None:
+async def test_periodic_verification_repairs_a_corrupted_follower(cluster: Cluster) -> None:
     cluster.configure(raft_verification=default(RaftVerification, interval_seconds=0.2))
     _, follower, _ = await start_with_key(cluster)
     corrupt(follower)

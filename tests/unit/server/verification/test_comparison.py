@@ -54,7 +54,9 @@ def statuses(found: Outcome) -> list[str]:
         ("aaabc", [AGREES] * 3 + [DIFFERS] * 2, ["s3", "s4"]),
     ],
 )
-def test_only_a_majority_of_all_voters_with_the_same_version_outvotes(states, expected, outvoted) -> None:
+def test_a_server_is_outvoted_only_by_a_majority_of_all_voters_with_the_same_version(
+    states, expected, outvoted
+) -> None:
     found = outcome(states)
     assert (statuses(found), found.outvoted) == (expected, outvoted)
     for each in found.verification.servers:

@@ -61,7 +61,7 @@ async def test_a_rebuilt_leader_does_not_outvote_the_right_server(cluster: Clust
         assert b"right" in b"".join(state_in(file, ArchiveReader()))
 
 
-async def test_a_server_that_took_no_part_has_the_alarm_after_a_restart_while_all_parties_are_down(
+async def test_a_server_outside_a_dispute_keeps_the_alarm_after_a_restart_while_all_parties_are_down(
     cluster: Cluster,
 ) -> None:
     *_, copy = await begin_dispute(cluster)
