@@ -37,9 +37,11 @@ T = TypeVar("T")
 
 
 class ReadMode(Enum):
-    """The consistency modes of reads. docs/reference/http/conventions.md, "Consistency".
+    """The consistency modes of reads (see "Consistency" in docs/reference/http/conventions.md).
 
-    DEFAULT: the leader's state, protected by its lease. CONSISTENT: confirmed by a quorum. STALE: this server's copy.
+    - DEFAULT reads the leader's state, protected by the leader's lease.
+    - CONSISTENT has a quorum confirm the leader first.
+    - STALE reads this server's copy of the state.
     """
 
     DEFAULT = "leader"
@@ -50,8 +52,8 @@ class ReadMode(Enum):
 class ReadMeta(msgspec.Struct, frozen=True, gc=False):
     """Information about a read, for its response headers.
 
-    ``last_contact_ms``: the staleness of the state; 0 unless it is a stale read.
-    ``forwarded``: Consul would have forwarded this read to another server, so errors get a prefix.
+    ``last_contact_ms`` is the staleness of the state, and 0 except for a stale read. ``forwarded`` says that Consul
+    would have forwarded this read to another server, so that error messages need Consul's prefix.
     """
 
     known_leader: bool
@@ -60,9 +62,10 @@ class ReadMeta(msgspec.Struct, frozen=True, gc=False):
 
 
 class Precondition(msgspec.Struct, frozen=True, gc=False):
-    """What an optimistic write relies on: the token ``secret`` allowed it in the follower's state at ``index``.
+    """What an optimistic write relies on: the token ``secret`` allowed the write in a follower's state at ``index``.
 
-    That state may be outdated. So the leader applies the write only if its own state leads to the same decision.
+    A follower authorizes such a write without first catching up, so its state may be outdated. The leader therefore
+    applies the write only if the leader's own state leads to the same decision.
     """
 
     secret: str
@@ -111,8 +114,9 @@ class MemberInfo(msgspec.Struct, frozen=True):
 class KeyringResponse(msgspec.Struct, frozen=True):
     """The gossip keys of one pool.
 
-    ``keys``, ``primary_keys``: how many members have each key (in base64). ``nodes``: the number of members.
-    ``messages``: errors by node. ``error``: a summary, empty if all went well.
+    ``keys`` and ``primary_keys`` map each key, in base64, to the number of members that have it installed, or use it as
+    their primary key. ``nodes`` is the number of members. ``messages`` has the errors by node name, and ``error``
+    summarizes them; it is empty if all went well.
     """
 
     wan: bool
@@ -125,9 +129,10 @@ class KeyringResponse(msgspec.Struct, frozen=True):
 
 
 class Leaderless(msgspec.Struct, frozen=True):
-    """Whole sentences, and the command that ``remedy`` refers to, if there is one.
+    """An explanation of why a server knows no leader, and of what the operator can do.
 
-    Reading them needs no token: they reveal only the servers' addresses, as ``/v1/status/peers`` does.
+    ``cause`` and ``remedy`` are whole sentences. ``command`` is the command line that ``remedy`` refers to, if any.
+    Reading the texts needs no token: they reveal only the servers' addresses, as ``/v1/status/peers`` does.
     """
 
     cause: str
@@ -139,7 +144,10 @@ class Leaderless(msgspec.Struct, frozen=True):
 
 
 class SavedSnapshot(NamedTuple):
-    """``last_index``: the highest index in the state. ``pieces``: the archive."""
+    """A snapshot that is ready for download.
+
+    ``last_index`` is the highest index in the state. ``pieces`` yields the bytes of the archive.
+    """
 
     last_index: int
     meta: ReadMeta
@@ -150,16 +158,16 @@ class HealthApi(Protocol):
     """The health of this server (server/health.py)."""
 
     def refusal(self, mode: ReadMode) -> NoLeaderError | None:
-        """Why a watcher in this mode must not wait for changes of this server's state; None if it may."""
+        """Returns the error that must end a blocking query or stream in this mode, or None if it may wait here."""
 
     def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Calls ``changed`` after each change of the health or of the leader. Returns the function that ends this."""
+        """Calls ``changed`` after each change of the health or the leader. Returns a function that ends the calls."""
 
     def report(self) -> HealthReport: ...
 
 
 class AlwaysHealthy:
-    """``HealthApi`` where there is no replica that could fall behind."""
+    """A ``HealthApi`` that never reports a problem, for a backend without a replica that could fall behind."""
 
     def refusal(self, mode: ReadMode) -> NoLeaderError | None:
         return None
@@ -189,65 +197,80 @@ class ConsensusApi(Protocol):
     def is_leader(self) -> bool: ...
 
     def read_now(self, mode: ReadMode) -> ReadMeta | None:
-        """Returns at once: the metadata if the read may use ``store`` now, or None if it must go through ``read``."""
+        """Returns the read's metadata if it may use ``store`` now, or None if it must call ``read``. Never waits."""
 
     def read_then(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
-        """Like ``read``, with a callback instead of a task.
+        """Calls ``done`` when a read in this mode may use ``store``, or has failed: like ``read``, but without a task.
 
         ``done`` is called once on the event loop, possibly before this call returns.
         """
 
     async def read(self, mode: ReadMode) -> ReadMeta:
-        """Waits until a read in this mode may use ``store``. Raises RpcError, or NoLeaderError after the hold
-        timeout.
+        """Waits until a read in this mode may use ``store``.
+
+        Raises RpcError, or NoLeaderError after ``rpc_hold_timeout``.
         """
 
     def precondition(self, secret: str) -> Precondition | None:
-        """The precondition for a write that ``store`` authorizes as it is now. None: wait for ``read`` instead."""
+        """Returns the precondition for an optimistic write that the token ``secret`` authorizes in ``store`` as it is.
+
+        Returns None if no optimistic write is possible now. The caller must then wait for ``read`` before it authorizes
+        the write.
+        """
 
     def submit(
         self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"",
         precondition: Precondition | None = None, /,
     ) -> None:  # fmt: skip
-        """Replicates a command. ``by``: its author, for the key history (``model.history.Author`` in msgpack).
+        """Replicates a command, and passes its result to ``done``.
+
+        ``by`` is the command's author, for the key history (``model.history.Author`` in msgpack).
 
         ``done`` is called exactly once on the event loop, never before this call returns. It gets the result
         (state/fsm/commands.py), an ApplyError or a RetryError. The error's ``forwarded`` is True if another server
         raised it.
 
-        A write with a ``precondition`` is sent at most once, and never held. NotAppliedError means that it may be
-        repeated. After RpcError or LeadershipLostError, its outcome is unknown.
+        A write with a ``precondition`` is sent at most once, and is never held to wait for a leader. NotAppliedError
+        means that the write may be repeated. After RpcError or LeadershipLostError, its outcome is unknown.
         """
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
-        """Like ``submit``, but returns the result or raises the error."""
+        """Replicates a command like ``submit``, but returns the result or raises the error."""
 
     async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
         """Tells the leader how large a restore will be, before its first piece. Raises RetryError."""
 
     def renew_now(self, session_id: str) -> Session | None:
-        """Like ``renew_session``, but returns at once. None: call ``renew_session``, which may go to the leader."""
+        """Renews a session without waiting, and returns it. After None, call ``renew_session``, which may forward."""
 
     async def renew_session(self, session_id: str, precondition: Precondition | None = None, /) -> Session | None:
-        """Restarts the session's TTL. Returns None for an unknown session. Raises RetryError, or ApplyError (bad
-        ID).
+        """Restarts a session's TTL, and returns the session, or None if it is unknown.
+
+        Raises RetryError, or ApplyError for an invalid ID.
         """
 
     async def session_times(self) -> dict[str, float]:
-        """The remaining seconds of all sessions with a TTL, according to the leader; empty if there is none."""
+        """Returns the leader's count of the seconds left to each session with a TTL; empty without a leader."""
 
     def leader_address(self) -> str:
-        """The leader's RPC address as host:port; empty if unknown."""
+        """Returns the leader's RPC address as host:port; empty if unknown."""
 
     def peer_addresses(self) -> list[str]:
-        """The RPC addresses of all Raft peers as host:port; empty before the cluster is bootstrapped."""
+        """Returns the RPC addresses of all Raft peers as host:port; empty before the cluster is bootstrapped."""
 
     async def raft_configuration(self, stale: bool) -> tuple[list[RaftPeer], int]:
-        """The Raft peers, and the index of the configuration. Raises NoLeaderError unless ``stale``."""
+        """Returns the Raft peers and the index of the Raft configuration.
+
+        With ``stale``, this server's own view is returned. Otherwise the leader is asked, and NoLeaderError is raised
+        if there is none.
+        """
 
 
 async def result_of(begin: Callable[[Callable[[T | PyconsulError], None]], None]) -> T:
-    """Awaits the result that ``begin`` passes to its callback, later or at once. Raises it if it is an error."""
+    """Calls ``begin`` with a callback, and returns the result that the callback gets, later or at once.
+
+    A result that is a PyconsulError is raised instead.
+    """
     future: asyncio.Future[T | PyconsulError] = asyncio.get_running_loop().create_future()
 
     def done(result: T | PyconsulError) -> None:
@@ -262,7 +285,7 @@ async def result_of(begin: Callable[[Callable[[T | PyconsulError], None]], None]
 
 
 async def resolve_token(resolver: Resolver, secret: str) -> ResolvedToken:
-    """``resolver.resolve``, after fetching the token if the resolver has not cached it."""
+    """Resolves a token's secret, after fetching the token if the resolver has not cached it."""
     fetch = resolver.prefetch(secret) if resolver.prefetch is not None else None
     if fetch is not None:
         await result_of(fetch)
@@ -272,17 +295,21 @@ async def resolve_token(resolver: Resolver, secret: str) -> ResolvedToken:
 class OperatorApi(Protocol):
     """Operator actions, carried out by the leader.
 
-    All methods raise NoLeaderError after the hold timeout, RpcError, or CallerError (500) if the request is impossible.
+    The methods raise NoLeaderError after ``rpc_hold_timeout``, RpcError, or CallerError (500) if the request is
+    impossible.
     """
 
     async def autopilot_state(self, stale: bool = False) -> AutopilotState | None:
-        """The health of all servers. None if a new leader has not checked them yet.
+        """Returns the health of all servers, or None if a new leader has not checked them yet.
 
         With ``stale``, a server that reaches no leader returns its own view, in which no server is healthy.
         """
 
     async def capacity_warnings(self, server_id: str, address: str) -> dict[str, str]:
-        """Asks that server, without a leader. Empty if it is too old, or does not reply within a second."""
+        """Returns the capacity warnings of a server, by kind. The server is asked directly, so no leader is needed.
+
+        The result is empty if the server's version is too old, or if it does not reply within a second.
+        """
 
     async def remove_peer(self, id_: str | None, address: str) -> None:
         """Removes a server from the Raft configuration, by ID, or by address if the ID is None.
@@ -291,14 +318,18 @@ class OperatorApi(Protocol):
         """
 
     async def bootstrap_access(self, token: Token) -> Token:
-        """ACL bootstrap: creates the first management token. Raises ApplyError if that was done and not reset."""
+        """Bootstraps the ACL system by creating the first management token, and returns the stored token.
+
+        Raises ApplyError if ACLs were bootstrapped before, and the bootstrap has not been reset.
+        """
 
     async def replication_status(self) -> ReplicationStatus | None:
-        """The status of ACL replication from the primary datacenter; None in the primary."""
+        """Returns the status of ACL replication from the primary datacenter; None in the primary."""
 
     async def transfer_leadership(self, to: str) -> None:
-        """Transfers leadership to this server; with an empty ID, to the most up-to-date one. Returns when it is
-        done.
+        """Transfers leadership to the server with the ID ``to``, and returns when the transfer is done.
+
+        If ``to`` is empty, the most up-to-date server is chosen.
         """
 
     async def verify(self) -> Verification:
@@ -308,26 +339,32 @@ class OperatorApi(Protocol):
         """
 
     def last_verification(self) -> Verification | None:
-        """The newest result that this server knows; None if there was none since its start. It needs no leader."""
+        """Returns the newest verification that this server knows, or None if there was none since its start.
+
+        No leader is needed.
+        """
 
 
 class AgentApi(Protocol):
     """Operations on this agent and its gossip pools."""
 
     def members(self, wan: bool, role: str | None = None) -> Iterable[MemberInfo]:
-        """The members as they are now, built one by one: all, or those whose tag ``role`` has this value."""
+        """Returns the current members of a pool, built one by one. With ``role``, only those with that ``role`` tag."""
 
     async def self_info(self) -> dict[str, Any]:
-        """The response of ``agent/self``: Config, DebugConfig, Coord, Member, Stats and Meta."""
+        """Returns the response of ``agent/self``: Config, DebugConfig, Coord, Member, Stats and Meta."""
 
     def leaderless(self) -> Leaderless | None:
-        """Why this server knows of no leader; None if it knows of one. Raises CallerError (500) on a client agent."""
+        """Returns why this server knows no leader, or None if it knows one.
+
+        Raises CallerError (500) on a client agent.
+        """
 
     async def why_not_ready(self) -> str:
-        """Why this agent cannot serve reads and writes now; empty if it can. Takes less than a second."""
+        """Returns why this agent cannot serve reads and writes now, or "" if it can. Takes less than a second."""
 
     def gossip_warnings(self) -> list[str]:
-        """What is wrong with the LAN pool as a whole: each a sentence, followed by its remedy."""
+        """Returns the problems of the LAN pool as a whole. Each is a sentence, followed by its remedy."""
 
     async def join(self, address: str, wan: bool) -> list[str]:
         """Joins the cluster through this address. Returns warnings about a join that succeeded but may not work.
@@ -339,15 +376,19 @@ class AgentApi(Protocol):
         """Leaves the cluster gracefully. Returns warnings when that is done; then the process exits."""
 
     async def force_leave(self, node: str, prune: bool, wan: bool = False) -> None:
-        """Raises CallerError (500) ``agent: No node found with name '…'``. ``wan``: only in that pool, whose names are
-        NODE.DATACENTER."""
+        """Marks the member ``node`` as having left the gossip pool. With ``prune``, the member is also forgotten.
+
+        With ``wan``, only the WAN pool is changed, whose names have the form NODE.DATACENTER. Raises CallerError (500)
+        ``agent: No node found with name '…'`` for an unknown member.
+        """
 
     async def reload(self) -> None:
         """Reads the configuration files again. Raises ConfigError."""
 
     def fire_event(self, name: str, payload: bytes) -> None:
-        """Sends a gossip event. Name and payload are encoded (codec.user_event). Raises CallerError (500) if it is too
-        large.
+        """Sends a user event by gossip. ``name`` and ``payload`` are already encoded (model/user_event.py).
+
+        Raises CallerError (500) if the event is too large.
         """
 
     async def keyring(
@@ -355,11 +396,11 @@ class AgentApi(Protocol):
     ) -> list[KeyringResponse]:
         """Lists or changes the gossip keys of all members, first in the WAN pool, then in the LAN pool.
 
-        ``operation``: list, install, use or remove. ``key``: in base64. Raises CallerError (500) on a client agent.
+        ``operation`` is list, install, use or remove. ``key`` is in base64. Raises CallerError (500) on a client agent.
         """
 
     def wan_coordinates(self) -> dict[str, list[Coordinate]]:
-        """The network coordinates of each datacenter's servers, by node name."""
+        """Returns the network coordinates of each datacenter's servers, by node name."""
 
     def update_coordinate(self, coordinate: Coordinate) -> None:
         """Accepts a node's network coordinate, which is written within seconds, in a batch."""
@@ -372,23 +413,23 @@ class CaApi(Protocol):
         """Initializes the CA with its first root, if there is none."""
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
-        """Signs a leaf certificate. ``request``: a CSR in PEM, of which only the public key is used."""
+        """Signs a leaf certificate. ``request`` is a CSR in PEM, of which only the public key is used."""
 
     async def sign_intermediate(self, request: str) -> str:
         """Signs an intermediate CA certificate for a secondary datacenter, in PEM."""
 
     async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
-        """Replaces the configuration. If this changes the key, the root is rotated."""
+        """Replaces the CA's configuration. If this changes the key, the root is rotated."""
 
     async def wait_for_new_root(self, root_id: str) -> None:
-        """Waits until a root other than this one is active."""
+        """Waits until the active root has an ID other than ``root_id``."""
 
 
 class LookupResult(NamedTuple):
-    """What a lookup found, and in which datacenter. The addresses are not translated.
+    """The service instances that a lookup found, and their datacenter. The addresses are not translated for the WAN.
 
-    ``service``, ``ttl``: of the prepared query, if one was executed; ``ttl`` is a duration, or empty for the service's
-    TTL. ``tried``: the number of datacenters that it failed over to.
+    If a prepared query was executed, ``service`` and ``ttl`` are the query's. ``ttl`` is a duration, or empty if the
+    service's TTL applies. ``tried`` is the number of datacenters that the query failed over to.
     """
 
     instances: Collection[Health]
@@ -399,27 +440,30 @@ class LookupResult(NamedTuple):
 
 
 class RemoteDatacenters(Protocol):
-    """The remote datacenters. Each query raises PyconsulError."""
+    """Queries to other datacenters. Each query may raise PyconsulError."""
 
     def knows(self, datacenter: str) -> bool: ...
 
     async def node(self, datacenter: str, name: str, secret: str) -> LookupResult:
-        """The node, with an empty service; no instances if it does not exist."""
+        """Looks up a node. The result has one instance with an empty service, or none if the node does not exist."""
 
     async def service(self, datacenter: str, name: str, tag: str, kind: str, secret: str) -> LookupResult:
-        """``kind``: the label of the DNS name: service, connect or ingress."""
+        """Looks up the instances of a service. ``kind`` is the label in the DNS name: service, connect or ingress."""
 
     async def execute(self, datacenter: str, name: str, secret: str) -> LookupResult:
-        """Executes the prepared query of this name there."""
+        """Executes the prepared query ``name`` in ``datacenter``."""
 
     async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringResponse]:
         """Lists or changes the gossip keys of each datacenter's LAN pool."""
 
     async def usage(self, secret: str) -> dict[str, Any]:
-        """The usage counts of each datacenter."""
+        """Returns the usage counts of each datacenter."""
 
     async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> LookupResult | None:
-        """The result from the first failover datacenter that has instances. None: the query has no failover."""
+        """Returns the result from the query's first failover datacenter that has instances.
+
+        Returns None if the query has no failover.
+        """
 
 
 class ArchivesApi(Protocol):
@@ -431,7 +475,7 @@ class ArchivesApi(Protocol):
 
 
 class Backend(Protocol):
-    """An agent, as the HTTP API sees it. ``datacenters``: all known ones, this one first."""
+    """An agent, as the HTTP API sees it. ``datacenters()`` returns all known datacenters, the agent's own first."""
 
     node_name: str
     node_id: str

@@ -1,4 +1,4 @@
-"""Calls back the owner of a request from the replicated path."""
+"""Runs the callbacks of requests, so that a bug in one callback cannot stop replication."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ Arguments = TypeVarTuple("Arguments")
 
 
 def call_back(callback: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
-    """An exception is reported like that of any callback of the event loop, and concerns this request alone.
+    """Calls ``callback``, and reports an exception to the event loop's handler instead of raising it.
 
-    Otherwise it would stop the server, and a bug in the response to one request could stop all servers.
+    So an exception concerns this request alone. Otherwise it would stop the server, and a bug in the response to one
+    request could stop all servers.
     """
     try:
         callback(*arguments)

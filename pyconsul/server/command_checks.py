@@ -1,4 +1,4 @@
-"""The checks that a command passes before it is logged. Every server stops at an entry that it cannot apply."""
+"""Checks a command before it enters the Raft log, because every server stops at an entry that it cannot apply."""
 
 from __future__ import annotations
 
@@ -21,14 +21,16 @@ KEY_WRITES = frozenset({c.KVSet, c.KVCas, c.KVLock, c.KVUnlock, c.KVDelete, c.KV
 """The commands that need no checks: their fields are bytes, strings and numbers that the API has parsed."""
 
 COMMAND_BYTES_MAX = MAX_PAYLOAD_BYTES - 1024
-"""Leaves room for the message that carries the entry to a follower."""
+"""The largest encoded command. The margin leaves room for the message that carries the entry to a follower."""
 
 RESTORED_INDEX_MAX = 2**63 - 1
-"""Later indexes count on from that of a restored snapshot, and must fit into 64 bits."""
+"""The highest index that a restored snapshot may have. Later indexes count on from it, and must fit into 64 bits."""
 
 DEPTH_MAX = go_json.DEPTH_MAX + 20
-"""The deepest nesting in a command: that of a JSON body, and the records around it. Decoding and comparing recurse, so
-whether they succeed with much deeper values depends on the stack and on the version of Python.
+"""The deepest nesting that a command may have: that of a JSON body, plus the records around it.
+
+Decoding and comparing are recursive, so whether they succeed with much deeper values depends on the stack and on the
+version of Python.
 """
 
 _TOO_DEEP = f"it is nested more than {DEPTH_MAX} levels deep"
@@ -36,10 +38,10 @@ _SCALARS = frozenset({str, bytes, int, float, bool, type(None)})
 
 
 def as_logged(data: bytes) -> Any:
-    """Decodes and checks an encoded command. Raises CallerError.
+    """Decodes and checks an encoded command, and returns it as followers will see it. Raises CallerError.
 
-    The leader must apply the result, as its followers do: the object that was encoded may differ from it, by an integer
-    for a float or a tuple for a list, or share a dict that changes later.
+    The leader must apply the returned command, as its followers do. The original object may differ from it, by an
+    integer for a float or a tuple for a list, or may share a dict that changes later.
     """
     if len(data) > COMMAND_BYTES_MAX:
         raise _refused(f"with {len(data)} bytes it is too large for an entry of the Raft log")
@@ -54,7 +56,7 @@ def as_logged(data: bytes) -> Any:
 
 
 def check_command(command: c.Command[Any]) -> None:
-    """Raises CallerError if a server could not apply this decoded command, or not save the state that it leads to."""
+    """Checks that every server can apply this decoded command and save the resulting state, or raises CallerError."""
     if type(command) is c.FormatSet and command.number > FORMAT:
         raise _refused(f"the leader does not read data format {command.number}")
     if type(command) is c.RestoreEnd and command.index > RESTORED_INDEX_MAX:
@@ -63,7 +65,10 @@ def check_command(command: c.Command[Any]) -> None:
 
 
 def _restored_rows(piece: c.RestorePiece) -> list[Any]:
-    """The rows of a piece, if they have untyped fields. Raises CallerError for a piece that is unreadable."""
+    """Returns the rows of a restore's piece if they have untyped fields, and otherwise an empty list.
+
+    Raises CallerError if the piece is unreadable.
+    """
     part = _restorable_parts().get(piece.kind)
     if part is None:
         raise _refused(f"a restore has no rows of kind {piece.kind}")
@@ -78,12 +83,12 @@ def _restored_rows(piece: c.RestorePiece) -> list[Any]:
 
 @cache
 def _restorable_parts() -> dict[int, Part]:
-    """The histories of keys and of statuses begin anew at a restore."""
+    """Returns the parts of the state that a restore may fill. The key and status histories begin anew instead."""
     return {kind: part for kind, part in Store().parts.items() if kind not in (HISTORY, CHECK_CHANGES, SERVICE_LOSSES)}
 
 
 def _check_untyped(values: Sequence[Any]) -> None:
-    """Raises CallerError unless all untyped fields hold scalars, lists and maps, to a limited depth."""
+    """Checks that all untyped fields hold only scalars, lists and maps, to a limited depth, or raises CallerError."""
     for _ in range(DEPTH_MAX):
         inner: list[Any] = []
         for value in values:
@@ -112,7 +117,7 @@ def _untyped_fields(record: Any) -> tuple[str, ...]:
 
 @cache
 def _is_untyped(kind: Any) -> bool:
-    """Whether ``Any`` occurs anywhere in this type."""
+    """Returns whether ``Any`` occurs anywhere in this type."""
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         return bool(_untyped_fields(kind))
     return kind is Any or any(map(_is_untyped, get_args(kind)))

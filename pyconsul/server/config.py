@@ -12,20 +12,23 @@ from pyconsul.config.setting import default
 from pyconsul.model.config_entry import ConfigEntry
 
 TICK_SECONDS = 0.05
-"""One tick of the consensus core at ``raft_multiplier`` 1."""
+"""The length of one tick of the Raft core at ``raft_multiplier`` 1."""
 
 HEARTBEAT_TICKS = 2
 ELECTION_TICKS = 14
-"""Election timeouts are drawn from 0.7 to 1.4 s at multiplier 1: failover takes well under 2 s, and a follower has to
+"""The shortest election timeout, in ticks.
+
+Election timeouts are drawn from 0.7 to 1.4 s at multiplier 1. So failover takes well under 2 s, and a follower has to
 miss seven heartbeats in a row before it starts a pre-vote (docs/decisions, "Election timeouts").
 """
 
 
 class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Addresses are IP addresses. With port 0 the system chooses one (for tests).
+    """The settings of a ``ConsensusServer``.
 
-    ``bootstrap``: start a new cluster alone if there is no state yet.
-    ``bootstrap_expect`` 0: wait until an existing cluster adds this server.
+    Addresses are IP addresses. With ``rpc_port`` 0, the system chooses a port, which tests use. With ``bootstrap``, a
+    server that has no state yet starts a new cluster alone. Otherwise, with ``bootstrap_expect`` 0, it waits until an
+    existing cluster adds it.
     """
 
     node_name: str
@@ -38,35 +41,33 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     rpc_hold_seconds: float
     session_ttl_min_seconds: float
     raft: RaftTiming = default(RaftTiming)
-    """The settings in effect (``RaftTiming.in_effect``)."""
+    """The Raft settings that are in effect (see ``RaftTiming.in_effect``)."""
     raft_skip_entries: tuple[str, ...] = ()
     raft_verification: RaftVerification = default(RaftVerification)
     limits: Limits = default(Limits)
     key_history: KeyHistory = default(KeyHistory)
     format_upgrade_delay_seconds: float = -1.0
-    """Negative: ``key_history`` decides."""
+    """How long a leader waits before it uses a newer data format. If this is negative, ``key_history`` decides."""
     bootstrap: bool = False
     join: tuple[str, ...] = ()
-    """Join addresses. If a cluster exists there, ``bootstrap`` does not start another."""
+    """The join addresses. If a cluster exists at one of them, ``bootstrap`` does not start another."""
     bootstrap_expect: int = 0
     autopilot: dict[str, bool | int | str] = {}
     ca_config: dict[str, Any] | None = None
-    """``connect.ca_config``; None: Connect is disabled."""
+    """The setting ``connect.ca_config``, or None if Connect is disabled."""
     initial_management: str | None = None
-    """The secret of the management token that the leader creates; may be empty. None: ACLs are disabled."""
+    """The secret of the management token that the leader creates, which may be empty. None if ACLs are disabled."""
     primary_datacenter: str = ""
-    """The source of ACLs, config entries and the CA root; empty: this datacenter."""
+    """The datacenter that supplies ACLs, config entries and the CA root. Empty means this datacenter."""
     primary_datacenter_confirmed: bool = False
     replicates_tokens: bool = False
-    """Tokens are replicated from the primary datacenter, too, and there may be local ones."""
+    """Whether tokens, too, are replicated from the primary datacenter. If so, there may also be local tokens."""
     bootstrap_entries: tuple[ConfigEntry, ...] = ()
-    """``config_entries.bootstrap``: the leader writes them unless they exist."""
+    """The config entries of ``config_entries.bootstrap``, which the leader writes unless they exist."""
 
     @property
     def names_primary(self) -> bool:
-        """Whether another datacenter is configured as the primary. ``secondary/own_data.py`` decides if that
-        applies.
-        """
+        """Whether another datacenter is configured as the primary. state/own_data.py decides if that takes effect."""
         return self.primary_datacenter not in ("", self.datacenter)
 
     @property

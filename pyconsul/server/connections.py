@@ -22,9 +22,9 @@ from pyconsul.telemetry.names import RPC_REQUEST, RPC_REQUEST_ERROR
 
 
 class Connections:
-    """All connections of one server with others.
+    """All connections of one server with other servers.
 
-    ``rpc`` serves incoming calls, ``pool`` makes outgoing ones. ``port`` is the bound one after ``listen``.
+    ``rpc`` serves incoming calls, and ``pool`` makes outgoing calls. After ``listen``, ``port`` is the bound port.
     """
 
     def __init__(self, config: ServerConfig, clock: Clock, metrics: Metrics, logger: logging.Logger) -> None:
@@ -46,7 +46,7 @@ class Connections:
         return join_host_port(self._config.advertise_address, self.port)
 
     def new_pool(self) -> rpc_methods.RpcPool:
-        """A pool that shares no connection with any other. The caller closes it."""
+        """Returns a new RPC pool that shares no connection with any other pool. The caller must close it."""
         return rpc_methods.RpcPool(self.dialer)
 
     def create_raft_transport(self, receive: Callable[[list[bytes]], None], logger: logging.Logger) -> RaftTransport:
@@ -75,7 +75,7 @@ class Connections:
         self.pool.redial()
 
     async def close(self) -> None:
-        """Closes the port, then the connections to others."""
+        """Closes the server port, and then the connections to other servers."""
         await self.listener.stop()
         self.pool.close()
         if self._transport is not None:

@@ -48,16 +48,16 @@ A = TypeVar("A")
 T = TypeVar("T")
 
 AUDIT_CACHE_SECONDS = 0.05
-"""The precision of a write's timestamp in the key history."""
+"""For how long an audit header is reused, which is the precision of a write's timestamp in the key history."""
 
 DEFAULT = ReadMode.DEFAULT
 STALE = ReadMode.STALE
 CONSISTENT = ReadMode.CONSISTENT
-"""Enum members cost twice as much to look up, which every read would pay."""
+"""Aliases of the read modes. Enum members cost twice as much to look up, which every read would pay."""
 
 
 class Consensus:
-    """Reads and writes at one server.
+    """The implementation of ``ConsensusApi`` (backend.py): reads and writes at one server, leader or follower.
 
     ``describe_peer(id)`` returns the node name and Raft protocol version of a peer, from gossip.
     """
@@ -146,30 +146,32 @@ class Consensus:
         return await result_of(lambda done: self.read_then(mode, done))
 
     def store_in_service(self) -> Store:
-        """``store``, for a use that is not preceded by ``read``. Raises NoLeaderError."""
+        """Returns ``store`` for a use without a preceding ``read``. Raises NoLeaderError if it is out of service."""
         if self.raft.out_of_service:
             raise self.health.error()
         return self.raft.machine.store
 
     def check_has_state(self, is_known: bool) -> None:
-        """For a token: raises NoLeaderError while this server has joined a cluster, and has not received its state.
+        """Checks that this server can judge a token, or raises NoLeaderError.
 
-        A restarted server goes on accepting a token that ``is_known``, as it does before it hears a leader.
+        It cannot if it has heard from a leader, but has not received the cluster's state yet. ``is_known`` says that
+        the token is in the local store. A restarted server goes on accepting such a token, as it does before it hears a
+        leader.
         """
         raft = self.raft
         if raft.heard_from_leader and not raft.has_state and (raft.started_empty or not is_known):
             raise self.health.error()
 
     def confirmed_meta(self) -> ReadMeta:
-        """The metadata of a read that was just confirmed by a quorum."""
+        """Returns the metadata for a read that the leader's lease or a quorum has just confirmed."""
         return self._default_meta if self.is_leader else self._forwarded_meta
 
     def hold_read(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
-        """Retries the read when there may be a leader, until the hold timeout."""
+        """Holds a read, and retries it whenever there may be a leader, until ``rpc_hold_timeout``."""
         _HeldRead(self, mode, done).hold()
 
     def reads_finished(self, reads: _Reads, confirmed: bool) -> None:
-        """The leader's lease or a quorum has ``confirmed`` these reads; otherwise they are held and retried."""
+        """Completes the reads if the leader's lease or a quorum has ``confirmed`` them, and otherwise holds them."""
         if reads is self._leased_reads:
             self._leased_reads = None
         elif reads is self._confirmed_reads:
@@ -184,13 +186,14 @@ class Consensus:
 
     @property
     def silent_seconds(self) -> float:
-        """Since this server has last heard a leader."""
+        """The time since this server last heard from a leader."""
         return self._clock.monotonic() - self.raft.last_contact
 
     def precondition(self, secret: str) -> Precondition | None:
-        """The precondition for an optimistic write; None unless this is a healthy follower whose leader checks them.
+        """Returns the precondition for an optimistic write, or None if this server must not send such a write.
 
-        The leader must not be silent either: if this server is cut off, it would not learn the write's outcome.
+        Only a healthy follower may, and only if its leader can check preconditions. The leader must not be silent
+        either: if this server is cut off, it would not learn the write's outcome.
         """
         raft = self.raft
         if (
@@ -217,11 +220,11 @@ class Consensus:
         _Write(self, command, data, done, precondition).route()
 
     def _encoded(self, command: Command[Any], by: bytes) -> bytes:
-        """The encoded command, with an audit header if the key history or the status history needs one."""
+        """Returns the encoded command, with an audit header if the key history or the status history needs one."""
         if not (command.signed and self.raft.machine.store.history.on):
             if not (command.writes_catalog and self.raft.machine.store.status_history.on):
                 return commands.encode(command)
-            by = b""  # only the key history records authors
+            by = b""  # Only the key history records authors.
         begun = self._audit_headers.get(by)
         if begun is None:
             if not self._audit_headers:
@@ -230,7 +233,10 @@ class Consensus:
         return begun + commands.encode(command)
 
     def submit_here(self, command: Command[R], done: Callable[[R | PyconsulError], None]) -> None:
-        """Writes a command of the leader's own. It is never forwarded, even if this server may not propose it."""
+        """Proposes a command that the leader itself issues.
+
+        The command is never forwarded: if this server may not propose it, ``done`` gets NotLeaderError.
+        """
         self.propose(command, self._encoded(command, b""), done)
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
@@ -249,7 +255,7 @@ class Consensus:
         return await self.at_leader(rpc_methods.RENEW_SESSION, session_id.encode(), here)
 
     async def _renew_if(self, session_id: str, precondition: Precondition) -> Session | None:
-        """Renews a session optimistically. Raises NotAppliedError for any failure: a second renewal does no harm."""
+        """Renews a session optimistically. Any failure raises NotAppliedError, since a second renewal does no harm."""
         method, address = rpc_methods.RENEW_SESSION_IF, self.leader_address()
 
         def begin(done: Callable[[bytes | PyconsulError], None]) -> None:
@@ -285,7 +291,7 @@ class Consensus:
             return {}
         try:
             return await self._call(address, rpc_methods.SESSION_TIMES, None)
-        except (RpcError, NoLeaderError, NotLeaderError):  # only for display, and polled
+        except (RpcError, NoLeaderError, NotLeaderError):  # The times are only displayed, and will be polled again.
             return {}
 
     async def raft_configuration(self, stale: bool) -> tuple[list[RaftPeer], int]:
@@ -296,11 +302,11 @@ class Consensus:
         return [RaftPeer(*row) for row in rows], index
 
     async def at_leader(self, method: Method[A, T], argument: A, here: Callable[[], Awaitable[T]]) -> T:
-        """Runs ``here()`` if this server is the leader; otherwise forwards the request to the leader.
+        """Returns the result of ``here()`` if this server is the leader, and otherwise calls ``method`` at the leader.
 
-        ``here`` raises NotLeaderError if it did nothing because leadership was lost; then the next leader is tried.
-        Raises the leader's errors, NoLeaderError after the hold timeout, and RpcError if the connection to the leader
-        was lost, unless the method is ``repeatable``.
+        ``here`` must raise NotLeaderError if it did nothing because leadership was lost; then the next leader is tried.
+        Raises the leader's errors, NoLeaderError after ``rpc_hold_timeout``, and RpcError if the connection to the
+        leader was lost, unless the method is ``repeatable``.
         """
         deadline, refusals = self.held_requests.deadline(), 0
         while True:
@@ -319,16 +325,16 @@ class Consensus:
                     raise
                 continue
             except (NoLeaderError, NotLeaderError):
-                pass  # held below, like any request without a leader
+                pass  # The request is held below, like any request without a leader.
             if not await self.held_requests.pause(deadline):
                 raise self.health.error()
 
     def propose_for(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
-        """``propose`` for a forwarded command. Its audit header gets this server's time."""
+        """Proposes a command that another server has forwarded. Its audit header gets this server's time."""
         self.propose(command, with_timestamp(data, int(self._clock.wall() * 1000)), done)
 
     def propose(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
-        """Appends to the log. ``data``: the encoded command.
+        """Appends a command to the leader's log, and passes its result to ``done``. ``data`` is the encoded command.
 
         ``done`` gets NotLeaderError, at once, if this server may not propose the command now. A command that cannot
         succeed gets its result without being replicated.
@@ -340,7 +346,7 @@ class Consensus:
         if no_room is None and type(command) in self.format_gate.plain and not command.refusable:
             self.raft.propose(command, data, done)
             return
-        # What earlier leaders committed has to be applied before this one knows the state and the log's format.
+        # A new leader knows the state and the log's format only after it has applied what earlier leaders committed.
         if not self.raft.leads_and_caught_up:
             done(NotLeaderError())
             return
@@ -376,7 +382,7 @@ class Consensus:
         return ReadMeta(known_leader=bool(leader), last_contact_ms=int(age * 1000), forwarded=False)
 
     def raft_rows(self) -> tuple[list[rpc_methods.RaftRow], int]:
-        """The Raft configuration as this server knows it, with its index."""
+        """Returns the peers in the Raft configuration as this server knows it, and the configuration's index."""
         core = self.raft.core
         progress = core.progress() if self.raft.is_leader else {}
         peers = []
@@ -393,15 +399,19 @@ class Consensus:
 
 
 def _own_refusal(error: PyconsulError, precondition: Precondition | None) -> PyconsulError:
-    """The result of a write that this server refuses to send.
+    """Returns the result of a write that this server refuses to send because of ``error``.
 
-    An optimistic write is authorized again first, so that a revoked token gets status 403 instead of ``error``.
+    An optimistic write gets NotAppliedError, which makes the caller authorize it again. So a revoked token gets status
+    403 instead of ``error``.
     """
     return error if precondition is None else NotAppliedError()
 
 
 class _Reads:
-    """Reads of one mode that share the next round. A plain list of callbacks, because there can be very many."""
+    """The reads of one mode that share the next ReadIndex round. An instance is the callback for that round's result.
+
+    Each read is only a callback in a plain list, because there can be very many.
+    """
 
     __slots__ = ("_consensus", "mode", "rounds_begun", "waiting")
 
@@ -416,7 +426,7 @@ class _Reads:
 
 
 class _HeldRead:
-    """A read that is retried. Called with the result of the next attempt."""
+    """A read that is retried until its deadline. An instance is the callback for the result of each attempt."""
 
     __slots__ = ("_consensus", "_deadline", "_done", "_mode")
 
@@ -450,7 +460,7 @@ class _HeldRead:
 
 
 class _Write(msgspec.Struct, Generic[R], eq=False):
-    """A write in progress: proposed here, forwarded to the leader, or held. An optimistic one is only forwarded."""
+    """A write in progress: proposed here, forwarded to the leader, or held. An optimistic write is only forwarded."""
 
     _consensus: Consensus
     _command: Command[R]
@@ -458,17 +468,19 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
     _done: Callable[[R | PyconsulError], None]
     _precondition: Precondition | None
     _deadline: float = 0.0
-    """Set when it is first held."""
+    """The monotonic time at which a held write fails. It is 0 until the write is first held."""
     _refusals: int = 0
 
     def route(self) -> None:
+        """Proposes the write if this server is the leader, and otherwise forwards or holds it."""
         consensus = self._consensus
         raft, precondition = consensus.raft, self._precondition
         if raft.core.role is LEADER and precondition is None:
             consensus.propose(self._command, self._data, self._proposed)
             return
         address = consensus.leader_address()
-        if not address or raft.out_of_service:  # its handler has consulted the state
+        # Out of service, a server forwards no write: the request's handler has consulted its untrusted state.
+        if not address or raft.out_of_service:
             self._hold()
             return
         data = self._data
@@ -488,7 +500,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             )
 
     def _proposed(self, result: R | PyconsulError) -> None:
-        """Called with the result if this server is the leader."""
+        """Handles the result of a write that this server has proposed itself."""
         if isinstance(result, NotLeaderError):
             self._hold()
         else:
@@ -513,7 +525,10 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
                 self._done(error)
 
     def _hold(self, expired: Callable[[], None] | None = None, refusals: int = 0) -> None:
-        """Holds a write that was certainly not applied, to route it again. An optimistic one ends instead."""
+        """Holds a write that was certainly not applied, to route it again later.
+
+        An optimistic write fails with NotAppliedError instead.
+        """
         if self._precondition is not None:
             asyncio.get_running_loop().call_soon(self._done, NotAppliedError())
             return

@@ -20,15 +20,15 @@ from pyconsul.state.fsm.audit_header import with_header_of
 
 
 class ConsensusHandlers:
-    """Leader-only methods fail with NotLeaderError on a follower."""
+    """The RPC handlers that serve ``Consensus`` to peers. On a follower, leader-only methods give NotLeaderError."""
 
     def __init__(self, consensus: Consensus, expiry: Expiry) -> None:
         self._consensus = consensus
         self._expiry = expiry
         self._last_held: tuple[object, ...] = ()
-        """The last precondition that has held, with this server's term and commit index at that time.
+        """The last precondition that was found to hold, with this server's term and commit index at that time.
 
-        While these are the same, a command in ``DECIDED_BY_TOKEN`` needs no check of its own.
+        While all of these stay the same, a command in ``DECIDED_BY_TOKEN`` needs no check of its own.
         """
 
     def register(self, server: RpcServer) -> None:
@@ -52,7 +52,8 @@ class ConsensusHandlers:
             return
         command, data = decoded
         consensus, done = self._consensus, partial(send_reply, reply)
-        # The verdict depends on nothing else. A leader that was deposed meanwhile cannot commit the write.
+        # The last verdict can be reused, because it depends only on ``inputs``. Leadership needs no new confirmation
+        # either: a leader that was deposed meanwhile cannot commit the write.
         core = consensus.raft.core
         inputs = argument.secret, argument.index, argument.default_policy, argument.term, core.term, core.log.commit
         if inputs == self._last_held and type(command) in DECIDED_BY_TOKEN:
@@ -72,13 +73,18 @@ class ConsensusHandlers:
         session_id = argument.data.decode(errors="replace")
 
         def renew() -> None:
-            holds = self._holds(argument, commands.SessionDestroy(session_id))  # it needs the same permission
+            # Renewing a session needs the same permission as destroying it.
+            holds = self._holds(argument, commands.SessionDestroy(session_id))
             send_reply(reply, self._expiry.renew(session_id) if holds else NotAppliedError())
 
         self._when_current(argument, reply, renew)
 
     def _when_current(self, argument: PreconditionArgument, reply: Reply, then: Callable[[], None]) -> None:
-        """Calls ``then`` when this server is confirmed as the leader, and has applied all acknowledged writes."""
+        """Calls ``then`` once this server is confirmed as the leader, and has applied all acknowledged writes.
+
+        Replies with an error instead if this server is not the leader, or has another default ACL policy than the
+        caller.
+        """
         consensus = self._consensus
         if argument.default_policy != consensus.optimistic_calls.default_policy:
             reply(RpcFailure(UNKNOWN, "the leader has other ACL settings"), b"")
@@ -122,7 +128,7 @@ def _decode_or_refuse(data: bytes, reply: Reply) -> tuple[commands.Command[Any],
         except CallerError as error:
             send_reply(reply, error)
             return None
-    # An older server that is not a Raft peer may encode it in another layout.
+    # The command is encoded again, because an older server that is not a Raft peer may have used another layout.
     return command, with_header_of(commands.encode(command), data) if command.tells_release else data
 
 

@@ -118,15 +118,19 @@ class ConsensusServer:
         self._sick_leader: SickLeader
         self._kept_own_data = False
         self._paused_ttls: tuple[int, dict[str, float]] = 0, {}
-        """The term for which this leader stands, and its sessions' times. If it wins, nobody else has renewed them."""
+        """The term for which this former leader is a candidate, and the seconds that each session had left.
+
+        If this server wins that term, no other leader can have renewed the sessions, so their timers resume.
+        """
         self._tasks = Tasks(lambda error: self.raft.fail(error))
 
     # Lifecycle
 
     async def open(self, primary: Primary | None = None) -> None:
-        """Loads the data from disk. ``primary``: the primary datacenter, if another one is configured.
+        """Loads the data from disk, and creates the server's components.
 
-        Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError (``peers.json``).
+        ``primary`` is the primary datacenter, if another datacenter is configured as such. Raises StorageError,
+        LockedError, CorruptionError, SupersededError, or ConfigError (for ``peers.json``).
         """
         config, clock, pool, logger = self.config, self._clock, self.connections.pool, self._logger
         storage, machine, core, applier, restore_seconds = await open_stored(
@@ -236,7 +240,7 @@ class ConsensusServer:
         )
         log_role(RaftRole.FOLLOWER, core.leader_id, core.term, connections.own_address, self._raft_logger)
         if [each.id for each in core.configuration.servers] == [self.config.node_id]:
-            core.campaign()  # a single voter need not wait for an election timeout
+            core.campaign()  # A single voter need not wait for an election timeout.
         self.raft.start()
         self._tasks.start(self._tick_loop())
         self._tasks.supervise("format probes", self.consensus.format_gate.watch, self._logger)
@@ -255,7 +259,7 @@ class ConsensusServer:
         self.connections.listener.clients.maximum = config.limits.rpc_max_conns_per_client
 
     async def prepare_leave(self) -> None:
-        """Transfers leadership to another server, if one can take it: now, and whenever this one gets it again."""
+        """Transfers leadership to another server, if one can take it: now, and whenever this server leads again."""
         raft, clock, logger = self.raft, self._clock, self._logger
         raft.core.keeps_leader = True
         await leaving.transfer_leadership(
@@ -264,7 +268,11 @@ class ConsensusServer:
         self._tasks.start(leaving.refuse_leadership(raft, self._successor_after_leave, clock, logger))
 
     def _successor_after_leave(self) -> str | None:
-        """None until gossip has this server as leaving: until then, another that leaves would hand leadership back."""
+        """Returns the ID of a server that stays and could take over leadership, or None.
+
+        The result is None while gossip still has this server as alive: until then, another server that is leaving would
+        hand leadership back.
+        """
         own = self._known_server(self.config.node_id)
         return None if own is not None and own.status == ALIVE else self._staying_successor()
 
@@ -273,7 +281,10 @@ class ConsensusServer:
         return next((each.id for each in servers if each is not None and each.status == ALIVE), None)
 
     async def refuse_requests(self) -> None:
-        """The last voter steps down after leaving, so that clients fail over. It then serves only stale reads."""
+        """Makes the last voter step down after it has left, so that clients fail over to other servers.
+
+        This server then serves only stale reads. Does nothing on any other server.
+        """
         if self.raft.is_leader and len(self.raft.core.voters) == 1:
             await leaving.step_down(self.raft, self._clock)
             self.consensus.held_requests.give_up()
@@ -283,12 +294,13 @@ class ConsensusServer:
         await leaving.until_removed(self.raft, self._clock)
 
     async def stop(self) -> None:
-        """Goes on after a step that raises, so that the data directory is released in any case."""
+        """Stops all components. It goes on after a step that raises, so that the data directory is always released."""
         async with AsyncExitStack() as last:
             last.push_async_callback(asyncio.get_running_loop().run_in_executor, None, self._storage.close)
             for stop in (self._writer.stop, self.snapshots.stop):
                 last.push_async_callback(stop)
-            for stop in (self._tasks.stop, self.verifier.stop):  # again: the last requests of peers may start tasks
+            # These two are stopped a second time, because the last requests of peers may have started new tasks.
+            for stop in (self._tasks.stop, self.verifier.stop):
                 last.push_async_callback(stop)
             last.push_async_callback(self.connections.close)
             await self._tasks.stop()
@@ -305,7 +317,10 @@ class ConsensusServer:
     # Events
 
     def members_changed(self, joined_server: bool, names: Collection[str] | None = None) -> None:
-        """Called after every event of the LAN pool. ``names``: the members concerned; None: check all."""
+        """Passes a change in the LAN pool on to the components. Call this after every event of that pool.
+
+        ``names`` are the members concerned. With None, all members are checked.
+        """
         if self.membership is None:
             return
         servers = self._known_servers()
@@ -313,7 +328,8 @@ class ConsensusServer:
         self.consensus.format_gate.members_changed(servers)
         self.duties.members_changed(names)
         if joined_server:
-            self.health.notify()  # the leader may have been unknown to gossip
+            # Watchers look at the leader again, because gossip may not have known that server until now.
+            self.health.notify()
         self.bootstrap.check()
 
     def _raft_ticked(self) -> None:
@@ -335,12 +351,15 @@ class ConsensusServer:
         if soft.role is RaftRole.LEADER and self.config.names_primary and is_founding(core):
             self.consensus.submit_here(
                 SECONDARY, self._secondary_recorded
-            )  # before the first node makes the state look old
+            )  # This entry must come first: once a node is registered, the state looks like older data.
         self.health.update()
         self.consensus.held_requests.wake()
 
     def _service_changed(self) -> None:
-        """This server has gone out of service, or is back. The leader's duties must not act on a wrong state."""
+        """Reacts when this server has gone out of service, or is back in service.
+
+        The leader's duties end while the server is out of service, because they must not act on a wrong state.
+        """
         if not self.raft.out_of_service:
             self._applied()
         elif self._expiry.active:
@@ -389,7 +408,10 @@ class ConsensusServer:
             self._warn_of_own_data()
 
     def _warn_of_own_data(self) -> None:
-        """Warns once, and only when caught up: an earlier state of the log may give another result."""
+        """Warns once if ``primary_datacenter`` is ignored because this datacenter has data of its own.
+
+        The check waits until this server has caught up, because an earlier state may give another result.
+        """
         core = self.raft.core
         if core.leader_id and core.applied_index >= core.commit_index:
             keeps = keeps_own_data(self.config, self.consensus.store)
@@ -405,13 +427,16 @@ class ConsensusServer:
             self._on_fatal(error)
 
     def capacity(self) -> Capacity:
-        """The size of the state, and the room for it. Only the leader's ``refusal`` considers the other disks."""
+        """Returns the state's size and the room for it.
+
+        Only the leader's ``refusal`` considers other servers' disks.
+        """
         space, quota = self.snapshots.space, self._quota
         sizes = self.raft.machine.store.size, max(0, quota.quota_bytes), space.free_bytes, space.needed_bytes
         return Capacity(*sizes, quota.refusal(), self.snapshots.error, space.error)
 
     def autopilot_summary(self) -> AutopilotSummary | None:
-        """The health of the cluster, as far as this server knows it."""
+        """Returns the health of the cluster, as far as this server knows it."""
         return self._peer_health.summary()
 
     def _leaderless_state(self) -> AutopilotState:
@@ -421,19 +446,19 @@ class ConsensusServer:
         return AutopilotState(False, 0, [msgspec.structs.replace(each, stable_since_ns=since_ns) for each in samples])
 
     def _describe_peer(self, server_id: str) -> tuple[str, str] | None:
-        """The node name of a server and its Raft protocol version, if gossip knows them."""
+        """Returns the node name of a server and its Raft protocol version, if gossip knows them."""
         server = self._known_server(server_id)
         return None if server is None else (server.name, server.raft_version)
 
     def leader(self) -> ServerInfo | None:
-        """None if there is none, or gossip does not know it."""
+        """Returns the leader as gossip knows it, or None if there is no leader or gossip does not know it."""
         return self._known_server(self.raft.core.leader_id)
 
     def _known_server(self, server_id: str) -> ServerInfo | None:
         return self._known_servers().get(server_id) if server_id else None
 
     def _known_servers(self) -> dict[str, ServerInfo]:
-        """The servers that gossip knows, by their IDs."""
+        """Returns the servers that gossip knows, by their IDs."""
         return by_id(self._gossip_servers(), self.raft.core.configuration)
 
     def _gossip_servers(self) -> list[ServerInfo]:

@@ -14,23 +14,23 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 
 PERIOD_SECONDS = 2.5
-"""An update is visible in the catalog within three seconds."""
+"""The time between two writes of coordinates. An update is visible in the catalog within three seconds."""
 BATCH_MAX = 128
 BATCHES_MAX = 5
-"""Log entries per period; updates beyond them are dropped, and their agents send them again."""
+"""The most log entries per period. Updates that do not fit are dropped, and their agents send them again."""
 
 SEND_SECONDS_MIN = 15.0
 SEND_PER_SECOND = 64
-"""The target rate of all agents together; in large clusters each sends less often."""
+"""The target rate of updates from all agents together. In a large cluster, each agent sends less often."""
 
 
 def send_interval(members: int) -> float:
-    """Seconds between two updates by one agent, before jitter."""
+    """Returns the seconds between two updates by one agent in a pool of this many members, before jitter."""
     return max(SEND_SECONDS_MIN, members / SEND_PER_SECOND)
 
 
 class CoordinateBatches:
-    """Holds the latest coordinate of each node until the next batch. No timer runs while it is empty."""
+    """A buffer for the latest coordinate of each node, which is written in batches. No timer runs while it is empty."""
 
     def __init__(
         self,
@@ -66,5 +66,5 @@ class CoordinateBatches:
                          for one in updates[start : start + BATCH_MAX]]  # fmt: skip
                 try:
                     await self._write(CoordinateBatch(batch))
-                except PyconsulError as error:  # the next update of each node makes up for it
+                except PyconsulError as error:  # Each node's next update makes up for the lost batch.
                     self._logger.warning("Batch update of coordinates failed", extra=pairs(error=error))

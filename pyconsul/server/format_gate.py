@@ -1,6 +1,7 @@
 """Tracks which data format (formats.py) the Raft peers can read, so that the leader logs nothing newer.
 
-When all servers have the same version, or a command needs nothing new, a write only checks ``plain``.
+When all servers have the same version, or a command needs nothing new, a write costs only a lookup in
+``FormatGate.plain``.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ PROBE_SECONDS = 10.0
 
 
 class FormatGate:
-    """``plain``: the command types that all servers can read, whatever their fields."""
+    """The check that keeps a command from the log until all servers can read it, and encodes it for the oldest server.
+
+    ``plain`` holds the command types that need no check, because all servers can read them whatever their fields are.
+    """
 
     def __init__(self, raft: RaftLoop, pool: RpcPool) -> None:
         self.plain: Collection[type[Command[Any]]] = ()
@@ -46,7 +50,10 @@ class FormatGate:
         raft.on_configuration = self.refresh
 
     def members_changed(self, servers: Mapping[str, ServerInfo]) -> None:
-        """``servers``: all that gossip knows, by ID. Reaped ones keep the format that they advertised last."""
+        """Updates the servers' formats from ``servers``: all servers that gossip knows, by ID.
+
+        A Raft peer that gossip has reaped keeps the format that it advertised last.
+        """
         configured = {each.id for each in self._raft.core.configuration.servers}
         self._servers = {**{id_: each for id_, each in self._servers.items() if id_ in configured}, **servers}
         self.refresh()
@@ -60,17 +67,26 @@ class FormatGate:
                     await self._probe(server)
 
     async def probed_format(self, server: ServerInfo) -> int:
-        """``format_of`` a server that is not a Raft peer, and so is not probed periodically."""
+        """Returns a server's data format, and probes the server first if it advertises none.
+
+        This is for servers that are not Raft peers, because only peers are probed periodically.
+        """
         if server.format is None:
             await self._probe(server)
         return self.format_of(server.id)
 
     def can_join(self, server: ServerInfo) -> bool:
-        """Whether a server that is not a Raft peer yet can read the current state. Call ``probed_format`` first."""
+        """Returns whether a server that is no Raft peer yet can read the current state.
+
+        Call ``probed_format`` first.
+        """
         return self.format_of(server.id) >= self._raft.machine.store.format
 
     def format_of(self, server_id: str) -> int:
-        """The format that a server reads. For an unknown one, that of the state: it was enough so far."""
+        """Returns the newest data format that a server reads.
+
+        A server that gossip does not know is assumed to read the format of the state, which it has had to read so far.
+        """
         if server_id == self._raft.core.id:
             return FORMAT
         server = self._servers.get(server_id)
@@ -82,7 +98,11 @@ class FormatGate:
     # Writing
 
     def propose(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
-        """``RaftLoop.propose``, which also fails with NotYetError. ``data``: the encoded command."""
+        """Proposes a command like ``RaftLoop.propose``, if all servers can read it. ``data`` is the encoded command.
+
+        ``done`` gets NotYetError if a server is too old. If the command needs a newer format than the log has, an entry
+        that raises the log's format is proposed first.
+        """
         raft = self._raft
         if type(command) not in self.plain:
             self.refresh()
@@ -101,11 +121,11 @@ class FormatGate:
         raft.propose(command, data, done)
 
     def encode(self, command: Command[Any]) -> bytes:
-        """The command as the leader logs it."""
+        """Encodes a command for the leader's log, in a layout that all servers read."""
         return encode_for_first_release(command) if self.oldest() == FORMAT_1 else encode(command)
 
     def encode_for(self, leader_id: str, command: Command[Any]) -> bytes:
-        """Encodes a command to forward to the leader. Raises NotYetError."""
+        """Encodes a command for forwarding to the leader. Raises NotYetError if the leader is too old to read it."""
         self._require(leader_id, required_format(command))
         known = self.format_of(leader_id)
         command = without_dispensable(command, known)
@@ -127,11 +147,11 @@ class FormatGate:
         return [self._servers.get(each.id) for each in self._raft.core.configuration.servers]
 
     def oldest(self) -> int:
-        """The data format that all servers read."""
+        """Returns the newest data format that all servers read, which is that of the oldest server."""
         return min((self.format_of(each.id) for each in self._raft.core.configuration.servers), default=FORMAT)
 
     def oldest_if_known(self) -> int | None:
-        """As ``oldest``, but None while gossip has not told of one of the other servers."""
+        """Returns the result of ``oldest``, or None while one of the other Raft peers is unknown to gossip."""
         core = self._raft.core
         is_known = all(each.id == core.id or each.id in self._servers for each in core.configuration.servers)
         return self.oldest() if is_known else None
@@ -140,7 +160,8 @@ class FormatGate:
         """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
         raft = self._raft
         before, self.format = self.format, raft.machine.store.format
-        if self.format > FORMAT_2 >= before:  # an empty state has the second format, whatever the log has
+        # An empty state has format 2 whatever the log has, so the first change may be a mere replay.
+        if self.format > FORMAT_2 >= before:
             log.info("data format in use", extra=pairs(format=self.format))
         elif self.format > max(before, FORMAT_2):
             log.info(
@@ -160,13 +181,17 @@ class FormatGate:
     async def _probe(self, server: ServerInfo) -> None:
         try:
             self._probed[server.id] = await probe_format(self._pool.client(server.rpc_address))
-        except RpcError:  # keep its last known format
+        except RpcError:  # The server keeps its last known format.
             return
         self.refresh()
 
 
 def _format_marker(number: int) -> Command[Any]:
-    """The entry that raises the log's format. For the second format, the layout of a node is the marker."""
+    """Returns the command that raises the log's format to ``number``.
+
+    Format 2 has no ``FormatSet``. Its marker is a transaction that only reads, and contains a node in that format's
+    layout.
+    """
     if number > FORMAT_2:
         return FormatSet(number, RELEASES[number])
     return Txn([NodeOp("get", Node("", "", "", ""))])

@@ -13,15 +13,15 @@ from pyconsul.system.retry import RetryPolicy
 RETRY = RetryPolicy(0.1)
 """The delay before retrying a leader that was unreachable, or replied that it is not the leader."""
 RATE_LIMIT_RETRY = RetryPolicy(0.25, 4.0, jitter=0.5)
-"""The delay after a refusal by ``limits.request_limits``. It grows, so that retries do not multiply a flood."""
+"""The delay after ``limits.request_limits`` has refused a request. It grows, so retries do not multiply a flood."""
 
 JITTER = 1 / 16
 HELD_MAX = 65536
-"""The most requests held at once; further ones time out immediately."""
+"""The most requests that are held at once. Further requests time out immediately."""
 
 
 class HeldRequests:
-    """The requests that wait for a leader. ``leader_known()``: whether this server knows one."""
+    """The requests that wait for a leader. ``leader_known()`` returns whether this server knows a leader."""
 
     def __init__(self, clock: Clock, random: Random, hold_seconds: float, leader_known: Callable[[], bool]) -> None:
         self._clock = clock
@@ -33,13 +33,14 @@ class HeldRequests:
         self._closed = False
 
     def deadline(self) -> float:
-        """The deadline of a request that begins now, with jitter."""
+        """Returns the monotonic time, with jitter, until which a request that begins now may be held."""
         return self._clock.monotonic() + self.hold_seconds * (1 + JITTER * self._random.random())
 
     def hold(self, deadline: float, retry: Callable[[], None], expired: Callable[[], None], refusals: int = 0) -> None:
-        """Calls ``retry`` when there may be a leader again, or after a short pause; ``expired`` after the deadline.
+        """Calls ``retry`` when there may be a leader again or after a short pause, or ``expired`` after the deadline.
 
-        ``refusals``: if the leader's rate limit has just refused the request, how often it has done so.
+        If the leader's rate limit has just refused the request, ``refusals`` says how often it has done so. The pause
+        grows with that number.
         """
         now = self._clock.monotonic()
         if is_full := len(self._held) >= HELD_MAX:
@@ -47,7 +48,7 @@ class HeldRequests:
         if now >= deadline or self._closed or is_full:
             self._loop.call_soon(expired)
             return
-        # Without a known leader, only a leader change (or the deadline) helps; a known one is retried.
+        # Without a known leader, only a leader change or the deadline ends the pause. A known leader is retried soon.
         pause = RETRY.delay() if self._leader_known() else deadline - now
         if refusals:
             pause = min(RATE_LIMIT_RETRY.delay(refusals, self._random), deadline - now)
@@ -67,12 +68,15 @@ class HeldRequests:
         return await future
 
     def wake(self) -> None:
-        """Retries all held requests: this server's role or the known leader has changed."""
+        """Retries all held requests. Call this when this server's role or the known leader has changed."""
         for held in list(self._held):
             held.wake()
 
     def give_up(self) -> None:
-        """There will be no leader: from now on, requests fail instead of being held."""
+        """Makes the held requests, and all later ones, fail at once.
+
+        Call this when there will be no leader any more.
+        """
         self._closed = True
         self.wake()
 

@@ -38,7 +38,7 @@ CHANGE_SECONDS_MAX = 10.0
 """How long a removal waits for an earlier configuration change, and then to be committed."""
 
 RESET_FILE = "acl-bootstrap-reset"
-"""In the data directory. Consul's name."""
+"""The file in the data directory with which an operator allows another ACL bootstrap. The name is Consul's."""
 
 SUCCESSOR_SECONDS_MAX = 2.0
 WARNINGS_SECONDS_MAX = 1.0
@@ -46,9 +46,12 @@ POLL_SECONDS = 0.01
 
 
 class Operators:
-    """Implements OperatorApi (server/backend.py). ``state()`` returns autopilot's state, None unless this server is the
-    leader. ``replication()`` returns the status of ACL replication. ``successor()``: see server/peer_health.py.
-    ``leaderless_state()`` returns what this server knows of the others without a leader.
+    """The implementation of ``OperatorApi`` (backend.py), with its RPC handlers at the leader.
+
+    - ``state()`` returns autopilot's state, or None unless this server is the leader.
+    - ``replication()`` returns the status of ACL replication.
+    - ``successor()`` returns the ID of the best target for a transfer of leadership (peer_health.py).
+    - ``leaderless_state()`` returns what this server knows of the other servers while it has no leader.
     """
 
     def __init__(
@@ -109,7 +112,7 @@ class Operators:
         if server_id == self._raft.core.id:
             return self.own_warnings()
         if self._consensus.format_gate.format_of(server_id) >= method.since:
-            with suppress(PyconsulError):  # autopilot reports a server that does not reply
+            with suppress(PyconsulError):  # Autopilot already reports a server that does not reply.
                 return await self._pool.client(address).invoke(method, None, WARNINGS_SECONDS_MAX)
         return {}
 
@@ -129,7 +132,7 @@ class Operators:
 
         leader_id = self._raft.core.leader_id
         if leader_id and self._consensus.format_gate.format_of(leader_id) < rpc_methods.REPLICATION_STATUS.since:
-            return None  # an older leader does not replicate
+            return None  # An older leader does not replicate ACLs.
         return await self._consensus.at_leader(rpc_methods.REPLICATION_STATUS, None, here)
 
     async def verify(self) -> Verification:
@@ -196,7 +199,10 @@ class Operators:
             await asyncio.sleep(POLL_SECONDS)
 
     async def _bootstrap(self, token: Token) -> Token:
-        """ACL bootstrap. It can be repeated by writing the index of the last one into the reset file."""
+        """Bootstraps the ACL system, and returns the stored management token.
+
+        An operator can allow another bootstrap by writing the index of the last bootstrap into the reset file.
+        """
         self._raft.check_leads()
         in_thread = asyncio.get_running_loop().run_in_executor
         given = await in_thread(None, self._reset_file.read)
@@ -210,7 +216,7 @@ class Operators:
         return cast(Token, made)
 
     async def _propose_removal(self, server_id: str) -> int:
-        """Waits until no other change of the Raft configuration is in progress, then proposes this one."""
+        """Proposes a server's removal once no other change of the configuration is in progress. Returns its index."""
         core = self._raft.core
         deadline = self._clock.monotonic() + CHANGE_SECONDS_MAX
         while True:

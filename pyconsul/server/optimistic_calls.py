@@ -1,7 +1,9 @@
-"""A follower's optimistic writes on their way to the leader. docs/design/clients.md, "Writes at a follower".
+"""Tracks the optimistic writes that a follower has sent to the leader, so that lost writes can be repeated.
 
-Only the leader of the term in which a write was sent may append it. So when that leader is gone, the follower's own log
-tells whether the write is lost, and it can be repeated instead of ending with an unknown outcome.
+A write is optimistic if the follower has authorized it without first catching up (see "Writes at a follower" in
+docs/design/clients.md). Only the leader of the term in which such a write was sent may append it. So when that leader
+is gone, the follower's own log tells whether the write is lost. A lost write can be repeated instead of ending with an
+unknown outcome.
 """
 
 from __future__ import annotations
@@ -25,11 +27,15 @@ from pyconsul.server.rpc_methods import PreconditionArgument
 from pyconsul.state.fsm.audit_header import without_header
 
 ENTRIES_MAX = 256
-"""The most entries that are searched for one write."""
+"""The most log entries that are searched for one write. With more candidates, the write never counts as lost."""
 
 
 class _Call(msgspec.Struct, eq=False):
-    """Its entry would follow the index ``after``. ``is_verbatim``: the leader logs ``data`` as it is."""
+    """An optimistic write that was sent to the leader of ``term``.
+
+    The write's log entry, if there is one, has an index above ``after``. ``is_verbatim`` says that the leader logs
+    ``data`` as it is, without encoding the command again.
+    """
 
     client: RpcClient
     method: Method[PreconditionArgument, Any]
@@ -40,21 +46,28 @@ class _Call(msgspec.Struct, eq=False):
     number: int = 0
 
     def may_be(self, entry: Entry) -> bool:
-        if self.is_verbatim and len(entry.data) != len(self.data):  # a header may get another time
+        """Returns whether this log entry could be the write. In doubt, the result is True."""
+        # The leader may change the time in the audit header, but not the length.
+        if self.is_verbatim and len(entry.data) != len(self.data):
             return False
-        if not isinstance(entry.data, bytes):  # it is large, and on the disk only
+        if not isinstance(entry.data, bytes):  # The entry is large, and its data is on the disk only.
             return True
         theirs, own = without_header(entry.data), without_header(self.data)
-        return theirs == own if self.is_verbatim else theirs[1:2] == own[1:2]  # the tag of the command
+        # Without verbatim data, only the commands' tags can be compared.
+        return theirs == own if self.is_verbatim else theirs[1:2] == own[1:2]
 
 
 class OptimisticCalls:
-    """``catch_up(done)``: a default read, which waits for a leader. ``default_policy``: empty without ACLs."""
+    """The optimistic writes of this follower that await the leader's reply.
+
+    ``catch_up(done)`` makes a default read, which waits for a leader. ``default_policy`` is this server's default ACL
+    policy, and empty without ACLs.
+    """
 
     def __init__(self, raft: RaftLoop, health: ServerHealth, catch_up: Callable[[Callable[[Any], None]], None]) -> None:
         self.default_policy = ""
         self._declined_term = 0
-        """Its leader cannot confirm preconditions: it is older, or has other ACL settings."""
+        """The last term whose leader could not check preconditions, because it is older or has other ACL settings."""
         self._raft = raft
         self._health = health
         self._catch_up = catch_up
@@ -73,7 +86,7 @@ class OptimisticCalls:
         self, client: RpcClient, method: Method[PreconditionArgument, Any], precondition: Precondition, data: bytes,
         done: OnRpcResult, is_verbatim: bool = False,
     ) -> None:  # fmt: skip
-        """Like ``RpcClient.call``. A write that is lost fails as one that was not sent."""
+        """Sends an optimistic write, like ``RpcClient.call``. A lost write fails as if it had not been sent."""
         term, log = self._raft.core.term, self._raft.core.log
         call = _Call(client, method, data, is_verbatim, term, log.last_index if log.last_term == term else log.commit)
         self._in_flight[call] = done
@@ -95,7 +108,11 @@ class OptimisticCalls:
                 self._search(call, None)
 
     def _search(self, call: _Call, error: RpcError | None) -> None:
-        """Ends the call if it is lost, or else with ``error``. Without one, its reply may still come."""
+        """Finds out whether a write is lost, and if so, ends its call as not sent.
+
+        Otherwise the call ends with ``error``. If ``error`` is None, the call stays open, because its reply may still
+        come.
+        """
 
         def caught_up(_: object) -> None:
             is_lost = call.method.repeatable or self._is_lost(call)
@@ -109,7 +126,11 @@ class OptimisticCalls:
             self._catch_up(caught_up)
 
     def _is_lost(self, call: _Call) -> bool:
-        """Once an entry of a later term is committed, the log has all that will ever be committed of earlier ones."""
+        """Returns whether the write will certainly never be committed.
+
+        Once an entry of a later term is committed, the log has all entries of earlier terms that will ever be
+        committed.
+        """
         log = self._raft.core.log
         if log.known_term(log.commit) <= call.term or (first := call.after - log.offset) < 0:
             return False

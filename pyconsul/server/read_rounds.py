@@ -1,7 +1,7 @@
-"""ReadIndex: reads wait until the leader confirms an index and the store has reached it. See raft/on_read.py.
+"""Batches reads into ReadIndex rounds (raft/on_read.py), so that many reads share one confirmation by the leader.
 
-All reads of one event loop iteration share a round. If a round is refused or takes too long, its reads fail and
-are retried.
+A read waits until the leader confirms an index and the store has reached that index. All reads of one event loop
+iteration share a round. If a round is refused or takes too long, its reads fail and are retried.
 """
 
 from __future__ import annotations
@@ -14,13 +14,16 @@ from pyconsul.raft.messages import ReadState
 from pyconsul.server.callbacks import call_back
 
 WAIT_SECONDS_MAX = 7.0
-"""How long a round waits for its index, and then for the store to reach it."""
+"""How long a round waits for its index, and then again for the store to reach that index."""
 
 ReadDone = Callable[[bool], None]
 
 
 class ReadRounds:
-    """``begun`` counts the rounds. Reads added while it stays the same share the next round."""
+    """The reads that wait for a ReadIndex round, for the round's index, or for the store to reach that index.
+
+    ``begun`` counts the rounds. Reads that are added while it stays the same share the next round.
+    """
 
     def __init__(self, core: Raft, monotonic: Callable[[], float], tick_seconds: float) -> None:
         self.begun = 0
@@ -32,7 +35,7 @@ class ReadRounds:
         self._rounds: dict[int, tuple[float, list[ReadDone]]] = {}
         self._lease_round = 0
         self._until_applied: list[tuple[int, int, float, list[ReadDone]]] = []
-        """Rounds by the index that the store has to reach, each with the time when that became known."""
+        """A heap of the confirmed rounds that wait for the store: read index, round, time of confirmation, reads."""
 
     @property
     def are_behind(self) -> bool:
@@ -40,7 +43,10 @@ class ReadRounds:
         return bool(self._until_applied)
 
     def add(self, done: ReadDone, lease: bool) -> None:
-        """Calls ``done(True)`` when the store is recent enough, ``done(False)`` if that could not be confirmed."""
+        """Queues a read for the next round. With ``lease``, the leader's lease is enough to confirm it.
+
+        ``done`` gets True when the store is recent enough, or False if that could not be confirmed.
+        """
         (self._waiting_for_lease if lease else self._waiting).append(done)
 
     def begin(self) -> None:
@@ -54,7 +60,10 @@ class ReadRounds:
             self._core.read_index(self._lease_round, lease=True)
 
     def confirmed(self, state: ReadState) -> bool:
-        """The index of a round was confirmed. Returns True if more reads wait for a round."""
+        """Handles the leader's answer to a round, where index 0 is a refusal.
+
+        Returns whether more reads need a round.
+        """
         round_ = self._rounds.pop(state.context, None)
         if round_ is None:
             return False
@@ -67,12 +76,13 @@ class ReadRounds:
         return bool(self._waiting_for_lease)
 
     def applied(self) -> None:
-        """The store has applied more entries."""
+        """Completes the reads whose index the store has reached. Call this after entries were applied."""
         late = self._until_applied
         while late and late[0][0] <= self._core.applied_index:
             _finish(heappop(late)[3], True)
 
     def expire(self, now: float) -> None:
+        """Fails the reads that have waited longer than ``WAIT_SECONDS_MAX`` for their index, or for the store."""
         limit = now - WAIT_SECONDS_MAX
         for context in [context for context, (since, _) in self._rounds.items() if since < limit]:
             _finish(self._rounds.pop(context)[1], False)
@@ -84,7 +94,7 @@ class ReadRounds:
                 _finish(each[3], False)
 
     def fail(self) -> None:
-        """All pending reads fail."""
+        """Fails all pending reads."""
         groups = [waiters for _, waiters in self._rounds.values()]
         groups += [waiters for *_, waiters in self._until_applied]
         groups += [self._waiting, self._waiting_for_lease]
@@ -93,9 +103,9 @@ class ReadRounds:
             _finish(waiters, False)
 
     def _lease_round_open(self) -> bool:
-        """Whether a request for the leader's lease is in progress. New reads wait for the next one and share it.
+        """Returns whether a round that uses the leader's lease is in progress. New reads then share the next round.
 
-        A lost request delays the next one by one tick at most.
+        A lost request delays the next round by one tick at most.
         """
         open_round = self._rounds.get(self._lease_round)
         return open_round is not None and self._monotonic() - open_round[0] < self._tick_seconds

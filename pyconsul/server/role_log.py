@@ -1,4 +1,4 @@
-"""Raft's log lines, in Consul's words: this server's role, the leader, and the configuration."""
+"""Logs this server's Raft role, the leader and the configuration in Consul's words, and reacts to a new leader."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ OLD_LEADER_SECONDS = 1.0
 
 
 def log_role(role: RaftRole, leader: str, term: int, address: str, logger: logging.Logger) -> None:
-    """Logs the role of the server at ``address``. ``leader``: the leader's ID, for a follower."""
+    """Logs the role of the server at ``address``. ``leader`` is the leader's ID, which only a follower logs."""
     if role is RaftRole.LEADER:
         logger.info("entering leader state", extra=pairs(leader=f"Node at {address} [Leader]", term=term))
     elif role is RaftRole.CANDIDATE:
@@ -25,7 +25,7 @@ def log_role(role: RaftRole, leader: str, term: int, address: str, logger: loggi
 
 
 def format_configuration(configuration: Configuration) -> str:
-    """The servers of a Raft configuration as Consul's log and ``info`` show them."""
+    """Formats the servers of a Raft configuration as Consul's log and ``info`` show them."""
     servers = " ".join(
         f"{{Suffrage:{'Voter' if each.voter else 'Nonvoter'} ID:{each.id} Address:{each.address}}}"
         for each in configuration.servers
@@ -34,7 +34,10 @@ def format_configuration(configuration: Configuration) -> str:
 
 
 class LeaderChanges:
-    """Logs each new leader, and closes the connections to the former one: also if no new one is found."""
+    """An observer that logs each new leader, and closes the connections to the former leader.
+
+    The connections are also closed if this server finds no new leader.
+    """
 
     def __init__(self, consensus: Consensus, logger: logging.Logger) -> None:
         self._consensus = consensus
@@ -43,7 +46,7 @@ class LeaderChanges:
         consensus.health.watch(self._drop_if_cut_off)
 
     def changed(self, leader: str) -> None:
-        """``leader``: its ID, empty while there is none."""
+        """Notes the current leader. ``leader`` is its ID, or empty while there is none."""
         if not leader or leader == self._last:
             return
         consensus = self._consensus
@@ -54,7 +57,11 @@ class LeaderChanges:
         asyncio.get_running_loop().call_later(OLD_LEADER_SECONDS, self._drop_others, self._address)
 
     def _drop_if_cut_off(self) -> None:
-        """Optimistic writes get as long as held requests: their outcome would be unknown, and the link may recover."""
+        """Closes the connections to the last leader if this server is cut off.
+
+        Optimistic writes in flight first get as much time as held requests, because closing would leave their outcome
+        unknown, and the link may recover.
+        """
         consensus = self._consensus
         if not consensus.health.is_cut_off:
             return
@@ -65,6 +72,9 @@ class LeaderChanges:
             consensus.pool.drop(self._address, "the leader does not answer this server")
 
     def _drop_others(self, address: str) -> None:
-        """Requests sent to former leaders will get no reply any more."""
+        """Closes the connections to all servers but the leader at ``address``, unless the leader has changed again.
+
+        Requests that were sent to former leaders will get no reply any more.
+        """
         if self._consensus.leader_address() == address:
             self._consensus.pool.keep_only(address)

@@ -46,7 +46,11 @@ class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PreconditionArgument(msgspec.Struct, array_like=True, gc=False):
-    """A ``Precondition``, the follower's default ACL policy, the leader's term, and the plain method's argument."""
+    """The argument of an optimistic call to the leader.
+
+    ``secret`` and ``index`` are the ``Precondition``. ``default_policy`` is the follower's default ACL policy. ``term``
+    is the only term in which the call is valid. ``data`` is the argument of the method without precondition.
+    """
 
     secret: str
     index: int
@@ -56,82 +60,85 @@ class PreconditionArgument(msgspec.Struct, array_like=True, gc=False):
 
 
 APPLY = Method[bytes, bytes]("apply", FORMAT_1)
-"""Argument: an encoded command. Result: its result (state/fsm/commands.py)."""
+"""Asks the leader to replicate an encoded command. Returns its encoded result (state/fsm/commands.py)."""
 
 RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1, repeatable=True)
-"""Argument: the session's id."""
+"""Asks the leader to renew the session with the given ID. Returns the session, or None if it is unknown."""
 
 APPLY_IF = Method[PreconditionArgument, bytes]("apply-if", FORMAT_7)
 RENEW_SESSION_IF = Method[PreconditionArgument, Session | None]("session.renew-if", FORMAT_7, repeatable=True)
-"""The two above, for optimistic writes. They may fail with NotAppliedError."""
+"""The optimistic forms of ``APPLY`` and ``RENEW_SESSION``. They give NotAppliedError if the precondition fails."""
 
 STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
-"""Result: the RPC addresses of the server's Raft peers, [] before bootstrap."""
+"""Returns the RPC addresses of the server's Raft peers; an empty list before the bootstrap."""
 
 PEER_IDS = Method[None, list[str]]("status.peer-ids", FORMAT_2)
-"""Result: the IDs of the server's Raft peers, [] before bootstrap."""
+"""Returns the IDs of the server's Raft peers; an empty list before the bootstrap."""
 
 LINEAGE = Method[None, Lineage | None]("status.lineage", FORMAT_7)
-"""Result: None while the server replays its log, and does not know it yet."""
+"""Returns the server's lineage, or None while the server replays its log and does not know the lineage yet."""
 
 CHECK_RECOVERY = Method[str, None]("status.check-recovery", FORMAT_8)
-"""Argument: the ID of the voter whose recovery has superseded the calling leader. The follower then asks that voter."""
+"""Tells a follower the ID of the voter whose recovery has superseded the leader. The follower then asks that voter."""
 
 RaftRow = tuple[str, str, str, bool, str, bool, int]
 """The fields of a RaftPeer."""
 
 RAFT_CONFIGURATION = Method[None, tuple[list[RaftRow], int]]("operator.raft-configuration", FORMAT_1)
-"""Result: the peers, and the index, as ConsensusApi.raft_configuration returns them."""
+"""Returns the Raft peers and the index of the configuration, for ``ConsensusApi.raft_configuration``."""
 
 AUTOPILOT_STATE = Method[None, AutopilotState | None]("operator.autopilot-problems", FORMAT_5)
 PLAIN_AUTOPILOT_STATE = Method[None, PlainAutopilotState | None]("operator.autopilot-state", FORMAT_1)
 
 REMOVE_PEER = Method[RemovePeerRequest, None]("operator.remove-peer", FORMAT_1)
-"""The reply comes when the change is committed."""
+"""Asks the leader to remove a server from the Raft configuration. The reply comes when the change is committed."""
 
 TRANSFER_LEADER = Method[bytes, None]("operator.transfer-leader", FORMAT_1)
-"""Argument: the ID of the next leader, or nothing. The reply comes when this server has stepped down."""
+"""Asks the leader to transfer leadership to the server with the given ID, or to any server if the ID is empty.
+
+The reply comes when the leader has stepped down.
+"""
 
 BOOTSTRAP_ACL = Method[Token, Token]("operator.bootstrap-access", FORMAT_2)
-"""Argument: the first management token. Result: the token as it is stored."""
+"""Asks the leader to bootstrap ACLs with the given management token. Returns the token as it is stored."""
 
 REPLICATION_STATUS = Method[None, ReplicationStatus | None]("operator.replication-status", FORMAT_3)
-"""Result: None in the primary datacenter."""
+"""Returns the status of ACL replication, or None in the primary datacenter."""
 
 HAS_DISK_SPACE = Method[None, bool]("status.has-room", FORMAT_1)
-"""Result: whether the server has free disk space."""
+"""Returns whether the server has free disk space."""
 
 DISK_LIMIT = Method[None, DiskLimit | None]("status.disk-limit", FORMAT_6)
-"""Result: None if the server's file system does not tell its space."""
+"""Returns the limit that the server's disk puts on the state, or None if its file system does not report its space."""
 
 RESTORE_SIZE = Method[tuple[str, int, int], None]("operator.restore-size", FORMAT_7, repeatable=True)
-"""Argument: the ID of a restore that is about to begin, and the bytes of its state and of its pieces."""
+"""Announces a restore to the leader. The argument is the restore's ID, and the bytes of its state and of its pieces."""
 
 SERVER_HEALTH = Method[None, HealthReport]("status.health", FORMAT_5)
-"""Client agents call it."""
+"""Returns the server's health report. Client agents call this method."""
 
 EXCHANGE_HEALTH = Method[AutopilotSummary, HealthReport]("status.exchange-health", FORMAT_5)
-"""The leader tells a follower the health of the cluster, and learns that of the follower."""
+"""Tells a follower the health of the cluster, and returns the follower's health report to the leader."""
 
 CAPACITY_WARNINGS = Method[None, dict[str, str]]("status.capacity-warnings", FORMAT_6)
-"""Result: a clause for each kind of warning that the server has."""
+"""Returns the server's capacity warnings: a clause for each kind of warning that applies."""
 
 INIT_CA = Method[None, None]("authority.begin", FORMAT_2)
-"""The reply comes when there is a root."""
+"""Asks the leader to initialize the CA. The reply comes when there is a root."""
 
 Purpose = Literal["service", "agent"]
 
 CERTIFY = Method[tuple[str, str, Purpose], Certificate]("authority.certify", FORMAT_2)
-"""Argument: name, CSR, kind of SPIFFE ID. Only followers of earlier releases call it."""
+"""Signs a leaf certificate for a name, a CSR and a kind of SPIFFE ID. Only followers of earlier releases call this."""
 
 SIGN_INTERMEDIATE = Method[str, str]("authority.certify-signer", FORMAT_3)
-"""Argument: a CSR. Result: an intermediate CA certificate for a secondary datacenter."""
+"""Signs the CSR of a secondary datacenter, and returns the intermediate CA certificate."""
 
 CONFIGURE_CA = Method[tuple[str, dict[str, Any]], None]("authority.configure", FORMAT_2)
-"""Argument: provider, configuration. The reply comes when the change is committed."""
+"""Asks the leader to set the CA's provider and configuration. The reply comes when the change is committed."""
 
 SESSION_TIMES = Method[None, dict[str, float]]("session.times", FORMAT_1)
-"""Result: {session id: seconds left} as ConsensusApi.session_times returns it."""
+"""Returns the seconds that each session has left, by session ID, for ``ConsensusApi.session_times``."""
 
 _KINDS: dict[str, type[PyconsulError]] = {
     "apply": ApplyError,
@@ -152,13 +159,13 @@ DENIED = "denied"
 
 
 def failure_of(error: PyconsulError) -> RpcFailure:
-    """The RPC failure that stands for this exception."""
+    """Returns the RPC failure that stands for this exception."""
     denied = isinstance(error, CallerError) and error.status == 403
     return RpcFailure(DENIED if denied else _KIND_OF.get(type(error), "other"), str(error))
 
 
 def error_of(failure: RpcFailure) -> PyconsulError:
-    """The exception that a peer's failure stands for, marked as forwarded."""
+    """Returns the exception that a peer's failure stands for, marked as forwarded."""
     kind, status = _KINDS.get(failure.kind), 403 if failure.kind == DENIED else 500
     error = kind(failure.text) if kind else error_with_text(failure.text, status)
     error.forwarded = True
@@ -172,15 +179,22 @@ def rpc_error(error: RpcError) -> RpcError:
 
 
 BULK_SECONDS = 1.5
-"""A call holds up all later ones, at each hop. If it does so for longer, a dial costs less, even on a long link."""
+"""A call that is expected to take longer than this to send goes over a second connection, the bulk connection.
+
+A call holds up all later calls on its connection, at each hop. Beyond this time, opening a new connection costs less,
+even on a link with a long round trip.
+"""
 THIN_BYTES_PER_SECOND = 125_000
-"""The speed that is assumed until a large call has been timed."""
+"""The speed of a link that is assumed until a large call has been timed."""
 BULK_RETRY_SECONDS = 60.0
 BULK_IDLE_SECONDS = 1.0
 
 
 class RpcPool:
-    """One RPC client for each server address, and a second one for slow calls. ``older``: as for ``RpcClient``."""
+    """The RPC clients by server address: one for ordinary calls, and a second, bulk client for slow, large calls.
+
+    ``older`` maps the data formats of older servers to the factories of their adapters, as for ``RpcClient``.
+    """
 
     def __init__(
         self, dialer: Dialer | None = None, older: Mapping[int, Callable[[RpcClient], LegacyAdapter]] | None = None
@@ -192,7 +206,10 @@ class RpcPool:
         self._seconds_per_byte = 1 / THIN_BYTES_PER_SECOND
 
     def client(self, address: str, size: int = 0) -> RpcClient:
-        """For a call of ``size`` bytes. A server that has lately refused a second connection gets all on the first."""
+        """Returns the client to use for a call of ``size`` bytes to the server at ``address``.
+
+        If the server has lately refused a bulk connection, large calls also use the ordinary client.
+        """
         client = self._clients.get(address) or self._add(self._clients, address)
         if size > LARGE_CALL_BYTES and size * self._seconds_per_byte > BULK_SECONDS:
             if (bulk := self._bulk_clients.get(address)) is None:
@@ -203,7 +220,10 @@ class RpcPool:
         return client
 
     def _close_when_idle(self, bulk: RpcClient, last_number: int) -> None:
-        """A server limits the connections from one address, which agents behind a NAT share."""
+        """Closes a bulk connection once it is idle. ``last_number`` is its next call number at the previous check.
+
+        A server limits the connections from one address, and agents behind a NAT share that limit.
+        """
         if bulk.waiting or bulk.fetching or bulk.next_number != last_number:
             asyncio.get_running_loop().call_later(BULK_IDLE_SECONDS, self._close_when_idle, bulk, bulk.next_number)
         elif bulk.dial_has_failed:
@@ -226,13 +246,16 @@ class RpcPool:
 
     @staticmethod
     def _replace(clients: dict[str, RpcClient], client: RpcClient) -> None:
-        """Later requests get a new connection. The old one is drained."""
+        """Removes a client from the pool, so that later requests get a new connection.
+
+        The old connection is drained.
+        """
         if clients.get(client.address) is client:
             del clients[client.address]
         client.finish()
 
     def keep_only(self, address: str) -> None:
-        """Closes all other connections. Requests in progress on them fail with RpcError."""
+        """Closes the connections to all servers but ``address``. Requests in progress on them fail with RpcError."""
         for other in self._clients | self._bulk_clients:
             if other != address:
                 self.drop(other, "the leader has changed")

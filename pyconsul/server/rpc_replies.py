@@ -1,4 +1,4 @@
-"""Sends the replies of RPC handlers."""
+"""Sends the replies of RPC handlers, and turns their exceptions into RPC failures."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ def send_reply(reply: Reply, result: object) -> None:
 
 
 class ReplyTasks:
-    """Runs coroutines as RPC handlers, and replies with their results. An unexpected exception is an internal error."""
+    """A group of tasks that run coroutines as RPC handlers, and reply with their results.
+
+    An unexpected exception is sent as an internal error.
+    """
 
     def __init__(self) -> None:
         self._tasks = Tasks(reported_as("an RPC reply"))
@@ -41,5 +44,6 @@ class ReplyTasks:
             send_reply(reply, result)
 
         running = run()
-        weakref.finalize(running, work.close)  # the task may be cancelled before its first step
+        # If the task is cancelled before its first step, ``work`` is never awaited and must be closed.
+        weakref.finalize(running, work.close)
         return self._tasks.start(running)
