@@ -1,8 +1,8 @@
-"""Snapshot save and restore, in Consul's archive format.
+"""Saves and restores snapshots in Consul's archive format, for backups.
 
-A restore first decodes and validates the whole archive. Then it goes through the Raft log in pieces. They build a new
-state beside the current one, and one last entry swaps the two. So every server has either the old state or the new one,
-whatever fails in between. Only a few megabytes of pieces are in memory at a time.
+A restore first decodes and validates the whole archive. Then the archive's rows go through the Raft log in pieces,
+which build a new state beside the current state. One last entry swaps the two states. So every server has either the
+old state or the new state, whatever fails in between. Only a few megabytes of pieces are in memory at a time.
 """
 
 from __future__ import annotations
@@ -38,21 +38,24 @@ from pyconsul.system.time_slices import TimeSlices, in_steps
 from pyconsul.system.work_thread import WorkThread
 
 READ_BYTES = 65_536
-"""Compressed bytes per read: they may expand a thousandfold."""
+"""How many compressed bytes are decompressed at once. The number is small because they may expand a thousandfold."""
 STEP_BYTES = 16_384
-"""Uncompressed bytes per time slice: several hundred records."""
+"""How many uncompressed bytes are decoded in one time slice: several hundred records."""
 ROUND_BYTES_MAX = 4 << 20
 ROUND_PIECES_MAX = 128
-"""How much of a restore is proposed together, and so shares a sync and a round trip."""
+"""The limits of a round: the pieces of a restore that are proposed together, and so share a sync and a round trip."""
 ROUND_SECONDS = 0.1
-"""Rounds shrink when one takes this much longer than twice the fastest: other writes wait behind them."""
+"""By how much a round may exceed twice the time of the fastest round before the next round is made smaller.
+
+Slow rounds must shrink because other writes wait behind them.
+"""
 RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
 
 _threads = WorkThread("snapshot_archives", 4)
 
 
 def _scratch_file() -> IO[bytes]:
-    """Raises CallerError."""
+    """Returns a new temporary file. Raises CallerError (500) if none can be created."""
     try:
         return tempfile.TemporaryFile()
     except OSError as error:
@@ -72,7 +75,7 @@ async def _open_scratch_file() -> IO[bytes]:
 
 
 class Archives:
-    """Saves and restores snapshots for one HTTP API."""
+    """The implementation of ``ArchivesApi`` (backend.py): saves and restores snapshots for one HTTP API."""
 
     def __init__(self, consensus: ConsensusApi, clock: Clock, time_slices: TimeSlices) -> None:
         self._consensus = consensus
@@ -82,7 +85,10 @@ class Archives:
     # Saving
 
     async def save(self, mode: ReadMode) -> SavedSnapshot:
-        """A point-in-time snapshot. Raises PyconsulError if there is no leader, and OSError if a disk is full."""
+        """Takes a point-in-time snapshot of the state, and returns an archive that is compressed while it is read.
+
+        Raises PyconsulError if there is no leader, and OSError if a disk is full.
+        """
         read = await self._consensus.read(mode)
         store = self._consensus.store
         contents, index = store.freeze(), store.state_index
@@ -95,7 +101,7 @@ class Archives:
             configuration={"Servers": servers},
             configuration_index=configuration_index,
         )
-        # The archive begins with the size of the state.
+        # The archive begins with the size of the state, so the whole state is first written to a temporary file.
         file = await _open_scratch_file()
         write = SyncingWriter(file).write
         try:
@@ -107,7 +113,8 @@ class Archives:
             await _threads.run(file.close)
             raise
         pieces = self._compressed(file, meta)
-        weakref.finalize(pieces, file.close)  # the generator may never be started
+        # The generator may never be started, and then cannot close the file itself.
+        weakref.finalize(pieces, file.close)
         return SavedSnapshot(index, read, pieces)
 
     async def _compressed(self, file: IO[bytes], meta: Meta) -> AsyncGenerator[bytes, None]:
@@ -122,10 +129,12 @@ class Archives:
     # Restoring
 
     async def restore(self, archive: AsyncIterator[bytes], config: RuntimeConfig | None = None) -> list[str]:
-        """Replaces the state. Returns warnings for the operator. ``config``: this server's.
+        """Replaces the replicated state with the state in ``archive``, and returns warnings for the operator.
 
-        Raises DecodeError for a corrupt archive, and other PyconsulErrors. Then nothing has changed, except after
-        LeadershipLostError, which leaves the outcome unknown.
+        ``config`` is this server's configuration. It decides whether the new state needs a CA root.
+
+        Raises DecodeError for a corrupt archive, and other PyconsulErrors. After an error nothing has changed, except
+        after LeadershipLostError, which leaves the outcome unknown.
         """
         async with _closing(await _open_scratch_file()) as file:
             spool, summary = RestoreSpool(file, self._consensus.store.parts, _threads, self._time_slices), _Summary()
@@ -135,7 +144,7 @@ class Archives:
                     await spool.add(rows)
             except DecodeError:
                 async for _ in archive:
-                    pass  # a client that is still uploading could miss the error
+                    pass  # Read the rest, because a client that is still uploading could miss the error.
                 raise
             finally:
                 await spool.written()
@@ -155,14 +164,17 @@ class Archives:
         return summary.warnings
 
     def _needs_root(self, config: RuntimeConfig, summary: _Summary) -> bool:
-        """Whether the new state is that of a primary datacenter, and lacks the CA root that marks it as such."""
+        """Returns whether the restored state is a primary datacenter's, but lacks the CA root that marks it as such."""
         store = self._consensus.store
         if summary.has_ca or not is_unconfirmed(config):
             return False
         return keeps_own_data(config, store) or summary.bootstrap_index not in (0, store.acl.bootstrap_index)
 
     async def _rows(self, archive: AsyncIterator[bytes], summary: _Summary) -> AsyncIterator[list[Row]]:
-        """The rows of an archive, in batches; ``summary`` is complete at the end. Raises DecodeError."""
+        """Decodes an archive, and yields its rows in batches.
+
+        After the last batch, ``summary`` has the archive's size, indexes and warnings. Raises DecodeError.
+        """
         outer, inner = ArchiveReader(), StateReader()
         rows: list[Row] = []
         size = 0
@@ -189,7 +201,7 @@ class Archives:
 
 @asynccontextmanager
 async def _closing(file: IO[bytes]) -> AsyncIterator[IO[bytes]]:
-    """Frees a temporary file in a thread."""
+    """Yields a temporary file, and afterwards frees its disk space and closes it in a thread."""
 
     def close() -> None:
         with file:
@@ -203,9 +215,11 @@ async def _closing(file: IO[bytes]) -> AsyncIterator[IO[bytes]]:
 
 @dataclass(slots=True)
 class _Summary:
-    """A summary of a snapshot: its highest index, the index of the last KV change, and warnings for the operator.
+    """What a restore learns about a snapshot while it decodes the archive.
 
-    ``size``: its uncompressed bytes. With the names of all fields, they are more than those of the state.
+    ``index`` is the snapshot's highest index, and ``key_index`` the index of its last KV change. ``warnings`` are for
+    the operator. ``size`` is the number of uncompressed bytes. It exceeds the size of the state in memory, because the
+    archive spells out the names of all fields.
     """
 
     size: int = 0
@@ -226,7 +240,7 @@ class _Summary:
                 self.autopilot = value
 
     def compare_autopilot(self, present: AutopilotConfig | None) -> None:
-        """Warns of changes in the settings that decide whether a stopped server keeps its vote."""
+        """Adds a warning for each changed autopilot setting that decides whether a stopped server keeps its vote."""
         if present is not None and self.autopilot is not None:
             old, new = present.serialize(), self.autopilot.serialize()
             for name, flag in (("MinQuorum", "min-quorum"), ("CleanupDeadServers", "cleanup-dead-servers")):
@@ -239,7 +253,7 @@ class _Summary:
 
 
 class _Restore:
-    """Writes the pieces of one restore to the log, in rounds that are as large as the disks and links allow."""
+    """The writer of one restore's pieces to the Raft log, in rounds that are as large as the disks and links allow."""
 
     def __init__(self, consensus: ConsensusApi, clock: Clock) -> None:
         self._consensus = consensus
@@ -261,12 +275,13 @@ class _Restore:
             await self._end_round()
 
     async def _end_round(self) -> None:
+        """Waits until the round's pieces are applied, and sizes the next round by how long that took."""
         began = self._clock.monotonic()
         for piece, outcome in self._round:
             result = await asyncio.shield(outcome)
             if isinstance(result, PyconsulError):
                 raise detached(result)
-            # A piece has no effect if it overtakes another one, as it can on the way to the leader.
+            # A piece has no effect if it overtakes an earlier piece on the way to the leader, so it is sent again.
             if not result and not await self._consensus.write(piece):
                 raise CallerError(RESTORE_ABORTED, 500)
         seconds = self._clock.monotonic() - began
@@ -283,7 +298,11 @@ class _Restore:
             raise CallerError(RESTORE_ABORTED, 500)
 
     async def abort(self) -> None:
-        """Its own failure must not replace the restore's error. The leader gives up an abandoned restore, too."""
+        """Tells the servers to discard the pieces that they have received.
+
+        A failure to do so is ignored: it must not replace the error that ended the restore, and the leader gives up an
+        abandoned restore by itself.
+        """
         if self._pieces:
             with suppress(PyconsulError):
                 await self._consensus.write(RestoreEnd(self.id))

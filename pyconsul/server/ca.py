@@ -37,14 +37,17 @@ RENEW_AFTER = 0.9
 CHECK_SECONDS = 3600.0
 """How often the leader checks for roots to rotate or prune."""
 DUE_SECONDS = 3000.0
-"""How long a root must be due before it is rotated or pruned: the clock may be wrong for a while after a start."""
+"""How long a root must be due before it is rotated or pruned, because the clock may be wrong after a start."""
 
 
 class CertificateAuthority:
-    """The first root is created lazily: most clusters never need one, and save the memory.
+    """The built-in CA of a primary datacenter, whose roots and configuration are in the replicated state.
 
-    A root is rotated when it is about to expire, and when it was created while the clock was wrong. ``config``: the
-    agent's ``connect.ca_config``, for the first root. If it is not empty, the root is created at once.
+    The first root is created at the first request for it: most clusters never need a root, and so save the memory.
+    ``config`` is the agent's ``connect.ca_config``, which applies to the first root. If it is not empty, that root is
+    created at once.
+
+    A root is rotated when it is about to expire, and when it was created while the clock was wrong.
     """
 
     def __init__(
@@ -65,7 +68,10 @@ class CertificateAuthority:
         self._rotation = GracePeriod[str](clock, DUE_SECONDS)
         self._pruning = GracePeriod[str](clock, DUE_SECONDS)
         self._retired_at: dict[str, float] = {}
-        """The monotonic time at which this server retired a root, by its ID: ``Root.retired`` may be too early."""
+        """The monotonic time at which this server retired each root, by ID.
+
+        ``Root.retired`` is by the wall clock, and so may be too early.
+        """
         self._changing = asyncio.Lock()
 
     @property
@@ -77,9 +83,7 @@ class CertificateAuthority:
         return self._consensus.store.ca.current
 
     async def lead(self) -> None:
-        """The leader's routine, until it is cancelled: creates the first root if ``eager``, rotates and prunes
-        roots.
-        """
+        """Creates the first root if ``eager``, and rotates and prunes roots. The leader runs this until cancelled."""
 
         async def check() -> None:
             if self.eager:
@@ -91,7 +95,7 @@ class CertificateAuthority:
         await Retry(self._logger, "the certificate authority waits").repeat(check, CHECK_SECONDS)
 
     def _reset_grace_periods(self) -> None:
-        """What this server saw in an earlier term as the leader does not count."""
+        """Restarts the grace periods, because what this server saw in an earlier term as the leader does not count."""
         self._rotation.reset()
         self._pruning.reset()
 
@@ -104,7 +108,7 @@ class CertificateAuthority:
             except RetryError:
                 if self._current is None:
                     raise
-                return  # lost a race, perhaps to an earlier request that was cancelled
+                return  # Another request has created the root first, perhaps an earlier one that was cancelled.
             self._logger.info(f"initialized {self._role} datacenter CA with provider", extra=pairs(provider=PROVIDER))
 
     async def _rotate_if_due(self) -> None:
@@ -116,7 +120,7 @@ class CertificateAuthority:
                 self._logger.info("the root certificate has been replaced by another one")
 
     def _is_due(self, ca: CaState) -> bool:
-        """A root that operators supplied is theirs to rotate."""
+        """Returns whether the active root needs rotation. A root that operators supplied is theirs to rotate."""
         root = ca.roots[0]
         end = root.not_before + RENEW_AFTER * (root.not_after - root.not_before)
         is_given = bool(read_settings(ca.config).root_cert)
@@ -132,7 +136,10 @@ class CertificateAuthority:
             await self._configure(normalize_names(config))
 
     async def _configure(self, config: Mapping[str, Any], force_rotation: bool = False) -> None:
-        """``force_rotation``: the root is replaced in any case."""
+        """Stores the configuration, with a new root if there is none or the key settings have changed.
+
+        With ``force_rotation``, the root is replaced even if the key settings are the same.
+        """
         settings, old, now = read_settings(config), self._current, self._clock.wall()
         if old is None:
             await self._write(await new_ca(config, now), None)
@@ -148,8 +155,8 @@ class CertificateAuthority:
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
         """Signs a leaf certificate, on any server. Raises CallerError (500) and RetryError.
 
-        Consul agents forward a renewed leaf to their proxies only if its index has grown. So each takes an index of the
-        log, which also grows across leader changes and restored snapshots.
+        Consul's agents forward a renewed leaf to their proxies only if its index has grown. So each leaf takes an index
+        of the Raft log, which also grows across leader changes and restored snapshots.
         """
         while (current := self._current) is None:
             await self.begin()
@@ -157,12 +164,12 @@ class CertificateAuthority:
         now, seconds = self._clock.wall(), read_settings(current.config).leaf_seconds
         signed: Certificate = await in_x509_thread(lambda x509: x509.certify(root, request, uri, now, seconds, hosts))
         await self._consensus.write(BARRIER)
-        await self._consensus.read(ReadMode.DEFAULT)  # until a follower has applied the barrier
+        await self._consensus.read(ReadMode.DEFAULT)  # A follower waits here until it has applied the barrier.
         store = self._consensus.store
         return msgspec.structs.replace(signed, index=store.state_index)
 
     async def sign_intermediate(self, request: str) -> str:
-        """Raises CallerError (500)."""
+        """Signs a secondary datacenter's CSR, and returns the intermediate certificate. Raises CallerError (500)."""
         while (current := self._current) is None:
             await self.begin()
         now, seconds = self._clock.wall(), read_settings(current.config).intermediate_seconds
@@ -173,7 +180,7 @@ class CertificateAuthority:
         return signed
 
     async def wait_for_new_root(self, root_id: str) -> None:
-        """Waits until a root other than this one is active."""
+        """Waits until the active root has an ID other than ``root_id``."""
         while (current := self._current) is None or current.roots[0].id == root_id:
             changed = asyncio.Event()
             handle = self._consensus.store.watches.table("ca", changed.set)
@@ -183,7 +190,10 @@ class CertificateAuthority:
                 handle.cancel()
 
     def _in_use(self, ca: CaState) -> list[Root]:
-        """A retired root is kept for two leaf TTLs: after that, none of its leaves is in use."""
+        """Returns the roots to keep.
+
+        A retired root is kept for two leaf TTLs, after which none of its leaves is used.
+        """
         kept_seconds, wall, monotonic = (
             2 * read_settings(ca.config).leaf_seconds,
             self._clock.wall(),
@@ -213,7 +223,7 @@ class CertificateAuthority:
 
 
 async def new_ca(config: Mapping[str, Any], now: float) -> CaState:
-    """A CA with its first root."""
+    """Returns the state of a new CA, with its first root."""
     settings, cluster_id = read_settings(config), str(config.get("ClusterID") or random_uuid())
     root = await in_x509_thread(lambda x509: _new_root(x509, settings, f"{cluster_id}.consul", now, None))
     return CaState(cluster_id, with_defaults(config), [root])
@@ -233,16 +243,16 @@ def _new_root(x509: ModuleType, settings: CASettings, trust_domain: str, now: fl
 
 
 def retired(root: Root, now: float) -> Root:
-    """The root after its rotation: it no longer signs, so its private key is dropped."""
+    """Returns a copy of the root that is marked as retired. It no longer signs, so its private key is dropped."""
     return msgspec.structs.replace(root, private_key="", retired=root.retired or int(now))
 
 
 _x509_threads = WorkThread("certificates", 2)
-"""Two, so that signing goes on while a large key is made."""
+"""The threads for X.509 work. There are two, so that signing goes on while a large key is generated."""
 
 
 async def in_x509_thread(work: Callable[[ModuleType], T]) -> T:
-    """Runs ``work`` in a thread, with the module ``certificates``, which is slow to import."""
+    """Calls ``work`` in a thread with the module ``certificates``, which is too slow to import on the event loop."""
 
     def run() -> T:
         from pyconsul.server import certificates

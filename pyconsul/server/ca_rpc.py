@@ -14,11 +14,15 @@ from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.spiffe import SERVICE, Host
 
 if TYPE_CHECKING:
-    from pyconsul.server.consensus import Consensus  # client agents use the rest of this module
+    from pyconsul.server.consensus import Consensus  # Needed only for type annotations.
 
 
 class ForwardingCa:
-    """CaApi on a server. ``ca`` is this server's own, which changes roots while it is the leader."""
+    """The implementation of ``CaApi`` (backend.py) on a server.
+
+    ``ca`` is this server's own CA. It signs leaf certificates at any time, and changes roots only while this server is
+    the leader.
+    """
 
     def __init__(self, consensus: Consensus, ca: CertificateAuthority) -> None:
         self._consensus = consensus
@@ -27,7 +31,7 @@ class ForwardingCa:
         self.stop = self._replies.stop
 
     async def begin(self) -> None:
-        """Initializes the CA if it has no root, and waits until this server has applied that."""
+        """Initializes the CA if it has no root, and waits until this server's state has the root."""
         await self._consensus.read(ReadMode.DEFAULT)
         if self._consensus.store.ca.current is None:
             await self._consensus.at_leader(rpc_methods.INIT_CA, None, self._begin)

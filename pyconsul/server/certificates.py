@@ -28,7 +28,7 @@ Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 CURVES = {224: ec.SECP224R1(), 256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}
 BACKDATE_SECONDS = 60
-"""Certificates are backdated, to allow for clock skew."""
+"""By how much certificates are backdated, to allow for clock skew."""
 
 
 def new_key(kind: str, bits: int) -> Key:
@@ -38,8 +38,8 @@ def new_key(kind: str, bits: int) -> Key:
 
 
 def new_root(trust_domain: str, key: Key, now: float, seconds: float) -> Root:
-    """A self-signed root for ``spiffe://<trust domain>``."""
-    serial = x509.random_serial_number() >> 96  # clients parse it as a 64-bit number
+    """Returns a self-signed root for ``spiffe://<trust domain>``."""
+    serial = x509.random_serial_number() >> 96  # Clients parse the serial as a 64-bit number.
     name = f"pri-{serial:x}.consul.ca.{trust_domain[:8]}.consul"
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     builder = _builder(subject, subject, key.public_key(), serial, now, now + seconds)
@@ -50,7 +50,10 @@ def new_root(trust_domain: str, key: Key, now: float, seconds: float) -> Root:
 
 
 def given_root(certificate: str, private_key: str) -> Root:
-    """A root that an operator supplied. Raises CallerError if it is not a CA certificate, or the key does not match."""
+    """Returns the root for a certificate and key that an operator supplied, both in PEM.
+
+    Raises CallerError if the certificate is not a CA's, or the key does not match.
+    """
     key = read_key(private_key)
     pem = next((block.text for block in blocks_in(certificate) if block.is_certificate), "")
     try:
@@ -64,9 +67,10 @@ def given_root(certificate: str, private_key: str) -> Root:
 
 
 def read_key(private_key: str, is_stored: bool = False) -> Key:
-    """Raises CallerError for what is neither an EC nor an RSA key in PEM.
+    """Parses a private key in PEM. Raises CallerError unless it is an EC or RSA key without a passphrase.
 
-    ``is_stored``: it was validated when it was written. Validating an RSA key holds the GIL for up to half a second.
+    ``is_stored`` says that the key was validated when it was written, and skips the validation of an RSA key, which
+    holds the GIL for up to half a second.
     """
     found = next((block for block in blocks_in(private_key) if block.is_key), None)
     if found is not None and found.is_encrypted:
@@ -97,7 +101,7 @@ def root_of(certificate: x509.Certificate, key: Key) -> Root:
 
 
 def cross_signed(new: Root, old: Root) -> str:
-    """The new root's certificate, cross-signed by the old root, for peers that trust only the old one."""
+    """Returns the new root's certificate, cross-signed by the old root, for peers that trust only the old one."""
     certificate, signer = (x509.load_pem_x509_certificate(root.certificate.encode()) for root in (new, old))
     builder = x509.CertificateBuilder(
         issuer_name=signer.subject,
@@ -130,7 +134,7 @@ def sign_intermediate(root: Root, request: str, trust_domain: str, now: float, s
 
 
 def intermediate_csr(trust_domain: str, datacenter: str, key: Key) -> str:
-    """The CSR of a secondary datacenter for its intermediate certificate."""
+    """Returns the CSR of a secondary datacenter for its intermediate certificate."""
     name = f"sec-{x509.random_serial_number() >> 128:x}.{datacenter}.consul.ca.{trust_domain[:8]}.consul"
     builder = x509.CertificateSigningRequestBuilder(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])]))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
@@ -139,7 +143,7 @@ def intermediate_csr(trust_domain: str, datacenter: str, key: Key) -> str:
 
 
 def with_intermediate(root: Root, signer: str, key: Key) -> Root:
-    """The primary datacenter's root, with the intermediate certificate and key that a secondary one signs with."""
+    """Returns the primary's root, with the intermediate certificate ``signer`` and key that a secondary signs with."""
     found = x509.load_pem_x509_certificate(signer.encode())
     return msgspec.structs.replace(
         root, signer=_pem(found), private_key=_key_pem(key), key_id=colons(_key_id(found).digest)
@@ -147,13 +151,13 @@ def with_intermediate(root: Root, signer: str, key: Key) -> Root:
 
 
 def lifetime(certificate: str) -> tuple[float, float]:
-    """The certificate's validity period, in seconds since 1970."""
+    """Returns the certificate's validity period, in seconds since 1970."""
     found = x509.load_pem_x509_certificate(certificate.encode())
     return found.not_valid_before_utc.timestamp(), found.not_valid_after_utc.timestamp()
 
 
 def new_csr(hosts: Sequence[Host] = ()) -> tuple[str, str]:
-    """A private key, and a CSR for it that asks for these DNS and IP SANs. The CA adds the SPIFFE ID."""
+    """Returns a new private key and a CSR for it, in PEM. The CSR asks for ``hosts``; the CA adds the SPIFFE ID."""
     key = ec.generate_private_key(ec.SECP256R1())
     builder = x509.CertificateSigningRequestBuilder(x509.Name([]))
     if hosts:
@@ -162,7 +166,7 @@ def new_csr(hosts: Sequence[Host] = ()) -> tuple[str, str]:
 
 
 def names_in(request: str) -> tuple[str, list[Host]]:
-    """The single URI SAN of a CSR, and its DNS names and IP addresses. Raises CallerError."""
+    """Returns the single URI SAN of a CSR, and its DNS names and IP addresses. Raises CallerError."""
     csr = _read_request(request)
     uris = _names_in(csr, x509.UniformResourceIdentifier)
     if len(uris) != 1:
@@ -173,7 +177,7 @@ def names_in(request: str) -> tuple[str, list[Host]]:
 
 
 def hosts_in(request: str) -> list[Host]:
-    """The DNS names and IP addresses of a CSR. Raises CallerError."""
+    """Returns the DNS names and IP addresses of a CSR. Raises CallerError."""
     return _hosts(_read_request(request))
 
 
@@ -197,7 +201,8 @@ def certify(root: Root, request: str, uri: str, now: float, seconds: float, host
     builder = builder.add_extension(key_usage(signs_certificates=False), critical=True)
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
     builder = builder.add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
-    builder = builder.add_extension(_uri(uri, hosts), critical=True)  # the subject is empty
+    # RFC 5280 requires critical SANs if the subject is empty.
+    builder = builder.add_extension(_uri(uri, hosts), critical=True)
     found = _signed(builder, read_key(root.private_key, is_stored=True), _key_id(signer))
     serial = found.serial_number
     return Certificate(
@@ -211,7 +216,7 @@ def certify(root: Root, request: str, uri: str, now: float, seconds: float, host
 
 
 def _read_request(request: str) -> x509.CertificateSigningRequest:
-    """Raises CallerError."""
+    """Parses a CSR in PEM. Raises CallerError if it is malformed, or not signed by its own key."""
     try:
         csr = x509.load_pem_x509_csr(request.encode())
     except ValueError as error:
@@ -222,7 +227,7 @@ def _read_request(request: str) -> x509.CertificateSigningRequest:
 
 
 def _names_in(request: x509.CertificateSigningRequest, kind: type[Any]) -> list[Any]:
-    """The CSR's subject alternative names of one kind. Raises CallerError."""
+    """Returns the CSR's subject alternative names of one kind. Raises CallerError."""
     try:
         names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -233,7 +238,7 @@ def _names_in(request: x509.CertificateSigningRequest, kind: type[Any]) -> list[
 
 
 def colons(data: bytes) -> str:
-    """``0a:1b:…``, as fingerprints are shown."""
+    """Formats bytes as fingerprints are shown: ``0a:1b:…``."""
     return data.hex(":")
 
 
@@ -257,13 +262,16 @@ def _builder(
 
 
 def _key_id_of_consul(key: CertificatePublicKeyTypes) -> x509.SubjectKeyIdentifier:
-    """The subject key ID as Consul computes it. Its leaves name their issuer only by this: the subject is empty."""
+    """Returns the subject key ID as Consul computes it.
+
+    Consul's leaf certificates name their issuer only by this ID, because the issuer's subject is empty.
+    """
     packed = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return x509.SubjectKeyIdentifier(hashlib.sha256(packed).digest())
 
 
 def _key_id(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
-    """The subject key ID from the certificate itself, since other CAs may compute it differently."""
+    """Returns the subject key ID that the certificate states, if any, since other CAs may compute it differently."""
     try:
         return certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:
@@ -271,13 +279,13 @@ def _key_id(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
 
 
 def _signed(builder: x509.CertificateBuilder, key: Key, signer: x509.SubjectKeyIdentifier) -> x509.Certificate:
-    """``signer``: the authority key ID, by which clients find the issuer's certificate."""
+    """Signs a certificate. ``signer`` becomes its authority key ID, by which clients find the issuer's certificate."""
     identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(signer)
     return builder.add_extension(identifier, critical=False).sign(key, hashes.SHA256())
 
 
 def key_usage(signs_certificates: bool) -> x509.KeyUsage:
-    """What a certificate's key may be used for."""
+    """Returns the extension that says what the key of a CA certificate, or of a leaf certificate, may be used for."""
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,

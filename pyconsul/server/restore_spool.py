@@ -16,13 +16,17 @@ from pyconsul.system.time_slices import TimeSlices
 from pyconsul.system.work_thread import WorkThread
 
 ROWS_MAX = 256
-"""Rows per log entry, so that applying one does not block the event loop."""
+"""The most rows in one log entry, so that applying the entry does not block the event loop."""
 
-_HEAD = struct.Struct(">BI")  # the kind of the rows, and the length of the piece
+_HEAD = struct.Struct(">BI")  # Precedes each piece in the file: the kind of its rows, and its length.
 
 
 class RestoreSpool:
-    """``add`` rows, then read the ``pieces``. Await ``written`` before the file is closed. ``size``: their bytes."""
+    """A temporary file that holds the rows of a restore, encoded as the pieces that will go to the Raft log.
+
+    First ``add`` all rows, then read the ``pieces``. Await ``written`` before the file is closed. ``size`` is the total
+    bytes of the pieces.
+    """
 
     def __init__(
         self, file: IO[bytes], parts: Mapping[int, Part], threads: WorkThread, time_slices: TimeSlices
@@ -37,8 +41,12 @@ class RestoreSpool:
         self._writing: asyncio.Future[None] | None = None
 
     async def add(self, rows: Iterable[Row]) -> None:
-        """Raises DecodeError for a row that servers could not read from their logs, and OSError."""
-        by_kind: defaultdict[int, list[Any]] = defaultdict(list)  # archives interleave nodes, services and checks
+        """Encodes rows as pieces, and appends the pieces to the spool.
+
+        Raises DecodeError for a row that servers could not read from their logs, and OSError.
+        """
+        # Archives interleave nodes, services and checks, but a piece holds rows of only one kind.
+        by_kind: defaultdict[int, list[Any]] = defaultdict(list)
         for kind, value in rows:
             by_kind[kind].append(value)
         for kind, values in by_kind.items():
@@ -52,7 +60,7 @@ class RestoreSpool:
             await self._flush()
 
     async def _flush(self) -> None:
-        """Begins a write. The archive is decoded further while the disk syncs."""
+        """Starts writing the buffered pieces in a thread, so that decoding goes on while the disk syncs."""
         await self.written()
         data, self._unwritten = bytes(self._unwritten), bytearray()
         self._writing = asyncio.ensure_future(self._threads.run(self._write, data))
@@ -63,7 +71,7 @@ class RestoreSpool:
             await asyncio.shield(self._writing)
 
     async def pieces(self) -> AsyncIterator[tuple[int, bytes]]:
-        """Each piece with the kind of its rows. Raises OSError."""
+        """Yields the kind of rows and the bytes of each piece. Raises OSError."""
         await self._flush()
         await self.written()
         await self._threads.run(self._file.seek, 0)

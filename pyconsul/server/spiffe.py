@@ -27,7 +27,7 @@ _PATTERNS = {
 
 
 class SpiffeId(NamedTuple):
-    """``name``: of the service or the node; mesh gateways have none."""
+    """A SPIFFE ID without its trust domain. ``name`` is the service's or node's name; a mesh gateway's ID has none."""
 
     kind: str
     datacenter: str
@@ -35,7 +35,10 @@ class SpiffeId(NamedTuple):
 
     @classmethod
     def parse(cls, uri: str) -> SpiffeId:
-        """Ignores the trust domain: agents send their CSR before they know it. Raises CallerError (500)."""
+        """Parses a SPIFFE URI. Raises CallerError (500) unless it names a service, an agent or a mesh gateway.
+
+        The trust domain is ignored, because agents send their CSR before they know it.
+        """
         for kind, pattern in _PATTERNS.items():
             if found := pattern.fullmatch(uri):
                 return cls(kind, unquote(found["datacenter"]), unquote(found.groupdict().get("name", "")))

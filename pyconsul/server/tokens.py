@@ -31,17 +31,17 @@ from pyconsul.telemetry.names import ACL_RESOLVE
 
 CACHE_MAX = 65_536
 AUTHORIZERS_MAX = 4096
-"""The most cached authorizers: some kilobytes each, including those of deleted policies."""
+"""The most authorizers that are cached, including those of deleted policies. Each takes some kilobytes."""
 
 _RESERVED = ("allow", "deny", "manage")
-"""The root ACLs of Consul's legacy system."""
+"""The names of the root ACLs in Consul's legacy system, which cannot be used as secrets."""
 
 
 def policies_in(datacenter: str, token: Token, source: str, policies: Iterable[Policy]) -> list[Policy] | None:
-    """The token's ``policies`` that apply in ``datacenter``; None for a management token. ``source``: where it is
-    stored.
+    """Returns those of a token's ``policies`` that apply in ``datacenter``, or None for a management token.
 
-    They are sorted by ID, which decides between rules of equal precedence. Raises LocalTokenError.
+    The policies are sorted by ID, which decides between rules of equal precedence. ``source`` is the datacenter that
+    stores the token. Raises LocalTokenError for a local token of another datacenter.
     """
     if token.local and source != datacenter:
         raise LocalTokenError(source)
@@ -50,17 +50,18 @@ def policies_in(datacenter: str, token: Token, source: str, policies: Iterable[P
 
 
 def forwarded_secret(resolver: Resolver, secret: str) -> str:
-    """The token to forward to a remote datacenter. A local token is stripped, so the anonymous one applies there."""
+    """Returns the secret to forward to another datacenter: empty for a local token, so the anonymous token applies."""
     try:
         return "" if resolver.resolve(secret).local else secret
-    except CallerError:  # the other datacenter may know it
+    except CallerError:  # The other datacenter may know the token.
         return secret
 
 
 class TokenResolver:
-    """A ``Resolver``. ``default``: whether the default policy is allow.
+    """A ``Resolver`` that looks tokens up in this server's store, and caches the results.
 
-    ``check_has_state(is_known)``: raises while the store cannot tell which secrets are valid.
+    ``default`` says whether the default policy is allow. ``check_has_state(is_known)`` is told whether the store has
+    the token, and raises an error while the store cannot tell which secrets are valid.
     """
 
     prefetch: Prefetch | None = None
@@ -106,10 +107,10 @@ class TokenResolver:
                 self._times.add(began)
 
     def _watch(self) -> None:
-        """Clears the cache, and watches for the next change."""
+        """Clears the cache of tokens, and watches for the next change of an ACL record."""
         self._cache.clear()
         self._seen = self._store()
-        if self._epoch is not self._seen.epoch:  # in a restored state, the same index may stand for other rules
+        if self._epoch is not self._seen.epoch:  # In a restored state, the same policy index may stand for other rules.
             self._epoch = self._seen.epoch
             self._authorizers.clear()
         self._seen.watches.table(ACL, self._changed)
@@ -118,8 +119,9 @@ class TokenResolver:
         self._seen = None
 
     def _look_up(self, secret: str) -> ResolvedToken:
-        """Resolves a secret without the cache. The lookup is by hash, so its timing does not reveal how much of a
-        guessed secret is right.
+        """Resolves a secret without the cache.
+
+        The lookup is by hash, so its timing does not reveal how much of a guessed secret is right.
         """
         if secret in _RESERVED:
             raise CallerError("Cannot resolve root ACL", 500)
@@ -130,7 +132,7 @@ class TokenResolver:
         if token is None:
             if secret:
                 raise UnknownTokenError(bootstrapped=acl.bootstrap_index > 0)
-            token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # until the first leader has created it
+            token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # A stand-in, until the first leader has created this token.
         expires, index = token.expires_ns / SECOND, acl.permissions_index(secret)
         return ResolvedToken(
             token.accessor, self._authorizer(token), expires, token.description, local=token.local, index=index
