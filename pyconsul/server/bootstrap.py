@@ -2,9 +2,9 @@
 
 A server that already has a log or a leader never bootstraps.
 
-Any other server decides anew whenever the servers in gossip change. If one of them has Raft peers, a cluster exists,
-and its leader will add this one. Otherwise several servers may bootstrap at once, because they write the same
-configuration.
+Any other server decides anew whenever the servers in gossip change. If one of those servers has Raft peers, a cluster
+exists, and its leader will add this server. Otherwise several servers may bootstrap at once, which is safe because they
+all write the same Raft configuration.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from pyconsul.server.tags import ServerInfo
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Too few servers are alive: so many voters are ``missing``."""
+    """The decision to wait, because too few servers are alive. ``missing`` is the number of voters still needed."""
 
     missing: int
 
 
 class Obstacle(Enum):
-    """What another server does that prevents a founding. Each value is the message for the log."""
+    """The ways in which another server can prevent a bootstrap. Each value is the message for the log."""
 
     OTHER_EXPECT = (
         "Member has a conflicting expect value. All nodes should expect the same number: "
@@ -40,7 +40,10 @@ class Obstacle(Enum):
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """The settings of ``server`` contradict this server's ``expect``, and an operator has to fix that."""
+    """The decision not to bootstrap, because the settings of ``server`` contradict this server's ``expect``.
+
+    An operator has to resolve the conflict.
+    """
 
     obstacle: Obstacle
     server: ServerInfo
@@ -53,8 +56,9 @@ class Conflict(msgspec.Struct, frozen=True):
 
 
 class QueryPeers(msgspec.Struct, frozen=True):
-    """Enough servers are alive. Query each for its Raft peers; if all say that they have none, bootstrap with
-    ``configuration``.
+    """The decision to ask each server for its Raft peers, because enough servers are alive.
+
+    If all say that they have no peers, this server bootstraps with ``configuration``.
     """
 
     configuration: Configuration
@@ -64,9 +68,10 @@ Decision = Wait | Conflict | QueryPeers
 
 
 def decide(expect: int, servers: Sequence[ServerInfo]) -> Decision:
-    """The decision of a server with an empty log and ``bootstrap_expect = expect``. leaderless.py explains it to users.
+    """Returns the next step of a server with an empty log and the setting ``bootstrap_expect = expect``.
 
-    ``servers``: those of its datacenter, in any status, including this one.
+    ``servers`` are the servers of its datacenter, in any status, including itself. leaderless.py explains the decision
+    to users.
     """
     alive = {server.id: server for server in servers if server.status == ALIVE}
     for server in alive.values():
@@ -75,7 +80,8 @@ def decide(expect: int, servers: Sequence[ServerInfo]) -> Decision:
         if server.bootstrap:
             return Conflict(Obstacle.FOUNDER, server, expect)
     for server in servers:
-        if server.bootstrap and server.status == FAILED:  # it has a cluster, and needs no other server to lead it
+        # A server with -bootstrap has a cluster already, and can lead it alone when it returns.
+        if server.bootstrap and server.status == FAILED:
             return Conflict(Obstacle.FAILED_FOUNDER, server, expect)
     voters = sum(1 for server in alive.values() if not server.read_replica)
     if voters < expect:

@@ -24,21 +24,21 @@ from pyconsul.system.tasks import Tasks
 
 PEERS_RETRY = RetryPolicy(0.25, 4.0)
 LOGGED_ATTEMPTS = 15
-"""One in so many failed attempts is logged: about one a minute."""
+"""One in this many failed attempts to query the peers is logged: about one a minute."""
 PEERS_SECONDS = 2.0
 PEERS_AT_ONCE = 32
 PEERS_REPORTED = "Existing Raft peers reported by server, disabling bootstrap mode"
 UNCONFIRMED = "Failed to confirm peer status for server (will retry)"
 
 Discover = Callable[[], Awaitable[Sequence[str]]]
-"""Looks up the join addresses that are not in the configuration, such as those of cloud auto-join."""
+"""A function that looks up the join addresses that are not in the configuration, such as those of cloud auto-join."""
 
 
 class Bootstrapper:
-    """Decides whether this server bootstraps a cluster.
+    """The part of a server that decides whether it bootstraps a new cluster, and then does so.
 
-    ``expect``: how many servers the first election waits for; 0 once there is a cluster.
-    ``silent``: the alive servers for whose answer it waits.
+    ``expect`` is the number of servers that the first election waits for, and 0 once there is a cluster. ``silent``
+    lists the alive servers that have not said yet whether they have a cluster.
     """
 
     def __init__(
@@ -63,25 +63,30 @@ class Bootstrapper:
 
     @property
     def knows_of_cluster(self) -> bool:
-        """Whether this server has a log, or has stored the term of a leader or candidate. It then founds no cluster."""
+        """Whether this server has a log, or has stored the term of a leader or candidate.
+
+        If so, it never bootstraps.
+        """
         return bool(self._raft.core.last_index or self._raft.core.term)
 
     async def should_bootstrap_alone(self, discover: Discover | None) -> bool:
-        """Whether this server bootstraps alone: in bootstrap mode, with an empty data directory, if no cluster
-        exists.
+        """Returns whether this server should bootstrap a single-server cluster.
+
+        It should if it is in bootstrap mode, has an empty data directory, and finds no cluster at its join addresses.
         """
         if not self._config.bootstrap or self.knows_of_cluster:
             return False
         return not await self.cluster_exists(await discover() if discover else ())
 
     def bootstrap_alone(self, address: str) -> None:
-        """Bootstraps a single-server cluster. ``address``: this server's advertised RPC address."""
+        """Bootstraps a single-server cluster. ``address`` is this server's advertised RPC address."""
         self._raft.core.bootstrap(Configuration((Server(self._config.node_id, address, True),)))
 
     async def cluster_exists(self, discovered: Sequence[str] = ()) -> bool:
-        """Whether a join address belongs to a server that has Raft peers: then this one has only lost its disk.
+        """Returns whether a server at one of the configured or ``discovered`` join addresses has a cluster.
 
-        Bootstrapping again would cause a split brain, and the two leaders would overwrite each other's log.
+        If so, this server has only lost its disk. Bootstrapping again would cause a split brain, and the two leaders
+        would overwrite each other's log.
         """
         members = [*self._config.join, *discovered]
         for start in range(0, len(members), PEERS_AT_ONCE):
@@ -90,10 +95,13 @@ class Bootstrapper:
         return False
 
     async def _is_cluster_at(self, member: str) -> bool:
-        """Whether a server at this join address has a cluster. Silence means no: the first server starts alone."""
+        """Returns whether a server at this join address has a cluster.
+
+        No answer counts as no cluster, because the first server must be able to start alone.
+        """
         try:
             host, _ = with_default_port(member, 0)
-        except PeerError:  # the join reports an invalid address
+        except PeerError:  # An invalid address is reported later, by the join.
             return False
         answer = await self._ask(join_host_port(host, self._config.rpc_port))
         if answer.has_cluster:
@@ -101,13 +109,17 @@ class Bootstrapper:
         return answer.has_cluster
 
     def check(self) -> None:
-        """Decides anew, in the background, whether to found a cluster. Call it when the servers in gossip change."""
+        """Decides anew, in the background, whether to bootstrap. Call this when the servers in gossip change."""
         if self.expect and not self._querying:
             self._querying = True
             self._tasks.start(self._query_and_bootstrap())
 
     async def _query_and_bootstrap(self) -> None:
-        """An alive server that does not answer may have a cluster, so it is asked until it does, or fails."""
+        """Asks the other servers whether they have a cluster, and bootstraps if none has. Logs conflicting settings.
+
+        An alive server that does not answer may have a cluster, so it is asked until it answers or gossip declares it
+        failed.
+        """
         attempt = 0
         try:
             while isinstance(decision := self._decide(), QueryPeers):
@@ -116,7 +128,7 @@ class Bootstrapper:
                     self.expect = 0
                 elif self.silent:
                     await asyncio.sleep(PEERS_RETRY.delay(attempt))
-                elif self._decide() == decision:  # else the servers have changed meanwhile
+                elif self._decide() == decision:  # The servers may have changed while they were asked.
                     self._bootstrap(decision.configuration)
             conflict = decision.why if isinstance(decision, Conflict) else ""
             if conflict and conflict != self._conflict:
@@ -142,7 +154,10 @@ class Bootstrapper:
         self._raft.wake()
 
     async def _is_cluster_in_gossip(self, attempt: int) -> bool:
-        """Whether an alive or failed server says that it has a cluster. Notes the alive ones that are ``silent``."""
+        """Returns whether an alive or failed server says that it has a cluster.
+
+        The alive servers that do not answer are stored in ``silent``.
+        """
         others = [each for each in self._servers() if each.id != self._config.node_id]
         others = [each for each in others if each.status in (ALIVE, FAILED)]
         answers = await asyncio.gather(*(self._ask(each.rpc_address) for each in others))

@@ -1,4 +1,4 @@
-"""Warns before a server runs out of disk, memory or quota. No warning makes it unhealthy."""
+"""Warns before a server runs out of disk, memory or quota. A warning does not make the server unhealthy."""
 
 from __future__ import annotations
 
@@ -12,15 +12,19 @@ from pyconsul.server.disk_limits import SMALL_BYTES
 from pyconsul.system.memory import memory_bytes, memory_limit
 
 NEAR_SHARE = 0.8
-"""A limit is near from this share of it on."""
+"""The share of a limit from which on a warning is given."""
 DISK_FACTOR = 2
-"""The disk is short with less than this many times the free space at which growth is refused."""
+"""The disk warning is given below this multiple of the free space at which growth is refused."""
 LIMIT_SECONDS = 10.0
-"""How often the memory limit is read. It can be changed while the server runs."""
+"""How often the memory limit is read, since it can be changed while the server runs."""
 
 
 def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_bytes: int) -> dict[str, str]:
-    """A clause for each kind of warning that applies. Only the leader's quota and refusal are in force."""
+    """Returns the warnings that apply to a server: a clause for each kind of warning.
+
+    ``resident_bytes`` and ``limit_bytes`` are the server's memory use and memory limit. Only the leader warns of the
+    quota and of refused writes, because only the leader's limits are in force.
+    """
     found = {}
     state, quota, free, needed = capacity.state_bytes, capacity.quota_bytes, capacity.free_bytes, capacity.needed_bytes
     if is_leader and capacity.refusal:
@@ -43,7 +47,10 @@ def _mib(size: int) -> str:
 
 
 class CapacityWarnings:
-    """``limit_bytes``: of the memory; 0 while it is unknown. ``now`` gives monotonic seconds."""
+    """The source of this server's current capacity warnings, which measures the memory that they depend on.
+
+    ``limit_bytes`` is the memory limit, or 0 while that is unknown. ``now()`` returns monotonic seconds.
+    """
 
     def __init__(
         self, capacity: Callable[[], Capacity], is_leader: Callable[[], bool], now: Callable[[], float]
@@ -56,7 +63,7 @@ class CapacityWarnings:
         self._limit_read_at = -math.inf
 
     def current(self) -> dict[str, str]:
-        with suppress(OSError):  # no /proc, or no descriptor is left: the last readings stay
+        with suppress(OSError):  # Without /proc, or without a free file descriptor, the last readings stay.
             _, self._resident_bytes = memory_bytes()
             if (now := self._now()) - self._limit_read_at >= LIMIT_SECONDS:
                 self.limit_bytes, self._limit_read_at = memory_limit(), now

@@ -1,7 +1,8 @@
-"""The one health state of a server. docs/design/server-health.md gives the reasons for its rules and thresholds.
+"""Detects whether this server is sick, and keeps the one health state on which all reactions to that depend.
 
-Durations are counted in ticks that the event loop has really run. So they grow with ``raft_multiplier``, and a server
-that is merely busy does not find itself sick.
+docs/design/server-health.md gives the reasons for the rules and thresholds. Durations are counted in ticks that the
+event loop has really run. So they grow with ``raft_multiplier``, and a server that is merely busy does not find itself
+sick.
 """
 
 from __future__ import annotations
@@ -29,38 +30,47 @@ from pyconsul.server.config import ELECTION_TICKS, HEARTBEAT_TICKS
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
-if TYPE_CHECKING:  # client agents do not load it
+if TYPE_CHECKING:  # Client agents should not have to load the Raft driver.
     from pyconsul.server.replication.raft_loop import RaftLoop
 
 PROBE_TICKS = 8
-"""A follower makes a read of its own this often, to learn how long its clients would wait."""
+"""How often a follower makes a read of its own (a probe), to learn how long its clients would wait."""
 
 BEHIND_TICKS = ELECTION_TICKS
-"""It is behind when such a read takes this long, although it hears the leader."""
+"""A follower counts as behind when a probe takes this long, although the follower hears the leader."""
 
 HEARD_TICKS = 3 * HEARTBEAT_TICKS
-"""After a longer silence the leader is to blame, and an election is near."""
+"""For how long after its last message the leader counts as heard.
+
+After a longer silence, the leader is to blame for slow reads, and an election is near.
+"""
 
 FAR_BEHIND_TICKS = 100
-"""The leader also serves a follower's stale reads if that is this far behind, and is known to be in touch with it."""
+"""A follower that is this far behind leaves even stale reads to the leader, if it is known to be in touch with it."""
 
 CUT_OFF_TICKS = 40
-"""An election takes less. After this long without a leader, the other servers may have one."""
+"""A server counts as cut off after this long without a leader.
+
+An election takes less time, so the other servers may have a leader by then.
+"""
 
 STALLED_TICKS = 40
-"""The disk is stalled when a save takes this long."""
+"""The disk counts as stalled when one save to the Raft log takes this long."""
 
 STARVED_TICKS, STARVED_SHARE = 30, 0.05
-"""A server is starved when it has missed so many more ticks than it has run, while it had at most this share of a
-processor. A busy one has more. One gap counts for at most a third, so that a pause is no starvation. Gaps that cost no
-heartbeat do not count: an idle server on a crowded host uses little of the time that it could have.
+"""The limits at which a server counts as starved of processor time.
+
+A server is starved when it has missed ``STARVED_TICKS`` more ticks than it has run, while it had at most
+``STARVED_SHARE`` of a processor. A server that is merely busy has a larger share. One gap between ticks counts for at
+most a third of the limit, so that a single pause is no starvation. Gaps that cost no heartbeat do not count: an idle
+server on a crowded host uses little of the time that it could have.
 """
 
 RECOVERY_TICKS = 60
-"""A problem that has a threshold lasts until the server has stayed below that for this long."""
+"""For how long a server must stay below a problem's threshold before the problem ends."""
 
 UNKNOWN_AGE_SECONDS = 365 * 86400.0
-"""The staleness of a server that has not been up to date since its start. DNS allows more by default."""
+"""The staleness that a server reports if it has not been up to date since its start. DNS allows more by default."""
 
 REASONS = {
     NO_LEADER: "this server knows no leader",
@@ -76,7 +86,7 @@ WARNINGS = {
     DISK_STALLED: "the disk is stalled: this server does not count as a copy of new writes",
     STARVED: "this server gets almost no processor time: check the limits and the load of its host",
 }
-"""The other problems are logged where they are found."""
+"""The log message for the start of each problem. Problems that are not listed are logged where they are found."""
 RECOVERIES = {
     BEHIND: "this server keeps up with the leader again",
     DISK_STALLED: "the disk keeps up again",
@@ -86,7 +96,11 @@ CUT_OFF = "still no leader: blocking queries and streams end unless they allow s
 
 
 class Threshold:
-    """Hysteresis: it is exceeded when a delay reaches ``limit``, and until delays have been shorter for a while."""
+    """A limit on a delay, with hysteresis.
+
+    ``is_exceeded`` is set when a delay reaches ``limit``, and cleared when delays have been shorter for
+    ``RECOVERY_TICKS``.
+    """
 
     __slots__ = ("_good_ticks", "_limit", "is_exceeded")
 
@@ -101,7 +115,11 @@ class Threshold:
 
 
 class ServerHealth:
-    """Implements ``HealthApi`` (server/backend.py). ``tick`` is called after each tick of Raft."""
+    """The health state of this server, which implements ``HealthApi`` (backend.py).
+
+    ``reads`` is the problem that keeps this server from serving fresh reads, and ``storage`` the problem that keeps it
+    from storing entries in time; each is None if there is none. Call ``tick`` after each Raft tick.
+    """
 
     def __init__(self, raft: RaftLoop, clock: Clock, logger: logging.Logger) -> None:
         self.reads: Problem | None = Problem(NO_LEADER, REASONS[NO_LEADER], int(clock.wall() * SECOND))
@@ -118,14 +136,17 @@ class ServerHealth:
         self._ticks = 0
         self._leader = ""
         self._leader_tick = 0
-        """When ``_leader`` last changed."""
+        """The tick at which ``_leader`` last changed."""
         self._contact, self._contact_tick = raft.last_contact, 0
         self._probe_tick = 0
         self._unconfirmed_tick: int | None = 0
-        """When the first probe after the newest confirmed one began."""
-        self._confirmed_tick = -FAR_BEHIND_TICKS  # at the start, the state may have any age
+        """The tick at which the first probe after the newest confirmed probe began; None if there is no such probe."""
+        self._confirmed_tick = -FAR_BEHIND_TICKS  # At the start, the state may have any age.
         self._current_at = clock.monotonic() - UNKNOWN_AGE_SECONDS
-        """When the newest confirmed probe began: the state has all that was committed by then."""
+        """The monotonic time at which the newest confirmed probe began.
+
+        The state has all that was committed by then.
+        """
         self._saves_done, self._save_tick = 0, 0
 
     # HealthApi
@@ -153,7 +174,7 @@ class ServerHealth:
     def staleness_seconds(self) -> float:
         """How long ago the state was last known to be current.
 
-        Between two probes that succeed, it is the time since the last contact with the leader, as in Consul.
+        Between two probes that succeed, this is the time since the last contact with the leader, as in Consul.
         """
         raft = self._raft
         if raft.lease_is_valid or (raft.core.is_alone and raft.leads_and_caught_up):
@@ -169,7 +190,10 @@ class ServerHealth:
         return self._ticks - self._save_tick
 
     def error(self) -> NoLeaderError:
-        """The error for a request that was not served. Clients retry by its first words, so the cause follows them."""
+        """Returns the error for a request that this server could not serve.
+
+        Clients decide by the first words of the message whether to retry, so the cause comes after those words.
+        """
         raft, error = self._raft, NoLeaderError()
         problem = self.storage or self.reads
         if raft.out_of_service:
@@ -185,7 +209,8 @@ class ServerHealth:
     def tick(self) -> None:
         raft = self._raft
         self._ticks = now = self._ticks + 1
-        if raft.core.leader_id != self._leader:  # the core's output has not been handled yet
+        # The leader has changed in the Raft core, but the core's output has not been handled yet.
+        if raft.core.leader_id != self._leader:
             self.update()
         if raft.last_contact != self._contact:
             self._contact, self._contact_tick = raft.last_contact, now
@@ -209,7 +234,7 @@ class ServerHealth:
         self.update()
 
     def update(self) -> None:
-        """Derives the state, and tells the watchers if it or the leader has changed."""
+        """Recomputes the health state, and calls the watchers if that state or the leader has changed."""
         raft, now = self._raft, self._ticks
         leader = raft.core.leader_id
         changed = leader != self._leader
@@ -240,7 +265,7 @@ class ServerHealth:
 
     @property
     def _has_left(self) -> bool:
-        """The leader has removed this server at its request, so it gets no more entries and no read index."""
+        """Whether this server has left and was removed from Raft, so that it gets no more entries and no read index."""
         core = self._raft.core
         return core.keeps_leader and not core.configuration.has(core.id)
 
@@ -274,7 +299,8 @@ class ServerHealth:
 
     def _confirmed(self, tick: int, began: float, confirmed: bool) -> None:
         if confirmed and tick == self._leader_tick and 2 * (self._ticks - tick) < BEHIND_TICKS:
-            self._behind.is_exceeded = False  # the former leader was the slow one
+            # The first probe under a new leader was fast, so the former leader was slow.
+            self._behind.is_exceeded = False
         if confirmed and tick >= self._confirmed_tick:
             self._confirmed_tick, self._current_at = tick, max(began, self._current_at)
             self._unconfirmed_tick = None if tick >= self._probe_tick else min(tick + PROBE_TICKS, self._probe_tick)

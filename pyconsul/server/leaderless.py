@@ -49,15 +49,15 @@ def explain(
     unconfirmed: Sequence[ServerInfo] = (),
     knows_of_cluster: bool = False,
 ) -> Leaderless:
-    """Explains why a server knows no leader.
+    """Explains why a server knows no leader, from that server's point of view.
 
-    - ``servers``: of its datacenter, in any status, including itself.
-    - ``expect``: how many the first election waits for; 0 if it waits for none.
-    - ``join_address``: what others need to join it.
-    - ``name_conflicts``: pairs of addresses whose agents have the same node name.
-    - ``silent``: the IDs of the voters that do not respond to its requests for votes.
-    - ``unconfirmed``: the alive servers that have not told it whether they have a cluster.
-    - ``knows_of_cluster``: as in ``Bootstrapper``.
+    - ``servers`` are the servers of its datacenter, in any status, including itself.
+    - ``expect`` is the number of servers that the first election waits for, or 0 if it waits for none.
+    - ``join_address`` is the address at which other servers can join it.
+    - ``name_conflicts`` are pairs of addresses whose agents have the same node name.
+    - ``silent`` are the IDs of the voters that do not respond to its requests for votes.
+    - ``unconfirmed`` are the alive servers that have not told it whether they have a cluster.
+    - ``knows_of_cluster`` says that it has a log or a stored term, and so will not bootstrap.
     """
     if configuration.servers:
         return _without_quorum(configuration, servers, silent)
@@ -98,7 +98,7 @@ def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo],
     alive, needed = len(voters) - len(missing), majority(len(voters))
     cause = f"{alive} of {_servers(len(voters))} {'is' if alive == 1 else 'are'} alive"
     if alive >= needed:
-        # Gossip takes up to half a minute to declare a server failed.
+        # Gossip takes up to half a minute to declare a server failed, so silence in the election counts, too.
         unheard = [_short(server.address) for server in voters if server.id in silent or server.id not in living]
         if (heard := len(voters) - len(unheard)) < needed:
             return Leaderless(
@@ -127,7 +127,7 @@ def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo],
 
 
 def _before_bootstrap(servers: Sequence[ServerInfo], expect: int, join_address: str) -> Leaderless:
-    """Explains why a new cluster has not bootstrapped yet, by the same decision that holds it back."""
+    """Explains why a new cluster has not bootstrapped yet, using the decision that holds the bootstrap back."""
     match decide(expect, servers):
         case Conflict(Obstacle.FAILED_FOUNDER, founder):
             return Leaderless(
@@ -161,5 +161,5 @@ def _servers(count: int) -> str:
 
 
 def _short(address: str) -> str:
-    """The address of a server, without the default port."""
+    """Returns the address of a server, without the default port."""
     return address.removesuffix(f":{SERVER_PORT}")

@@ -23,14 +23,17 @@ NOT_REMOVED = (
 
 
 async def transfer_leadership(raft: RaftLoop, to: str | None, clock: Clock, logger: logging.Logger) -> None:
-    """Transfers leadership, if this server is the leader and another can take over. ``to``: None for any."""
+    """Transfers leadership, if this server is the leader and another server can take over.
+
+    ``to`` is the successor's ID. With None, Raft chooses the successor.
+    """
     core = raft.core
     if not raft.is_leader or len(core.voters) < 2:
         return
     logger.info("transferring leadership to another server")
     try:
         core.transfer_leadership(to)
-    except PyconsulError as error:  # the others elect a leader after we are gone
+    except PyconsulError as error:  # The other servers will elect a leader after this server is gone.
         logger.warning("no other server can take over leadership", extra=pairs(error=error))
         return
     raft.wake()
@@ -43,7 +46,8 @@ async def refuse_leadership(
 ) -> None:
     """Passes leadership on whenever this server has it, because no leader removes itself. Runs until it is cancelled.
 
-    Another server that leaves may hand it over. ``successor``: a server that stays and could lead, if there is one.
+    Another server that is leaving may hand leadership to this server. ``successor()`` returns the ID of a server that
+    stays and could lead, or None.
     """
     while True:
         await asyncio.sleep(raft.tick_seconds)
@@ -59,7 +63,7 @@ async def step_down(raft: RaftLoop, clock: Clock) -> None:
 
 
 def is_removed(raft: RaftLoop) -> bool:
-    """Whether this server is out of the Raft configuration. The last one needs no removal."""
+    """Returns whether this server is out of the Raft configuration, or is the last server, which needs no removal."""
     configuration = raft.core.configuration
     return not configuration.has(raft.core.id) or len(configuration.servers) == 1
 

@@ -1,8 +1,8 @@
-"""Tells the servers of another cluster from former members of this one. No IO.
+"""Tells the servers of another cluster from former members of this cluster. No IO.
 
-Raft takes two entries with the same term and index for the same, and all clusters begin with the same terms. So two
-clusters must exchange no Raft message. Node IDs do not tell them apart: a server may keep its ID when it loses its log.
-Design: docs/design/server-life.md, "Two clusters" and "After a recovery".
+Raft treats two entries with the same term and index as equal, and all clusters begin with the same terms. So two
+clusters must exchange no Raft message. Node IDs do not tell clusters apart: a server may keep its ID when it loses its
+log. See "Two clusters" and "After a recovery" in docs/design/server-life.md.
 """
 
 from __future__ import annotations
@@ -18,10 +18,13 @@ TERM_GAP = 1000
 
 
 class Lineage(msgspec.Struct, array_like=True, frozen=True):
-    """What a server tells of its cluster. Servers are named by their IDs.
+    """What a server says about the cluster that it belongs to. All servers are named by their IDs.
 
-    ``origin``: that of its timeline (state/changes/timeline.py); empty if it has none, or is too old to tell.
-    ``last_term``: that of its last entry, or of its recovery if no entry has followed that; 0 if it is too old to tell.
+    - ``origin`` is the prefix of the server's timeline ID (state/changes/timeline.py). A bootstrap or a recovery begins
+      a new origin. It is empty if the server has no timeline, or is too old to tell.
+    - ``last_term`` is the term of the server's last entry, or of its recovery if no entry has followed the recovery. It
+      is 0 if the server is too old to tell.
+    - ``may_have_lost_origin`` says that a restore by a version before 0.6.0 may have changed the origin.
     """
 
     id: str
@@ -42,24 +45,24 @@ def _have_same_origin(one: Lineage, other: Lineage) -> bool:
 
 
 def is_recovered_since(later: Lineage, earlier: Lineage) -> bool:
-    """Whether ``later`` has both signs of a recovery that ``earlier`` has missed: a gap in terms, and a new origin."""
+    """Returns whether ``later`` has both signs of a recovery that ``earlier`` missed: a gap in terms, a new origin."""
     return 0 < earlier.last_term <= later.last_term - TERM_GAP and not _have_same_origin(later, earlier)
 
 
 def is_superseded(own: Lineage, other: Lineage) -> bool:
-    """Whether a server must stop, because one of its voters leads a cluster that was recovered without it.
+    """Returns whether the server ``own`` must stop, because its voter ``other`` leads a cluster recovered without it.
 
-    Ask this only if the server's cluster has elected a leader: a lone server rejoins instead. ``other`` must have
-    answered at its address in the server's Raft configuration: anywhere else, it may be a copy.
+    Ask this only if the cluster of ``own`` has elected a leader: a lone server rejoins instead. ``other`` must have
+    answered at the address that the Raft configuration of ``own`` has for it: anywhere else, it may be a copy.
     """
     leads_without_us = other.leader == other.id and own.id not in other.peers
     return other.id in own.voters and leads_without_us and is_recovered_since(other, own)
 
 
 def are_split_by_recovery(one: Lineage, other: Lineage) -> bool:
-    """Whether the two servers belong to two working clusters, and one was recovered without the other server.
+    """Returns whether two servers belong to two working clusters, of which one was recovered without the other server.
 
-    Both may have been recovered. Lineages cannot tell whether the two clusters ever were one.
+    Both clusters may have been recovered. Lineages cannot tell whether the two clusters ever were one.
     """
     earlier, later = sorted((one, other), key=lambda each: each.last_term)
     if not (earlier.leader and later.leader) or later.last_term < TERM_GAP or earlier.id in later.peers:
@@ -70,27 +73,31 @@ def are_split_by_recovery(one: Lineage, other: Lineage) -> bool:
 
 
 def may_lead(leader: Lineage, follower: Lineage) -> bool:
-    """Whether the two have the same log. Where origins cannot tell, a common peer is taken as the sign."""
+    """Returns whether ``leader`` may lead ``follower``: whether their logs belong to the same cluster.
+
+    Where the origins cannot tell, a common peer is taken as the sign.
+    """
     if _have_same_origin(leader, follower):
         return True
     if is_recovered_since(follower, leader):
-        return False  # any reply would give the recovery's term to the old cluster, and so close the gap
+        return False  # Any reply would give the recovery's term to the old cluster, and so close the gap in terms.
     if leader.origin and follower.origin and not (is_recovered_since(leader, follower) or leader.may_have_lost_origin):
         return False
     return not set(leader.peers).isdisjoint(follower.peers)
 
 
 def can_elect(server: Lineage, outsiders: Collection[str]) -> bool:
-    """Whether the server's cluster has a leader, or a majority of its voters among the ``outsiders``."""
+    """Returns whether the server's cluster has a leader, or a majority of its voters among the ``outsiders``."""
     return bool(server.leader) or sum(voter in outsiders for voter in server.voters) >= majority(len(server.voters))
 
 
 def foreign_servers(leader: Lineage, answers: Sequence[Lineage], outsiders: Collection[str]) -> list[Lineage]:
-    """Those of the ``answers`` that belong to another cluster.
+    """Returns the lineages among ``answers`` that belong to a cluster other than the leader's.
 
-    ``outsiders``: the alive servers that are not in the leader's configuration, and are not known to be new.
+    ``outsiders`` are the IDs of the alive servers that are not in the leader's configuration, and are not known to be
+    new.
     """
-    # A former member may know none of the present ones, but another former member that does.
+    # A former member may know no present member, but know another former member that does.
     former = [each.id for each in answers if may_lead(leader, each)]
     widened = msgspec.structs.replace(leader, peers=[*leader.peers, *former])
 
@@ -98,7 +105,8 @@ def foreign_servers(leader: Lineage, answers: Sequence[Lineage], outsiders: Coll
         if server.leader and server.leader not in leader.peers:
             return True
         has_other_origin = bool(leader.origin and server.origin) and leader.origin != server.origin
-        has_parted = has_other_origin or is_recovered_since(leader, server)  # the new origin may not be set yet
+        # A recovery is also recognized by its terms, because the new origin may not be set yet.
+        has_parted = has_other_origin or is_recovered_since(leader, server)
         return not may_lead(widened, server) or (has_parted and can_elect(server, outsiders))
 
     return [each for each in answers if not each.is_new and is_foreign(each)]

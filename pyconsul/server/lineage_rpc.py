@@ -32,9 +32,9 @@ class LineageAnswer(NamedTuple):
 async def ask_lineage(
     client: RpcClient, configuration: Configuration, server_id: str = "", seconds_max: float = ASK_SECONDS_MAX
 ) -> LineageAnswer:
-    """Asks a server of any release for its lineage. With ``server_id``, the answer of another server is an error.
+    """Asks a server of any release for its lineage. With ``server_id``, an answer from another server is an error.
 
-    ``configuration``: this server's own, which gives the IDs of peers that the first release names by address.
+    ``configuration`` is this server's own. It supplies the IDs of peers, which the first release names only by address.
     """
     try:
         lineage = await _invoke(client, configuration, server_id, seconds_max)
@@ -63,7 +63,7 @@ async def _invoke(
 
 
 def own_lineage(raft: RaftLoop) -> Lineage:
-    """This server's lineage. It may lack the origin while the server replays its log."""
+    """Returns this server's lineage, which may lack the origin while the server replays its log."""
     core, store = raft.core, raft.machine.store
     peers, voters, origin = [each.id for each in core.configuration.servers], list(core.voters), store.timeline.origin
     last_term = core.term if core.is_unconfirmed and not origin else core.last_term
@@ -71,6 +71,6 @@ def own_lineage(raft: RaftLoop) -> Lineage:
 
 
 def settled_lineage(raft: RaftLoop) -> Lineage | None:
-    """This server's lineage, or None while the rest of a replay may still bring the origin."""
+    """Returns this server's lineage, or None while the rest of the log's replay may still set the origin."""
     own = own_lineage(raft)
     return own if own.origin or raft.core.applied_index >= raft.core.commit_index else None

@@ -16,18 +16,18 @@ NEW_LEADER = "consul:new-leader"
 
 
 class Membership:
-    """A view of the pool, without state of its own."""
+    """A server's view of the LAN gossip pool. It keeps no state of its own."""
 
     def __init__(self, pool: GossipPool) -> None:
         self.pool = pool
 
     def servers(self) -> list[ServerInfo]:
-        """All members that are servers, in any status."""
+        """Returns all members that are servers, in any status."""
         found = (server_of(member) for member in self.pool.members(SERVER_ROLE))
         return [server for server in found if server is not None]
 
     def views(self) -> Iterator[MemberView]:
-        """All members, as needed for the catalog, computed lazily."""
+        """Returns a lazy iterator over all members, in the form in which the leader compares them with the catalog."""
         return map(view_of, self.pool.members())
 
     def view(self, name: str) -> MemberView | None:
@@ -65,10 +65,10 @@ def view_of(member: Member) -> MemberView:
 
 
 def by_id(servers: Iterable[ServerInfo], configuration: Configuration) -> dict[str, ServerInfo]:
-    """The servers by their IDs.
+    """Returns the servers by their IDs, choosing one member where several have the same ID.
 
-    Gossip knows a renamed server by both names for a while: the alive one wins. If both are alive, one is a clone of
-    the other's machine: Raft stays with the one in its configuration.
+    Gossip knows a renamed server by both names for a while, and the alive member wins. If both members are alive, one
+    runs on a clone of the other's machine, and the member whose address is in the Raft configuration wins.
     """
     addresses = {server.id: server.address for server in configuration.servers}
 
@@ -79,20 +79,20 @@ def by_id(servers: Iterable[ServerInfo], configuration: Configuration) -> dict[s
 
 
 def is_outsider(server: ServerInfo, configuration: Configuration, own_id: str) -> bool:
-    """Whether the configuration lacks this other server, or has another address for it.
+    """Returns whether the Raft configuration lacks ``server``, or has another address for it. False for ``own_id``.
 
-    A known ID at a new address proves nothing: it may be a copy of that server, with a cluster of its own.
+    A known ID at a new address proves nothing: the server there may be a copy, with a cluster of its own.
     """
     members = ((each.id, each.address) for each in configuration.servers)
     return server.id != own_id and (server.id, server.rpc_address) not in members
 
 
 def outsiders(servers: Mapping[str, ServerInfo], configuration: Configuration, own_id: str) -> list[ServerInfo]:
-    """The alive servers for which ``is_outsider`` holds."""
+    """Returns the alive servers for which ``is_outsider`` holds."""
     return [each for each in servers.values() if each.status == ALIVE and is_outsider(each, configuration, own_id)]
 
 
 def addresses(servers: Mapping[str, ServerInfo]) -> dict[str, str]:
-    """The RPC addresses of the servers that have not left, by their IDs."""
+    """Returns the RPC addresses of the servers that have not left, by their IDs."""
     present = (ALIVE, LEAVING, FAILED)
     return {id_: server.rpc_address for id_, server in servers.items() if server.status in present}

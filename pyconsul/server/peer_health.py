@@ -36,7 +36,10 @@ from pyconsul.system.log import pairs
 
 POLL_SECONDS = 1.0
 CALL_SECONDS_MAX, STARVED_CALL_SECONDS_MAX = 1.0, 5.0
-"""The second: while this server is starved, and so is itself the slow one."""
+"""How long the leader waits for a health report.
+
+The longer limit applies while the leader is starved of processor time, and so is itself the cause of the delay.
+"""
 
 SUMMARY_SECONDS_MAX = 15.0
 """A follower forgets a summary that no leader has repeated for this long."""
@@ -45,7 +48,11 @@ LATE = "this server takes more than a second to report its health"
 
 
 class PeerHealth:
-    """``format_of(id)``: the format that a server reads. An older release tells only whether its disk is full."""
+    """The leader's collection of health reports, by which it finds sick servers and chooses a successor.
+
+    On a follower, it answers the leader's requests. ``format_of(id)`` returns the data format that a server reads. A
+    server of an older release tells only whether its disk is full.
+    """
 
     def __init__(
         self, raft: RaftLoop, own: HealthApi, pool: RpcPool, format_of: Callable[[str], int], clock: Clock,
@@ -71,7 +78,7 @@ class PeerHealth:
         send_reply(reply, self._own.report())
 
     def summary(self) -> AutopilotSummary | None:
-        """The health of the cluster, at any server. None under a leader that does not send it."""
+        """Returns autopilot's summary of the cluster's health, at any server. None if the leader does not send it."""
         if self._raft.is_leader or not self._raft.core.leader_id:
             return self._own_summary()
         return self._summary if self._clock.monotonic() < self._summary_until else None
@@ -98,15 +105,18 @@ class PeerHealth:
                 await changed.wait()
 
     async def _pause(self) -> None:
-        """A new server is asked at once, before autopilot would promote it."""
+        """Waits for the next poll, or until the Raft configuration changes.
+
+        So a new server is asked at once, before autopilot would promote it.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(POLL_SECONDS):
                 await self._raft.reconfigured.wait()
 
     async def refresh(self) -> set[str]:
-        """Asks the servers that are in contact, and returns the IDs of those that have replied.
+        """Asks the servers that are in contact for their reports, and returns the IDs of those that have replied.
 
-        One that replies to Raft but not to this keeps its last report: silence is no recovery.
+        A server that replies to Raft but not to this request keeps its last report: silence is no recovery.
         """
         in_contact = self._in_contact()
         self._reports = {id_: report for id_, report in self._reports.items() if id_ in in_contact}
@@ -115,9 +125,9 @@ class PeerHealth:
         return {each.id for each, has_replied in zip(asked, replied, strict=True) if has_replied}
 
     def problems(self) -> dict[str, list[Problem]]:
-        """Those of each sick server by its ID, the cause first.
+        """Returns the problems of each sick server by its ID. A storage problem, the likely cause, comes first.
 
-        That a server knows no leader is left out: the leader sees it sooner, as a lack of contact.
+        A report that a server knows no leader is left out: the leader notices that sooner, as a lack of contact.
         """
         reports = {**self._reports, self._raft.core.id: self._own.report()}
         found = {
@@ -127,22 +137,22 @@ class PeerHealth:
         return {id_: problems for id_, problems in found.items() if problems}
 
     def kinds_of(self, server_id: str) -> set[str]:
-        """The kinds of a server's ``problems``."""
+        """Returns the kinds of a server's ``problems``."""
         return {each.kind for each in self.problems().get(server_id, ())}
 
     def healthy_voters(self) -> list[Progress]:
-        """Those of the ``successors`` that have reported no problem."""
+        """Returns the ``successors`` that have reported no problem."""
         return [peer for peer in self.successors() if not self.kinds_of(peer.id)]
 
     def is_in_service(self, server_id: str) -> bool | None:
-        """Whether another server is free of a quarantine. None while it has not told this leader."""
+        """Returns whether another server is in service, not in quarantine. None until it has told this leader."""
         report = self._reports.get(server_id)
         if report is None or (report.reads is not None and report.reads.reason == LATE):
             return True if self._format_of(server_id) < EXCHANGE_HEALTH.since else None
         return report.reads is None or report.reads.kind != OUT_OF_SERVICE
 
     def successors(self) -> list[Progress]:
-        """The other voters that could lead, even if slowly: healthy ones first, then those with the longest log."""
+        """Returns the other voters that could lead, even if slowly: healthy voters first, then by longest log."""
         problems, voters = self.problems(), self._raft.core.voters
         able = [
             peer
@@ -152,7 +162,7 @@ class PeerHealth:
         return sorted(able, key=lambda peer: (peer.id in problems, -peer.match, -peer.last_contact))
 
     def successor(self) -> str | None:
-        """The best target for a transfer of leadership. None if no voter could lead; then Raft chooses."""
+        """Returns the ID of the best next leader, or None if no voter could lead; then Raft chooses."""
         return next((peer.id for peer in self.successors()), None)
 
     def _in_contact(self) -> dict[str, Progress]:

@@ -1,6 +1,7 @@
-"""Whether a server can serve reads and writes now. It asks the other servers, but writes nothing and awaits no leader.
+"""Finds out whether a server can serve reads and writes now, for readiness probes.
 
-Reasons are whole sentences, and empty if it is ready. Reading them needs no token, so they name no nodes and no data.
+The check asks other servers, but writes nothing and does not wait for an election. Its result is a reason in whole
+sentences, or empty if the server is ready. Reading a reason needs no token, so reasons name no nodes and no data.
 """
 
 from __future__ import annotations
@@ -14,13 +15,16 @@ from pyconsul.model import server_health
 from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
 from pyconsul.server import rpc_methods
 
-if TYPE_CHECKING:  # client agents do not load it
+if TYPE_CHECKING:  # Client agents should not have to load the server's code.
     from pyconsul.server.consensus_server import ConsensusServer
 
 CONFIRM_SECONDS_MAX = 0.7
-"""For the leader's confirmation: two round trips of 300 ms. Kubernetes gives a probe one second by default."""
+"""How long to wait for the leader's confirmation: two round trips of 300 ms.
+
+Kubernetes gives a probe one second by default.
+"""
 DIAL_ROUND_TRIPS = 4
-"""What a new connection to the leader may take besides."""
+"""How many further round trips are allowed for opening a new connection to the leader."""
 STALLED_SECONDS = 5.0
 
 NO_LEADER = "There is no leader."
@@ -40,7 +44,11 @@ NO_NODE = "The leader has not registered this agent's node as alive yet."
 
 
 async def why_not_ready(server: ConsensusServer, node: str, for_client: bool = False) -> str:
-    """``node``: must also be in the catalog as alive, as its sessions and locks need; empty for none."""
+    """Returns why the server cannot serve reads and writes now, or "" if it can.
+
+    Unless ``node`` is empty, that node must also be in the catalog as alive, which its sessions and locks need.
+    ``for_client`` says that the result is for a client agent that uses this server.
+    """
     if reason := _known_reason(server, for_client):
         return reason
     try:
@@ -51,8 +59,10 @@ async def why_not_ready(server: ConsensusServer, node: str, for_client: bool = F
 
 
 def _known_reason(server: ConsensusServer, for_client: bool) -> str:
-    """While writes are committed, a stalled disk makes only a follower unready, and not its client agents: all disks
-    may be slow.
+    """Returns a reason for not being ready that this server knows without asking another, or "".
+
+    While writes are committed, a stalled disk makes only a follower unready, and neither the leader nor the follower's
+    client agents, because all disks may be slow.
     """
     raft, core = server.raft, server.raft.core
     reads, storage = server.health.reads, server.health.storage
@@ -79,7 +89,11 @@ def _behind(server: ConsensusServer) -> str:
 
 
 async def _ask_leader(server: ConsensusServer) -> str:
-    """The leader asks a quorum. A follower does a default read, and tries the connection that forwards its writes."""
+    """Tests whether the cluster has a working leader, and returns the reason if not, otherwise "".
+
+    The leader asks a quorum. A follower makes a default read, and tries the connection over which it forwards writes.
+    Raises TimeoutError or PyconsulError if there is no answer.
+    """
     consensus, loop = server.consensus, asyncio.get_running_loop()
     confirmed: asyncio.Future[bool] = loop.create_future()
     began, lease = loop.time(), not consensus.is_leader
@@ -96,20 +110,28 @@ async def _ask_leader(server: ConsensusServer) -> str:
 
 
 def _unconfirmed(server: ConsensusServer) -> str:
-    """The health state takes a while to change. A server that has just started must not seem ready meanwhile."""
+    """Returns the reason for not being ready after a read was not confirmed, or "" for a leader that is only busy.
+
+    The health state is not consulted, because it takes a while to change, and a server that has just started must not
+    seem ready meanwhile.
+    """
     raft = server.raft
     if raft.core.applied_index < raft.core.commit_index or raft.reads.are_behind:
-        return "" if raft.leads_and_caught_up else _behind(server)  # that leader is merely busy
+        return "" if raft.leads_and_caught_up else _behind(server)  # A caught-up leader is merely busy.
     return NO_QUORUM if raft.is_leader else UNCONFIRMED
 
 
 def _missing_state(server: ConsensusServer, node: str) -> str:
-    """What the first leader writes within moments of its election, or a secondary datacenter gets from its primary."""
+    """Returns the reason for not being ready if the state still lacks initial records, otherwise "".
+
+    The first leader writes these records within moments of its election, or a secondary datacenter gets them from its
+    primary.
+    """
     store, secondary = server.consensus.store, server.duties.secondary
     if secondary is not None and secondary.primary.is_awaited and len(store.acl.tokens) == 0:
         return NO_PRIMARY
     owns_acls = server.config.initial_management is not None and secondary is None
-    # The policies come first, the anonymous token last. A leader that has ACLs disabled writes neither.
+    # The leader writes the built-in policies first and the anonymous token last, or neither if it has ACLs disabled.
     if owns_acls and len(store.acl.policies) > 0 and ANONYMOUS_SECRET not in store.acl.tokens:
         return NO_ACLS
     if not node:

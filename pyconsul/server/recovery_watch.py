@@ -1,7 +1,7 @@
 """Notices that a recovery with ``peers.json`` has made two clusters out of one.
 
-If this server is superseded, it stops. In any other case it warns. The rules are in lineage.py, and their reasons in
-docs/design/server-life.md, "After a recovery".
+This server stops if it is superseded: one of its voters leads a cluster that was recovered without it. In any other
+case it only warns. The rules are in lineage.py, and their reasons in docs/design/server-life.md, "After a recovery".
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ VOTERS_SECONDS = 1.0
 SPLIT_SECONDS = 5.0
 LOG_SECONDS = 60.0
 WRITE_SECONDS_MAX = 30.0
-"""A superseded server whose disk hangs exits without its file after this long."""
+"""How long a superseded server waits for a hung disk before it exits without writing ``raft/superseded``."""
 
 OUT_OF_SERVICE = "this server was left out of a recovery with peers.json, and is stopping"
 NOT_STORED = "The stop of this server could not be stored. Keep the server from being started again"
@@ -46,10 +46,11 @@ SPLIT = (
 
 
 class RecoveryWatch:
-    """Asks silent members, and servers outside the configuration, for their lineage.
+    """The search for a second cluster, which asks silent Raft peers and outsiders for their lineage.
 
-    ``servers()``: those that gossip knows. ``on_service()`` is called when this server goes out of service.
-    ``warnings``: for ``doctor``, while a second cluster runs on the other side of a recovery.
+    ``servers()`` returns the servers that gossip knows. ``on_service()`` is called when this server goes out of
+    service. ``warnings`` is for ``pyconsul doctor``, and has an entry while a recovery separates this cluster from a
+    second one that is running.
     """
 
     def __init__(
@@ -74,7 +75,7 @@ class RecoveryWatch:
     def register(self, server: RpcServer) -> None:
         server.register(CHECK_RECOVERY, self._on_check)
 
-    # Giving way
+    # Stopping a superseded server
 
     async def watch_voters(self) -> None:
         """Repeats ``check_voters`` until it is cancelled."""
@@ -83,7 +84,10 @@ class RecoveryWatch:
             self.check_voters()
 
     def check_voters(self) -> None:
-        """Asks voters whether they were recovered: at a leader the silent ones, at a follower the reported ones."""
+        """Starts asking voters whether they were recovered without this server.
+
+        A leader asks the voters that are silent. A follower asks the voters that its leader has reported.
+        """
         suspects = {*self._silent_members(), *self._reported}
         for server in self._raft.core.configuration.servers:
             if server.voter and server.id in suspects and server not in self._asking:
@@ -91,12 +95,15 @@ class RecoveryWatch:
                 self._tasks.start(self._check(server))
 
     def _silent_members(self) -> Iterator[str]:
-        """The IDs of the servers that have not answered this leader yet, or not lately. A follower knows of none."""
+        """Returns the IDs of the peers that have not answered this leader yet, or not lately. A follower has none."""
         core = self._raft.core
         return (id_ for id_, peer in core.peers.items() if not (peer.match and core.is_in_contact(peer)))
 
     def _on_check(self, voter_id: str, reply: Reply) -> None:
-        """The leader is superseded by this voter. A follower stops only if it gets the same evidence itself."""
+        """Handles the leader's report that the voter ``voter_id`` has superseded it.
+
+        This follower asks that voter, and stops only if it gets the same evidence itself.
+        """
         if voter_id in self._raft.core.voters:
             self._reported.add(voter_id)
             self.check_voters()
@@ -113,13 +120,19 @@ class RecoveryWatch:
             await self._give_way(voter)
 
     def _has_older_follower(self, voter: Server) -> bool:
-        """Whether a member other than this voter runs a release that cannot give way, and would lose its data."""
+        """Returns whether an alive Raft peer other than ``voter`` is too old to stop when it is superseded.
+
+        Such a follower would lose its data if the other servers stopped.
+        """
         configuration = self._raft.core.configuration
         followers = (each for each in self._servers() if configuration.has(each.id) and each.id != voter.id)
         return any(each.status == ALIVE and (each.format or 0) < CHECK_RECOVERY.since for each in followers)
 
     async def _give_way(self, voter: Server) -> None:
-        """Stops serving at once. Ends the server when the stop is on disk, and its followers have been told."""
+        """Stops this superseded server.
+
+        It stops serving at once, and exits when the stop is on disk and its followers have been told.
+        """
         raft, self._is_stopping = self._raft, True
         followers = [each for each in raft.core.configuration.servers if each.id in raft.core.peers and each != voter]
         raft.take_out_of_service(OUT_OF_SERVICE)
@@ -141,7 +154,7 @@ class RecoveryWatch:
         except RpcError as error:
             self._logger.warning(NOT_TOLD, extra=pairs(address=follower.address, error=error))
 
-    # Warning
+    # Warning of a second cluster
 
     async def watch_for_split(self) -> None:
         """Keeps ``warnings`` current, and logs them once a minute, until it is cancelled."""
@@ -155,7 +168,10 @@ class RecoveryWatch:
                 self._logger.error("%s", warning)
 
     async def _find_split(self) -> str:
-        """The warning if this server and another each have a leader, with a recovery between them. Else empty."""
+        """Returns the warning if this server and another each have a leader, with a recovery between them.
+
+        Otherwise the result is empty.
+        """
         servers = [each for each in self._servers() if self._may_have_other_leader(each)]
         answers = await asyncio.gather(*(self._ask(each.id, each.rpc_address) for each in servers))
         own = own_lineage(self._raft)
@@ -168,13 +184,19 @@ class RecoveryWatch:
         return ""
 
     def _may_have_other_leader(self, server: ServerInfo) -> bool:
-        """Whether it runs, and is not known to follow this server's leader. Releases before 0.6.0 cannot tell."""
+        """Returns whether ``server`` is alive, and is not known to follow this server's leader.
+
+        The result is False for releases before 0.6.0, which cannot tell their leader.
+        """
         core = self._raft.core
         if not core.leader_id or server.status != ALIVE or (server.format or 0) < LINEAGE.since:
             return False
         return is_outsider(server, core.configuration, core.id) or server.id in self._silent_members()
 
     async def _ask(self, server_id: str, address: str) -> Lineage | None:
-        """Asks over a new connection: after a partition, TCP's backoff can keep an old one silent for minutes."""
+        """Returns a server's lineage, or None if the server does not tell it.
+
+        Each request uses a new connection: after a partition, TCP's backoff can keep an old one silent for minutes.
+        """
         with closing(self._connections.new_pool()) as pool:
             return (await ask_lineage(pool.client(address), self._raft.core.configuration, server_id)).lineage

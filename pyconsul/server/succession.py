@@ -1,7 +1,8 @@
-"""The part of a server's readiness that says that the next server may go: it votes, and its predecessor does not.
+"""The part of a server's readiness that tells a rollout that it may stop the next server.
 
-Client agents do not ask for it, because a server without a vote serves them as well as any. Reasons are as in
-readiness.py.
+That is safe once this server has a vote, and the server that it replaces (its predecessor) no longer has one. Client
+agents do not ask for this part, because a server without a vote serves them as well as any. The reasons have the same
+form as in readiness.py.
 """
 
 from __future__ import annotations
@@ -19,7 +20,11 @@ PREDECESSOR = "The server that this one replaces still has its vote."
 
 
 async def why_not_a_voter(server: ConsensusServer, is_starting: bool) -> str:
-    """A predecessor counts only while a new server ``is_starting``: the others must stay in service meanwhile."""
+    """Returns a reason if this server has no vote yet, or a predecessor that seems dead still has one; otherwise "".
+
+    A predecessor counts only while this server is new and ``is_starting``: the other servers must stay ready while a
+    server is replaced.
+    """
     core = server.raft.core
     index, configuration = core.configurations.at(core.commit_index)
     voters = [each.id for each in configuration.servers if each.voter]
@@ -34,7 +39,7 @@ async def _predecessor(server: ConsensusServer, voters: list[str], configured_at
     replaced = [each for each in voters if is_replaced(each, voters, store.catalog)]
     if not replaced or not removable_voters(len(voters), policy):
         return ""
-    try:  # only the leader knows which of them answer
+    try:  # Only the leader knows which of the replaced voters still answer.
         async with asyncio.timeout(DIAL_ROUND_TRIPS * CONFIRM_SECONDS_MAX):
             state = await server.operators.autopilot_state()
     except (TimeoutError, PyconsulError):

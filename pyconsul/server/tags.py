@@ -21,8 +21,10 @@ _BUILD = re.compile(r"\d+\.\d+\.\d+")
 
 
 class ServerInfo(msgspec.Struct, frozen=True):
-    """A member that is a server. ``status``: 1 alive, 2 leaving, 3 left, 4 failed. ``format``, ``release``: as
-    advertised (formats.py).
+    """A gossip member that is a server, as its tags describe it.
+
+    ``status`` is 1 for alive, 2 for leaving, 3 for left, and 4 for failed. ``format`` and ``release`` are the data
+    format and the pyconsul version that the server advertises (formats.py).
     """
 
     name: str
@@ -69,9 +71,11 @@ def server_tags(
     uses_tls: bool = False,
     acls: bool = False,
 ) -> dict[str, str]:
-    """The tags of a server. ``expect`` 0: not announced. ``uses_tls``: on its server port; without this tag, Consul's
-    client agents subscribe to changes in plaintext. ``acls``: whether ACLs are enabled; Consul's agents before 1.11
-    stay in legacy ACL mode until all servers announce that.
+    """Returns the gossip tags of a server. An ``expect`` of 0 is not announced.
+
+    ``uses_tls`` says that the server port uses TLS; without its tag, Consul's client agents subscribe to changes in
+    plaintext. ``acls`` says that ACLs are enabled; Consul's agents before 1.11 stay in legacy ACL mode until all
+    servers announce that.
     """
     tags = {
         **_common_tags(SERVER_ROLE, node_id, datacenter),
@@ -94,9 +98,9 @@ def server_tags(
 
 
 def client_tags(node_id: str, datacenter: str, reconnect_seconds: float) -> dict[str, str]:
-    """The tags of a client agent.
+    """Returns the gossip tags of a client agent.
 
-    ``reconnect_seconds``: how long others remember this member after a failure; 0 for their default.
+    ``reconnect_seconds`` is how long other agents remember this member after a failure, or 0 for their default.
     """
     tags = _common_tags("node", node_id, datacenter)
     if reconnect_seconds > 0:
@@ -105,7 +109,7 @@ def client_tags(node_id: str, datacenter: str, reconnect_seconds: float) -> dict
 
 
 def parse_server(name: str, host: str, status: int, tags: Mapping[str, str]) -> ServerInfo | None:
-    """The server that a member describes; None if it is not a server or its tags are invalid."""
+    """Returns the server that a gossip member describes, or None if the member is no server or has invalid tags."""
     if tags.get("role") != SERVER_ROLE:
         return None
     build = tags.get("build", "")
