@@ -1,5 +1,5 @@
 """What a server does only while it is the leader: reconciliation, autopilot, session TTLs, tombstone GC, ACL upkeep.
 
-The interface: ``duties.LeaderDuties`` starts and cancels all of it; ``expiry.Expiry`` also runs on followers.
-``autopilot``, ``reconcile``, ``session_timers`` and ``lock_delays`` are pure.
+``duties.LeaderDuties`` starts and cancels all of these duties. ``expiry.Expiry`` also runs on followers. The modules
+``autopilot``, ``reconcile``, ``session_timers`` and ``lock_delays`` are pure: they do no IO and read no clock.
 """

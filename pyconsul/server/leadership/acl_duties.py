@@ -20,14 +20,15 @@ from pyconsul.system.clock import Clock, GracePeriod, random_uuid
 from pyconsul.system.log import pairs
 
 REAP_SECONDS = 60.0
-"""How often it checks for expired tokens."""
+"""How often the leader checks for expired tokens."""
 DELETE_BATCH = 1000
 
 
 class AclDuties:
-    """``initial_secret``: ``acl.tokens.initial_management``; may be empty.
+    """The leader's task that creates the built-in ACL policies and tokens, and deletes expired tokens.
 
-    ``is_secondary``: everything except local tokens is created and deleted by the primary datacenter.
+    ``initial_secret`` is the setting ``acl.tokens.initial_management``, and may be empty. With ``is_secondary``, the
+    task creates nothing and deletes only local tokens: the primary datacenter manages all other records.
     """
 
     def __init__(
@@ -44,14 +45,17 @@ class AclDuties:
         self._initial_secret = initial_secret
         self._is_secondary = is_secondary
         self._deletion = GracePeriod[str](clock)
-        """Of expired tokens, by secret. They are unusable meanwhile."""
+        """Delays the deletion of expired tokens, in case the wall clock is wrong.
+
+        The tokens are identified by their secrets, and cannot be used during the delay.
+        """
 
     @property
     def _acl(self) -> AclTables:
         return self._consensus.store.acl
 
     async def lead(self) -> None:
-        """Runs until it is cancelled."""
+        """Creates the built-in records, and then deletes expired tokens periodically. Runs until it is cancelled."""
         begun, warned = self._is_secondary, False
 
         async def check() -> None:
@@ -67,13 +71,13 @@ class AclDuties:
         await Retry(self._logger, "the duties for access control wait").repeat(check, REAP_SECONDS)
 
     async def begin(self) -> None:
-        """Creates the missing records, including those that a former leader did not finish."""
+        """Creates the built-in policies and tokens that are missing, also if a former leader created only some."""
         for policy in BUILT_IN:
             old = self._acl.policies.get(policy.id)
             if old is None:
                 await self._consensus.write(AclSet(policy))
                 self._logger.info("Created ACL policy", extra=pairs(policy=policy.name))
-            elif old.text != policy.text:  # a later version knows more kinds of resources
+            elif old.text != policy.text:  # A later version's built-in policy covers more kinds of resources.
                 await self._consensus.write(AclSet(msgspec.structs.replace(old, text=policy.text, rules=policy.rules)))
         if self._initial_secret and self._initial_secret not in self._acl.tokens:
             await self._create_initial_token()
@@ -85,7 +89,10 @@ class AclDuties:
             self._logger.info("Created ACL anonymous token from configuration")
 
     async def warn_of_capitals(self) -> None:
-        """Warns of stored policies with capitals in an access level, which versions and Consul read differently."""
+        """Logs a warning for each stored policy that has capital letters in an access level, such as "Deny".
+
+        Consul and the versions of pyconsul do not all read such a level in the same way.
+        """
         policies = self._acl.policies.values()
         for policy in await asyncio.to_thread(lambda: list(filter(has_capital_levels, policies))):
             self._logger.warning(
@@ -104,7 +111,10 @@ class AclDuties:
             self._logger.info("deleted expired ACL tokens", extra=pairs(amount=len(expired)))
 
     async def _create_initial_token(self) -> None:
-        """Counts as the ACL bootstrap. A new secret lets operators regain access; a deleted one is not recreated."""
+        """Creates the token of ``acl.tokens.initial_management``, which counts as the ACL bootstrap.
+
+        Operators can regain access by configuring a new secret. A token that was deleted is not created again.
+        """
         if self._acl.has_bootstrapped(self._initial_secret):
             self._logger.warning(
                 "The token of acl.tokens.initial_management was deleted and is not made again. Remove the setting, or "

@@ -23,7 +23,7 @@ _STATUS_NAMES = {member.ALIVE: ALIVE, member.LEAVING: LEFT, member.LEFT: LEFT, m
 
 
 def status_name(status: int) -> str:
-    """The name of a gossip status. A leaving server counts as left, so that it is not promoted."""
+    """Returns autopilot's name for a gossip status. A leaving server counts as left, so that it is not promoted."""
     return _STATUS_NAMES.get(status, NONE)
 
 
@@ -38,7 +38,7 @@ class AutopilotPolicy(msgspec.Struct, frozen=True):
 
 
 def policy_of(config: Mapping[str, bool | int | str] | None) -> AutopilotPolicy:
-    """The policy of a stored configuration. Missing or invalid values get their defaults."""
+    """Converts a stored autopilot configuration to a policy. Missing values and invalid durations get defaults."""
     fields = {**DEFAULTS, **(config or {})}
     return AutopilotPolicy(
         bool(fields["CleanupDeadServers"]),
@@ -50,7 +50,7 @@ def policy_of(config: Mapping[str, bool | int | str] | None) -> AutopilotPolicy:
 
 
 def policy_in(store: Store) -> AutopilotPolicy:
-    """The policy of the replicated configuration."""
+    """Returns the policy of the autopilot configuration in the store, or the default policy if none is stored."""
     stored = store.autopilot.config
     return policy_of(None if stored is None else stored.config)
 
@@ -63,22 +63,31 @@ def _duration(value: bool | int | str, default: bool | int | str) -> int:
 
 
 class Autopilot:
-    """Autopilot during one term of leadership. ``now_ns`` is monotonic, ``wall_ns`` counts from 1970."""
+    """Tracks the servers' health during one term of leadership, and chooses the servers to promote and to remove.
+
+    In all methods, ``now_ns`` is monotonic time and ``wall_ns`` counts from 1970.
+    """
 
     def __init__(self, leader_since_ns: int) -> None:
         self.state: AutopilotState | None = None
         self._leader_since_ns = leader_since_ns
-        self._since: dict[str, tuple[bool, int]] = {}  # id -> healthy, and wall time of the change
+        self._since: dict[str, tuple[bool, int]] = {}
+        """By server ID: whether the server is healthy, and the wall time at which its health last changed."""
         self._eligible_since: dict[str, int] = {}
         self._hung: set[str] = set()
-        """The servers with a stalled disk that lack entries, and have stored none since the previous update."""
+        """The IDs of the servers whose disk is stalled, that lack entries, and that stored none since the last update.
+        """
         self._dead: set[str] = set()
 
     def update(
         self, now_ns: int, wall_ns: int, samples: Sequence[AutopilotServer], policy: AutopilotPolicy,
         problems: dict[str, list[Problem]] | None = None,
     ) -> AutopilotState:  # fmt: skip
-        """Computes the health of all servers from the leader's current view of them, and their ``problems`` by ID."""
+        """Computes the health of all servers, and returns the new ``state``.
+
+        ``samples`` is the leader's current view of the servers. ``problems`` lists what is wrong with each sick server,
+        by server ID.
+        """
         problems = problems or {}
         leader = next((sample for sample in samples if sample.leader), None)
         servers = []
@@ -104,14 +113,14 @@ class Autopilot:
         return self.state
 
     def promotions(self, now_ns: int, policy: AutopilotPolicy) -> list[str]:
-        """IDs of the non-voters to promote now."""
+        """Returns the IDs of the non-voters to promote now, healthy ones first."""
         if self.state is None:
             return []
         waiting = [each for each in self.state.servers if not each.voter and not each.read_replica]
         waiting.sort(key=lambda each: not each.healthy)
         ready = [each.id for each in waiting if each.id in self._eligible_since and each.id not in self._hung]
-        # The wait is skipped until autopilot itself has run for 110 % of it: the servers that are there at the start
-        # are the cluster, not newcomers.
+        # The stabilization time is skipped until this leader has led for 110 % of that time: the servers that are
+        # present at its election are the established cluster, not newcomers.
         if (now_ns - self._leader_since_ns) * 10 <= policy.stabilization_ns * 11:
             return ready
         waited = [id_ for id_ in ready if now_ns - self._eligible_since[id_] >= policy.stabilization_ns]
@@ -121,10 +130,10 @@ class Autopilot:
         return waited
 
     def removals(self, policy: AutopilotPolicy, lost: Collection[str], at_once: bool) -> list[AutopilotServer]:
-        """The dead servers to remove now: failed ones, and those with the ``lost`` IDs.
+        """Returns the dead servers to remove now. A server is dead if it has failed, or if its ID is in ``lost``.
 
         Call this at intervals. A server must be dead in two calls in a row, so that a restart does not remove it. With
-        ``at_once`` one call is enough: a new voter has just replaced it.
+        ``at_once``, one call is enough: pass it when a new voter has just replaced the dead server.
         """
         if self.state is None:
             return []
@@ -145,12 +154,15 @@ def _is_healthy(sample: AutopilotServer, leader: AutopilotServer, policy: Autopi
 
 
 def removable_voters(voters: int, policy: AutopilotPolicy) -> int:
-    """Fewer than half of the voters go at a time, and at least ``min_quorum`` stay."""
+    """Returns how many of the ``voters`` autopilot may remove at a time; 0 if ``cleanup_dead_servers`` is off.
+
+    Fewer than half of the voters are removed at a time, and at least ``min_quorum`` stay.
+    """
     return min((voters - 1) // 2, max(0, voters - policy.min_quorum)) if policy.cleanup_dead_servers else 0
 
 
 def removable(dead: Iterable[AutopilotServer], voters: int, policy: AutopilotPolicy) -> list[AutopilotServer]:
-    """Which of the dead servers can be removed safely. Non-voters do not count."""
+    """Returns the ``dead`` servers that can be removed safely. The limit on removals applies only to voters."""
     if not policy.cleanup_dead_servers:
         return []
     left = removable_voters(voters, policy)

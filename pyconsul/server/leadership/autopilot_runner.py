@@ -27,21 +27,26 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 FIRST_UPDATE_SECONDS = 0.5
-"""A new leader first needs contact with its followers."""
+"""The delay before autopilot's first update: a new leader first needs contact with its followers."""
 
 UPDATE_SECONDS = 2.0
+"""How often autopilot updates its state."""
 NEWCOMER_UPDATE_SECONDS = 0.2
-"""How often the state is updated; the second one while a non-voter waits for promotion."""
+"""How often autopilot updates its state while a non-voter waits for promotion."""
 
 CLEANUP_SECONDS = 10.0
 UNKNOWN_GRACE_SECONDS = 120.0
-"""A leader may itself have just started: for this long, a member that gossip does not know may only be late. It
-keeps its node in the catalog, and its vote.
+"""How long a new leader lets a member that gossip does not know keep its node in the catalog, and its vote.
+
+The leader may itself have just started, so gossip may simply not have heard of the member yet.
 """
 
 
 class AutopilotRunner:
-    """Autopilot during one term of leadership. ``update`` returns when it wants to be called again."""
+    """Runs autopilot during one term of leadership: samples the servers, and promotes or removes them.
+
+    The owner calls ``update`` repeatedly, each time after the delay that the previous call returned.
+    """
 
     def __init__(
         self,
@@ -69,7 +74,7 @@ class AutopilotRunner:
         return self._autopilot.state
 
     async def update(self) -> float:
-        """Checks the servers and acts. Returns the seconds until the next call."""
+        """Checks the servers' health, and promotes or removes servers. Returns the seconds until the next call."""
         membership = self._membership()
         if membership is None:
             return UPDATE_SECONDS
@@ -89,7 +94,11 @@ class AutopilotRunner:
     def _removals(
         self, membership: Membership, state: AutopilotState, policy: AutopilotPolicy, now: float
     ) -> list[AutopilotServer]:
-        """The servers to remove now: dead predecessors at once, and other dead servers at each clean-up."""
+        """Returns the servers to remove now.
+
+        A dead server that has a successor (predecessors.py) is removed at once. Other dead servers are removed at a
+        clean-up, which runs every ``CLEANUP_SECONDS`` and after each promotion.
+        """
         has_promoted = self._has_replacement(state)
         if replaced := removable(self._dead_predecessors(state, policy), len(self._raft.core.voters), policy):
             return replaced
@@ -139,7 +148,8 @@ class AutopilotRunner:
                 return
             try:
                 core.propose_configuration(AddVoter(id_, server.address))
-            except (RetryError, CallerError) as error:  # one change at a time; the next update retries
+            except (RetryError, CallerError) as error:
+                # Raft allows one configuration change at a time. The next update retries.
                 self._logger.debug("promotion postponed", extra=pairs(id=id_, error=error))
                 return
             self._logger.info("promoting server to voter", extra=pairs(id=id_, address=server.address))
@@ -147,22 +157,24 @@ class AutopilotRunner:
             self._raft.wake()
 
     def _has_replacement(self, state: AutopilotState) -> bool:
-        """Whether the server promoted last is a voter now. True only once per promotion."""
+        """Returns whether the server that was promoted last has become a voter. Returns True once per promotion."""
         done = any(server.id == self._promoted and server.voter for server in state.servers)
         if done:
             self._promoted = ""
         return done
 
     async def _remove(self, membership: Membership, server: AutopilotServer) -> None:
-        if server.node_status != FAILED:  # an agent with its name or ID may be alive, so only the vote goes
+        # An agent with this server's name or ID may be alive, so the server is removed only from Raft.
+        if server.node_status != FAILED:
             self._logger.info("removing server that gossip does not know", extra=pairs(id=server.id))
             try:
                 self._raft.core.propose_configuration(RemoveServer(server.id))
-            except (RetryError, CallerError) as error:  # one change at a time; the next clean-up tries again
+            except (RetryError, CallerError) as error:
+                # Raft allows one configuration change at a time. The next clean-up retries.
                 self._logger.debug("removal postponed", extra=pairs(id=server.id, error=error))
             self._raft.wake()
             return
-        # Reconciliation removes it from Raft and the catalog, as after any leave.
+        # Reconciliation then removes the server from Raft and the catalog, as after any leave.
         self._logger.info("attempting removal of failed server", extra=pairs(id=server.id, name=server.name))
         await membership.force_leave(server.name)
 
@@ -170,7 +182,10 @@ class AutopilotRunner:
 def server_samples(
     raft: RaftLoop, membership: Membership | None, format_of: Callable[[str], int]
 ) -> list[AutopilotServer]:
-    """What this server knows of each Raft peer. Only a leader knows the contact and the log of the others."""
+    """Returns what this server knows of each server in the Raft configuration.
+
+    Only a leader knows the last contact and the last log entry of the other servers.
+    """
     core = raft.core
     catalog = raft.machine.store.catalog
     known = by_id(membership.servers() if membership is not None else (), core.configuration)

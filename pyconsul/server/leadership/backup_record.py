@@ -1,6 +1,6 @@
-"""The leader's duty to record the last backup (state/last_backup.py).
+"""The leader's duty to record the time of the last backup in the KV store (state/last_backup.py).
 
-The snapshot agent cannot do that itself: its token need not allow any key but its lock.
+The snapshot agent cannot write the record itself: its token may allow no key other than its lock.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ CHECK_SECONDS = 1.0
 
 
 async def record_backups(consensus: ConsensusApi, clock: Clock, logger: logging.Logger) -> None:
-    """Runs until it is cancelled."""
+    """Copies the backup time that snapshot agents report in the catalog to the KV store, until it is cancelled."""
 
     async def record() -> None:
         if (found := next_record(consensus.store, clock.wall())) is not None:

@@ -16,7 +16,7 @@ from pyconsul.state.fsm.commands import ConfigEntrySet
 async def write_bootstrap_entries(
     consensus: ConsensusApi, entries: Sequence[ConfigEntry], logger: logging.Logger
 ) -> None:
-    """Retries until each exists."""
+    """Writes each of the config entries that does not exist yet, and retries until all of them exist."""
     retry = Retry(logger, "config entries of the configuration are not written yet")
     for entry in entries:
         for warning in entry_warnings(entry):

@@ -1,5 +1,7 @@
-"""Starts and cancels the leader's routines: session expiry, reconciliation and autopilot, CA rotation, ACL upkeep,
-replication from the primary datacenter, the timeline, key history retention, and the record of backups.
+"""Starts the leader's background tasks when this server gains leadership, and cancels them when it loses it.
+
+These duties are session expiry, reconciliation and autopilot, CA rotation, ACL upkeep, replication from the primary
+datacenter, the timeline, key history retention, and the record of backups.
 """
 
 from __future__ import annotations
@@ -40,7 +42,10 @@ from pyconsul.system.tasks import Tasks
 
 
 class LeaderDuties:
-    """``begin`` is called when this server is the leader and has caught up, ``end`` when it loses leadership."""
+    """The owner of the tasks that a server runs only while it is the leader.
+
+    Call ``begin`` when this server is the leader and has caught up, and ``end`` when it loses leadership.
+    """
 
     def __init__(
         self,
@@ -69,17 +74,17 @@ class LeaderDuties:
         self._formats: FormatPolicy
         self._running: list[asyncio.Task[None]] = []
         self.replication: SecondaryReplication | None = None
-        """None unless the configuration names another datacenter as the primary."""
+        """The replication from the primary datacenter; None unless another datacenter is configured as the primary."""
         self._started_as: SecondaryReplication | None = None
 
     @property
     def secondary(self) -> SecondaryReplication | None:
-        """None where this datacenter is its own primary."""
+        """The replication from the primary datacenter; None while this datacenter is its own primary."""
         return self.replication if primary_of(self._config, self._consensus.store) else None
 
     @property
     def since(self) -> float | None:
-        """When this server became the leader; None while it has no duties."""
+        """The monotonic time at which this server became the leader; None while it runs no leader duties."""
         return self._loop.since if self._loop is not None else None
 
     @property
@@ -88,11 +93,11 @@ class LeaderDuties:
         return len(self._expiry.timers)
 
     def last_autopilot_state(self) -> AutopilotState | None:
-        """The result of autopilot's last check; None if this server is not the leader."""
+        """Returns the result of autopilot's last check; None before the first, or if this server is not the leader."""
         return self._loop.autopilot.state if self._loop is not None else None
 
     def autopilot_state(self) -> AutopilotState | None:
-        """Like ``last_autopilot_state``, with the current format of the stored data."""
+        """Returns the result of ``last_autopilot_state``, with the current status of the data format added."""
         state = self.last_autopilot_state()
         return state and msgspec.structs.replace(state, stored=self._formats.status())
 
@@ -100,16 +105,21 @@ class LeaderDuties:
         return self.secondary.status() if self.secondary is not None else None
 
     def observe(self, effects: Sequence[Effect]) -> None:
-        """Entries were applied. After a snapshot restore, all duties restart."""
+        """Passes the effects of applied entries to the expiry timers. Restarts all duties after a snapshot restore."""
         self._expiry.observe(effects)
         for effect in effects:
             if isinstance(effect, StateReplaced):
                 if effect.before.ca.current is not None:
-                    self._ca.eager = True  # leaves are in use, and their owners wait for new ones
+                    # Leaf certificates of the replaced CA are in use, and their owners wait for new ones. So a root is
+                    # created without waiting for a request.
+                    self._ca.eager = True
                 self._restart()
 
     def restart_if_primary_changed(self) -> None:
-        """Entries were applied. Restarts the duties if the datacenter has become a secondary, or its own primary."""
+        """Restarts the duties if this datacenter has become a secondary, or its own primary.
+
+        Call this after log entries were applied.
+        """
         if self.replication is not None and self._loop is not None and self.secondary is not self._started_as:
             self._restart()
 
@@ -120,7 +130,11 @@ class LeaderDuties:
             self.begin(since)
 
     def begin(self, since: float | None = None) -> None:
-        """Starts all duties. ``since``: when this server became the leader, unless it is now."""
+        """Starts all duties.
+
+        ``since`` is None for a new leader. When the duties restart, it is the time at which this server became the
+        leader.
+        """
         config, consensus, logger = self._config, self._consensus, self._logger
         logger.info("cluster leadership acquired")
         logger.info("New leader elected", extra=pairs(payload=config.node_name))
@@ -138,10 +152,11 @@ class LeaderDuties:
                 consensus, self._clock, logger, delay_seconds, consensus.format_gate.oldest_if_known,
                 self._mark_own_data, is_founding(consensus.raft.core),
             )  # fmt: skip
-        # First, so that a new cluster has its format even if this leader fails: the next would take it for an old one.
+        # The timeline starts first, so that a new cluster gets its data format even if this leader fails soon. The next
+        # leader would otherwise take the cluster for one that an older version has founded.
         self._start("timeline", partial(lead_timeline, consensus, self._formats, logger))
         self._start("leader loop", self._loop.run)
-        if since is None:  # not after a restore, whose nodes get the long grace
+        if since is None:  # The search is skipped after a restore, whose nodes get the longer UNKNOWN_GRACE_SECONDS.
             self._start("search for lost members", self._loop.fail_lost_members)
         self._start("admission of servers", partial(self._admission.lead, self._loop.reconcile_soon))
         if config.ca_config is not None:
@@ -167,7 +182,10 @@ class LeaderDuties:
         self._running.append(self._tasks.supervise(name, duty, self._logger))
 
     async def _mark_own_data(self) -> None:
-        """From format 3 on, only a CA root marks the data as this datacenter's own."""
+        """Creates a CA root if this datacenter keeps its own data despite ``primary_datacenter`` (state/own_data.py).
+
+        From data format 3 on, only a CA root marks the data as this datacenter's own.
+        """
         if keeps_own_data(self._config, self._consensus.store):
             await self._ca.begin()
 
@@ -177,7 +195,10 @@ class LeaderDuties:
             self._start(f"replication of {what}", duty)
 
     async def _lead_own_acls(self, acls: AclDuties) -> None:
-        """The anonymous token comes first: policies without it look like those of a secondary datacenter."""
+        """Runs the ACL duties in a datacenter that keeps its own data, after creating the anonymous token.
+
+        The token must come first: policies without it would make the state look like that of a secondary datacenter.
+        """
         retry = Retry(self._logger, "the duties for access control wait")
         while True:
             try:
@@ -195,11 +216,11 @@ class LeaderDuties:
         self._running = []
 
     def members_changed(self, names: Iterable[str] | None) -> None:
-        """Reconciles the catalog. ``names``: the members of the LAN pool concerned; None: check all."""
+        """Schedules the reconciliation of the named members of the LAN pool, or of all members if ``names`` is None."""
         if self._loop is not None:
             self._loop.reconcile_soon(names)
 
     def members_reaped(self, members: Sequence[MemberView]) -> None:
-        """Serf has reaped these members."""
+        """Starts removing members that Serf has reaped from the catalog and Raft, if this server is the leader."""
         if self._loop is not None:
             self._tasks.supervise("reaped members", partial(self._loop.members_reaped, members), self._logger)

@@ -23,14 +23,16 @@ from pyconsul.system.log import pairs
 TOMBSTONE_SECONDS = 15 * 60
 TOMBSTONE_GRANULARITY_SECONDS = 30
 REAPED_MAX = 5000
-"""Tombstones that one command reaps: the rest is for the next tick."""
+"""How many tombstones one command reaps. The rest wait for the next tick."""
 RESTORE_SECONDS_MAX = 60
-"""A snapshot restore is aborted after this long without a further piece: its client is gone."""
+"""How long a snapshot restore may go without a new piece before the leader aborts it, assuming its client is gone."""
 
 
 class Expiry:
-    """Exists on every server, and is ``active`` on the leader. ``write`` proposes a command without forwarding: what
-    has expired here need not have expired at the next leader.
+    """The timers that end sessions, lock-delays, tombstones and abandoned snapshot restores.
+
+    Every server has an instance, but only the leader's is ``active`` and proposes commands. ``write`` must propose a
+    command without forwarding it: what has expired here need not have expired at the next leader.
 
     Call ``tick`` a few times a second.
     """
@@ -47,19 +49,24 @@ class Expiry:
         self.timers = SessionTimers()
         self.active = False
         self.restarted_until = 0.0
-        """When the last of the timers runs out that were restarted when this server became the leader."""
+        """The monotonic time by which all timers that were restarted at this leader's election run out."""
         self.session_ttl_min_seconds = session_ttl_min_seconds
         self._clock = clock
         self._logger = logger
         self._store = store
         self._write = write
-        self._tombstones: deque[tuple[float, int]] = deque()  # (due, index), both growing
+        self._tombstones: deque[tuple[float, int]] = deque()
+        """When to reap tombstones, as pairs of a monotonic time and the index to reap up to. Both values ascend."""
         self._restoring: tuple[str, int, float] | None = None
-        """The restore in progress: its ID, its number of pieces, and the deadline for the next one."""
-        self._invalidating: set[str] = set()  # sessions being invalidated: too late to renew them
+        """The restore in progress: its ID, its number of pieces so far, and the deadline for the next piece."""
+        self._invalidating: set[str] = set()
+        """The IDs of the expired sessions whose invalidation has been proposed. It is too late to renew them."""
 
     def start(self) -> None:
-        """Call this when this server is the leader and has applied the entries committed by earlier leaders."""
+        """Activates the timers, giving every session and tombstone its full time.
+
+        Call this when this server is the leader and has applied the entries committed by earlier leaders.
+        """
         now = self._clock.monotonic()
         self.active = True
         self._invalidating.clear()
@@ -76,11 +83,11 @@ class Expiry:
         self._tombstones.clear()
 
     def is_delayed(self, key: bytes) -> bool:
-        """Whether the key has a lock-delay, because a session that held it was invalidated."""
+        """Returns whether the key is under a lock-delay, because a session that held it was invalidated."""
         return self.lock_delays.delayed(key, self._clock.monotonic())
 
     def renew(self, session_id: str) -> Session | None:
-        """Restarts the session's TTL. None if the session does not exist or is already being invalidated."""
+        """Restarts a session's TTL and returns the session; None if it does not exist or is being invalidated."""
         session = self._store().sessions.get(session_id)
         if session is None or session.id in self._invalidating:
             return None
@@ -88,7 +95,7 @@ class Expiry:
         return session
 
     def session_times(self) -> dict[str, float]:
-        """The remaining seconds of each session with a TTL."""
+        """Returns the seconds until each session with a TTL expires, by session ID."""
         return self.timers.remaining(self._clock.monotonic())
 
     def observe(self, effects: Iterable[Effect]) -> None:
@@ -110,7 +117,7 @@ class Expiry:
                     self._tombstones.append((due, effect.index))
 
     def tick(self) -> None:
-        """Proposes the commands that are due."""
+        """Proposes the commands that are due: they destroy sessions, reap tombstones, or abort a stalled restore."""
         if not self.active:
             return
         now = self._clock.monotonic()
@@ -143,10 +150,11 @@ class Expiry:
 
     def _retry_later(self, session_id: str) -> Callable[[bool | PyconsulError], None]:
         def done(result: bool | PyconsulError) -> None:
-            if not isinstance(result, LeadershipLostError):  # else it may still be committed
+            # After a loss of leadership, the command may still be committed.
+            if not isinstance(result, LeadershipLostError):
                 self._invalidating.discard(session_id)
             if not isinstance(result, PyconsulError) or not self.active:
-                return  # destroyed; or the next leader restarts its TTL
+                return  # The session is destroyed, or the next leader restarts its TTL.
             self._logger.error("Failed to invalidate session", extra=pairs(session=session_id, error=result))
             session = self._store().sessions.get(session_id)
             if session is not None:

@@ -1,4 +1,4 @@
-"""Decides when a leader may raise the data format by itself, which ends the way back to an older version."""
+"""Decides when a leader may raise the data format by itself, which rules out a downgrade to an older version."""
 
 from __future__ import annotations
 
@@ -14,19 +14,25 @@ from pyconsul.system.log import pairs
 
 
 def upgrade_delay(configured_seconds: float, history: KeyHistory) -> float | None:
-    """``configured_seconds``: the setting ``format_upgrade_delay``. None: the format is pinned."""
+    """Returns the seconds that a leader waits before it raises the data format; None if the format is pinned.
+
+    ``configured_seconds`` is the setting ``format_upgrade_delay``. If it is negative (not set), ``key_history``
+    decides: its ``upgrade_delay`` applies, and a disabled history pins the format.
+    """
     if configured_seconds >= 0:
         return configured_seconds
     return history.upgrade_delay_seconds if history.enabled else None
 
 
 class FormatPolicy:
-    """For one leadership. A duty asks ``may_use`` before it writes a command of a newer format than the state has.
+    """Decides, during one term of leadership, when the leader may begin to use a newer data format.
 
-    - ``delay_seconds``: the result of ``upgrade_delay``.
-    - ``oldest_reader``: the format that all servers read; None while gossip does not know one of them.
-    - ``prepare``: writes what must precede any newer format.
-    - ``is_founding``: this is the cluster's first leader, so no older version has written anything.
+    A duty asks ``may_use`` before it writes a command of a newer format than the state has.
+
+    - ``delay_seconds`` is the result of ``upgrade_delay``.
+    - ``oldest_reader`` returns the newest format that all servers read; None while gossip does not know a server.
+    - ``prepare`` writes the entries that must precede any newer format.
+    - ``is_founding`` says that this is the cluster's first leader, so no older version has written anything.
     """
 
     def __init__(
@@ -47,12 +53,18 @@ class FormatPolicy:
         self._oldest_reader = oldest_reader
         self._prepare = prepare
         self._founders_read: int | None = None if is_founding else 0
-        """The format that all servers read when the cluster was founded. It needs no delay. None: not known yet."""
+        """The format that all servers read when this leader founded the cluster, which may be used without delay.
+
+        The value is 0 if another leader founded the cluster, and None while the format is not known yet.
+        """
         self._upgraded_at: dict[int, float] = {}
-        """Since when all servers read each format."""
+        """By format: the monotonic time since which this leader has seen all servers read that format."""
 
     async def may_use(self, number: int) -> bool:
-        """Whether the state has this format, or may get it now. Raises the errors of ``prepare``."""
+        """Returns whether the state has format ``number`` already, or may be raised to it now.
+
+        In the second case, calls ``prepare`` first, and raises its errors.
+        """
         if self._consensus.store.format >= number:
             return True
         if not self._is_due(number):
@@ -61,11 +73,14 @@ class FormatPolicy:
         return True
 
     def was_founded_with(self, number: int) -> bool:
-        """Whether this leader has founded the cluster, with servers that all read this format."""
+        """Returns whether this leader has founded the cluster, with servers that all read format ``number``."""
         return number <= (self._founders_read or 0)
 
     def status(self) -> FormatStatus:
-        """The time left is a lower bound: duties ask every ten seconds, and a new leader begins the delay again."""
+        """Returns the current data format, and what a newer format is waiting for.
+
+        The time left is a lower bound: duties ask only every ten seconds, and a new leader begins the delay again.
+        """
         current, oldest = self._consensus.store.format, self._oldest_reader()
         if current >= LOG_FORMAT:
             return FormatStatus(current, NEWEST)
@@ -80,11 +95,12 @@ class FormatPolicy:
         return FormatStatus(current, DELAY, min(oldest, LOG_FORMAT), max(0, int(left)))
 
     def _is_due(self, number: int) -> bool:
-        """Whether the leader may begin to use this format.
+        """Returns whether the leader may begin to use format ``number``.
 
-        It may not while the format is pinned, or while a server is too old or unknown to gossip. The founder of a
-        cluster may at once. Any other leader waits until all servers have read the format for the delay, during its
-        leadership, also with an empty store, and after a restore or a recovery.
+        The answer is no while the format is pinned, or while a server is too old or unknown to gossip. Otherwise the
+        leader that founded the cluster may begin at once. Any other leader waits until, within its own leadership, all
+        servers have read the format for the length of the delay. The wait also applies with an empty store, and after a
+        restore or a recovery.
         """
         oldest = self._oldest_reader()
         if self._founders_read is None:

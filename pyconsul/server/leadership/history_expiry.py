@@ -1,4 +1,7 @@
-"""Which changes of keys have passed ``key_history.max_age``, although the wall clock may be wrong, or may have been."""
+"""Finds the changes in the key history that are older than ``key_history.max_age``.
+
+The wall clock may be wrong now, or may have been wrong when a change got its timestamp.
+"""
 
 from __future__ import annotations
 
@@ -12,22 +15,24 @@ from pyconsul.system.clock import GRACE_SECONDS, Clock
 from pyconsul.system.log import pairs
 
 STEP_SECONDS_MAX = 3600
-"""The granularity of the age limit is a tenth of it, and at most this."""
+"""The upper bound on the granularity of the age limit, which is otherwise a tenth of ``key_history.max_age``."""
 JUMP_SECONDS = 60.0
-"""A larger step of the wall clock is logged."""
+"""The largest jump of the wall clock that is not logged."""
 
 
 class HistoryExpiry:
-    """For one leadership. Call ``due`` regularly: each call is a reading of the clocks.
+    """Decides which changes in the key history have expired, during one term of leadership.
 
-    The wall clock must agree for ``GRACE_SECONDS`` of monotonic time, at most ``max_age``, that a change has expired.
+    Call ``due`` regularly: each call takes a reading of the clocks.
 
-    Dropping cannot be undone, so no single reading decides it:
+    Dropping a change cannot be undone, so no single reading decides it. The wall clock must show the change as expired
+    throughout a grace period: ``GRACE_SECONDS`` of monotonic time, or ``max_age`` if that is shorter.
 
-    - If the clock jumps ahead, the earliest time counts that any reading in the grace period implies.
-    - A new leader's clock may be ahead already, so it drops nothing during its first grace period.
+    - If the clock jumps ahead, the current time is taken to be the earliest that any reading in the grace period
+      implies.
+    - A new leader's clock may be ahead already, so the leader drops nothing during its first grace period.
     - A change that was stamped too early stays until all changes with a smaller index have expired.
-    - A change that was stamped in the future holds back no others, and goes with the next later one that expires.
+    - A change that was stamped in the future holds back no others, and is dropped when a later change expires.
     - If the clock is set back, changes stay longer. The size limit does not depend on the clock.
     """
 
@@ -38,13 +43,13 @@ class HistoryExpiry:
         self._grace_seconds = min(GRACE_SECONDS, max_age_seconds)
         self._step_seconds = max(1.0, min(STEP_SECONDS_MAX, max_age_seconds / 10))
         self._offsets: deque[tuple[float, float]] = deque()
-        """Monotonic times, and how far the wall clock was ahead of them. They reach back over the grace period."""
+        """The readings of the last grace period: a monotonic time, and how far the wall clock was ahead of it."""
         self._indexes: deque[tuple[float, int]] = deque()
-        """Monotonic times, and the index of the state then. They reach back over ``max_age``."""
+        """The readings of the last ``max_age``: a monotonic time, and the index of the state at that time."""
         self._has_warned = False
 
     def due(self, store: Store) -> Gap | None:
-        """The changes to drop now, if there are any."""
+        """Reads the clocks, and returns the range of changes to drop now, or None."""
         now, wall, offsets = self._clock.monotonic(), self._clock.wall(), self._offsets
         self._record(now, wall - now, store.state_index)
         earliest = now + min(offset for _, offset in offsets)
@@ -74,6 +79,9 @@ class HistoryExpiry:
                 readings.popleft()
 
     def _expired(self, store: Store, at_seconds: float, wall: float) -> Gap | None:
-        """What has expired at this time. Changes that this leader saw arrive count by their monotonic age, too."""
+        """Returns the range of changes that have expired at the wall time ``at_seconds``, or None.
+
+        A change that this leader saw arrive must have reached ``max_age`` by the monotonic clock, too.
+        """
         oldest_seconds = (at_seconds - self._max_age_seconds) // self._step_seconds * self._step_seconds
         return expired(store.history, int(oldest_seconds * 1000), int(wall * 1000), self._indexes[0][1])

@@ -18,13 +18,13 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 CHECK_SECONDS = 10.0
-"""Between two checks, the history may exceed its size limit."""
+"""How often the leader checks the key history. Between two checks, the history may exceed its size limit."""
 TRIMS_MAX = 64
-"""Per check. Each takes up to half of what one prefix has."""
+"""The most trims for size in one check. A trim of a key prefix drops up to half of that prefix's history."""
 
 
 class HistoryRetention:
-    """For one leadership."""
+    """The task that applies the leader's ``key_history`` settings to the replicated history, for one leadership."""
 
     def __init__(
         self, consensus: ConsensusApi, clock: Clock, logger: logging.Logger, settings: KeyHistory, formats: FormatPolicy
@@ -39,7 +39,7 @@ class HistoryRetention:
         self._has_warned = False
 
     async def lead(self) -> None:
-        """Runs until it is cancelled."""
+        """Calls ``check`` every ``CHECK_SECONDS``, until it is cancelled."""
         await Retry(self._logger, "the history of keys waits").repeat(self.check, CHECK_SECONDS)
 
     async def check(self) -> None:
@@ -69,7 +69,10 @@ class HistoryRetention:
             self._logger.info("the history of keys begins")
 
     async def _exclude(self) -> None:
-        """Replicates ``exclude_prefixes``. While a server is too old for that, each check forgets these keys."""
+        """Writes the setting ``exclude_prefixes`` to the replicated state.
+
+        While a server is too old for that command, each call erases the history of the excluded keys instead.
+        """
         changes = self._consensus.store.history.excluded != self._excluded
         try:
             await self._consensus.write(HistoryExclude(list(self._excluded), self._now_ms()))

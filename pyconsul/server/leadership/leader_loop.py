@@ -51,13 +51,23 @@ RETRY = RetryPolicy(0.2)
 """The delay before a postponed action is retried."""
 
 FAILED_GRACE_SECONDS = 10.0
-"""For this long a new leader spares members that had failed before its election. After an outage, they are often back
-and gossip is about to hear of it; marked critical, healthy hosts would lose their sessions and locks.
+"""How long a new leader waits before it marks members critical that had failed before its election.
+
+After an outage, such members are often back, and gossip is about to hear of it. If they were marked critical, healthy
+hosts would lose their sessions and locks.
 """
 
 
 class LeaderLoop:
-    """Created when this server becomes the leader. ``run`` is cancelled when leadership ends."""
+    """The loop that reconciles gossip members and runs autopilot, during one term of leadership.
+
+    Create it when this server becomes the leader, and cancel ``run`` when leadership ends.
+
+    - ``may_join`` returns whether a server may be added to the Raft configuration now.
+    - ``format_of`` returns the data format of a server in the Raft configuration, given its ID.
+    - ``problems`` returns the problems of the sick servers, by server ID.
+    - ``since`` is the monotonic time at which this server became the leader; None means now.
+    """
 
     def __init__(
         self,
@@ -72,9 +82,6 @@ class LeaderLoop:
         problems: Callable[[], dict[str, list[Problem]]],
         since: float | None = None,
     ) -> None:
-        """``may_join``: whether a server may be added to the Raft configuration now. ``format_of``: the data format
-        of a server there, by its ID. ``problems``: those of the sick servers.
-        ``since``: when this server became the leader, unless it is now."""
         self.autopilot = AutopilotRunner(
             raft, clock, logger.getChild("autopilot"), membership, format_of, problems
         )  # fmt: skip
@@ -94,7 +101,7 @@ class LeaderLoop:
         self._failed_from = self.since + FAILED_GRACE_SECONDS
 
     def reconcile_soon(self, names: Iterable[str] | None = None) -> None:
-        """These members changed or disappeared; None: check all members."""
+        """Schedules the reconciliation of the named members, which changed or disappeared. None means all members."""
         if names is None:
             self._full_reconcile_at = 0.0
         else:
@@ -122,7 +129,11 @@ class LeaderLoop:
                     await self._wanted.wait()
 
     async def fail_lost_members(self) -> None:
-        """Runs beside ``run``, which makes the writes, so that none overtakes that for a member's return."""
+        """Has the members marked as failed that have not returned since this server's restart (lost_members.py).
+
+        Run this concurrently with ``run``. The writes are left to ``run``, so that the write for a member's failure
+        cannot overtake the write for its return.
+        """
         while True:  # a single server may lead before its gossip starts
             if (membership := self._membership()) is not None and membership.pool.running:
                 break
@@ -137,7 +148,7 @@ class LeaderLoop:
             await self._act(AutopilotConfigSet({**DEFAULTS, **self._config.autopilot}, 0), "")
 
     async def members_reaped(self, members: Sequence[MemberView]) -> None:
-        """Serf has reaped these members."""
+        """Removes members that Serf has reaped from the catalog and the Raft configuration."""
         core, store, membership = self._raft.core, self._raft.machine.store, self._membership()
         for member in members:
             holder = None if membership is None else holder_of(member, store, membership.view)
@@ -149,7 +160,7 @@ class LeaderLoop:
                 await self._act(action, "")
 
     async def _reconcile(self) -> None:
-        """Updates changed members; once a minute all members, including those that disappeared."""
+        """Reconciles the members that have changed. Once a minute, reconciles all, including those that disappeared."""
         now = self._clock.monotonic()
         is_full = now >= self._full_reconcile_at
         settled = now >= self._failed_from
@@ -189,7 +200,8 @@ class LeaderLoop:
             if holder is not None:
                 if member.status == ALIVE:
                     self._logger.error(NODE_CONFLICT, extra=pairs(member=member.name, other=holder.name, id=holder.id))
-                    if member.host == holder.host:  # renamed: the other will be gone in a moment
+                    # The host was renamed, and its old member will be gone in a moment: check again in the next round.
+                    if member.host == holder.host:
                         self._changed[member.name] = None
                 elif member.status == LEFT:
                     for action in raft_only_actions(member, holder, store, core.configuration, core.id):
@@ -198,7 +210,7 @@ class LeaderLoop:
             actions = member_actions(member, store, core.configuration, core.id, self._config.datacenter)
             changes_raft = any(isinstance(action, AddServer) for action in actions)
             if changes_raft and member.server is not None and not self._may_join(member.server):
-                # Nor does it replace a former server.
+                # A server that may not join does not displace the former server at its address either.
                 actions = [action for action in actions if not isinstance(action, AddServer | DropServer)]
             for action in actions:
                 await self._act(action, member.name)
@@ -221,18 +233,21 @@ class LeaderLoop:
                 self._log_catalog_change(action, member)
                 await self._write(action)
         except RetryError as error:
-            # One configuration change at a time, and a leader may be deposed at any moment: the next round of
-            # reconciliation finds what is still to be done.
+            # Raft allows one configuration change at a time, and a leader may be deposed at any moment. The next round
+            # of reconciliation finds what is still to be done.
             self._logger.debug("reconciliation postponed", extra=pairs(action=type(action).__name__, error=error))
             names = [member] if member else None
             asyncio.get_running_loop().call_later(RETRY.delay(), self.reconcile_soon, names)
         except InvariantError:
             raise
-        except PyconsulError as error:  # rejected: a retry would fail the same way
+        except PyconsulError as error:  # The action was rejected, and a retry would fail the same way.
             self._logger.error("failed to reconcile member", extra=pairs(member=member, error=error))
 
     def _log_catalog_change(self, action: Register | Deregister | AutopilotConfigSet, member: str) -> None:
-        """Logs in Consul's words, which operators search for. ``member`` is empty if gossip no longer knows it."""
+        """Logs a change of the catalog in Consul's words, which operators search for.
+
+        ``member`` is the member's name, or empty if gossip no longer knows the member.
+        """
         if isinstance(action, Deregister):
             reason = "left" if member else "reaped"
             self._logger.info("deregistering member", extra=pairs(member=action.node, reason=reason))

@@ -1,6 +1,6 @@
 """Lock-delays: keys that cannot be locked for a while, because their session was invalidated. No IO, no clock.
 
-Every server records them when it applies the invalidation. The leader checks them before it proposes a lock
+Every server records the delays when it applies the invalidation. The leader checks them before it proposes a lock
 (docs/reference/http/sessions.md, "Lock-delay").
 """
 
@@ -15,7 +15,10 @@ LOCK_DELAY_MAX_NS = MINUTE
 
 
 class LockDelays:
-    """``_heap`` holds (end, keys). An item is valid only for keys that have the same end in ``_ends``."""
+    """The keys that are under a lock-delay, with the monotonic time at which each delay ends.
+
+    ``_heap`` holds pairs of (end, keys). A pair applies only to the keys that still have the same end in ``_ends``.
+    """
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, list[bytes]]] = []
@@ -25,7 +28,10 @@ class LockDelays:
         return len(self._ends)
 
     def start(self, keys: Iterable[bytes], lock_delay_ns: int, now_seconds: float) -> None:
-        """A session that held ``keys`` ended at ``now_seconds`` (monotonic). A delay of 0 or less has no effect."""
+        """Starts the lock-delay for the ``keys`` of a session that ended at ``now_seconds`` (monotonic).
+
+        A delay of 0 or less has no effect, and no delay lasts longer than ``LOCK_DELAY_MAX_NS``.
+        """
         if lock_delay_ns <= 0:
             return
         end = now_seconds + min(lock_delay_ns, LOCK_DELAY_MAX_NS) / SECOND
@@ -37,7 +43,7 @@ class LockDelays:
         self._expire(now_seconds)
 
     def delayed(self, key: bytes, now_seconds: float) -> bool:
-        """Whether the key cannot be locked now."""
+        """Returns whether the key is under a lock-delay, and so cannot be locked now."""
         if not self._ends:
             return False
         self._expire(now_seconds)

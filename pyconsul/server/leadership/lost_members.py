@@ -1,7 +1,7 @@
-"""A new leader's duty: finds the members that have not returned since its restart. Gossip never finds them failed,
-because it no longer has them.
+"""Finds the members that have not returned since the leader's restart, so that the leader can mark them failed.
 
-The nodes of a restore were no members, so they keep the long grace. Design: docs/design/gossip.md.
+Gossip never declares these members failed, because they are no longer in its member list. Nodes that come from a
+snapshot restore were never members, so they keep the longer ``UNKNOWN_GRACE_SECONDS``. Design: docs/design/gossip.md.
 """
 
 from __future__ import annotations
@@ -16,19 +16,22 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import in_steps
 
 LOST_SECONDS = 30.0
-"""How long a leader that has rejoined gossip tries to reach them."""
+"""How long a leader that has rejoined gossip tries to reach the missing members."""
 PAUSE_SECONDS = 3.0
 AT_ONCE = 64
 
 
 async def find_lost(pool: GossipPool, store: Callable[[], Store], clock: Clock) -> list[str]:
-    """Returns their names. Each is asked, since a host that runs may know only others that have missed the servers."""
+    """Returns the names of the former members that are alive in the catalog, but unreachable for ``LOST_SECONDS``.
+
+    Each one is contacted directly, because a running host may know only other hosts that have lost the servers, too.
+    """
     lost_from = clock.monotonic() + LOST_SECONDS
     while missing := await _missing(pool, store()):
         is_last_try, had_rejoined = clock.monotonic() >= lost_from, pool.has_other_members()
         waiting = iter(missing)
         await asyncio.gather(*(_seek(pool, waiting) for _ in missing[:AT_ONCE]))
-        if not (had_rejoined and pool.has_other_members()):  # its own network may be down
+        if not (had_rejoined and pool.has_other_members()):  # This server's own network may be down.
             lost_from = clock.monotonic() + LOST_SECONDS
         elif is_last_try:
             return await _missing(pool, store())
@@ -37,7 +40,10 @@ async def find_lost(pool: GossipPool, store: Callable[[], Store], clock: Clock) 
 
 
 async def _missing(pool: GossipPool, store: Store) -> list[str]:
-    """Former members whose nodes count as alive. The catalog ignores the case of names."""
+    """Returns the names of the former members that gossip has not seen again, but whose nodes count as alive.
+
+    Names are compared case-insensitively, as in the catalog.
+    """
     if not (unseen := pool.unseen()):
         return []
     known = {member.name.lower() async for member in in_steps(pool.members())}

@@ -1,7 +1,7 @@
-"""Decides whether a server that has a successor is dead. No IO.
+"""Decides whether a predecessor, a server that a new server has replaced, is dead. No IO.
 
-Autopilot removes a dead predecessor, and its successor is not ready before that. Both ask ``judge``, so that readiness
-waits for every such removal. Design: docs/design/server-life.md, "Replacement".
+Autopilot removes a dead predecessor, and the successor does not report itself ready before that removal. Both ask
+``judge``, so that readiness waits for every such removal. Design: docs/design/server-life.md, "Replacement".
 """
 
 from __future__ import annotations
@@ -21,24 +21,29 @@ RESTART_NS = 10 * SECOND
 
 
 class Predecessor(Enum):
-    """What is known of a replaced server."""
+    """The verdict on whether a replaced server is still running."""
 
     RUNNING = auto()
     SUSPECT = auto()
-    """It seems dead, but that is not certain enough to remove it at once."""
+    """The server seems dead, but not certainly enough to be removed at once."""
     DEAD = auto()
 
 
 def is_replaced(server_id: str, voters: Collection[str], catalog: Catalog) -> bool:
-    """Whether a server has a successor, should it be dead. Unlike the memory of a promotion, this outlasts an election.
+    """Returns whether a server, assuming that it is dead, has a successor.
 
-    A successor with its name has taken its node in the catalog. Any other has made the number of voters even.
+    A successor with the same name has taken over the server's node in the catalog. A successor with another name has
+    made the number of voters even. Unlike a leader's memory of a promotion, both signs outlast an election.
     """
     return catalog.node_by_id(server_id) is None or (server_id in voters and len(voters) % 2 == 0)
 
 
 def is_absent(server: AutopilotServer, tick_seconds: float) -> bool:
-    """Whether gossip does not have it as a server, and the leader has not heard from it for an election timeout."""
+    """Returns whether a server is missing from both gossip and Raft.
+
+    That is so if gossip does not know it as a server or has seen it leave, and the leader has not heard from it for an
+    election timeout.
+    """
     timeout_ticks = ELECTION_TICKS - HEARTBEAT_TICKS  # last_contact_ns leaves out the pause between two heartbeats
     return server.node_status in (NONE, LEFT) and server.last_contact_ns >= int(timeout_ticks * tick_seconds * SECOND)
 
@@ -47,9 +52,10 @@ def judge(
     server: AutopilotServer, problems: Iterable[Problem], configured_at: int, policy: AutopilotPolicy,
     tick_seconds: float,
 ) -> Predecessor:  # fmt: skip
-    """Judges a replaced server by the leader's view of it.
+    """Returns whether a replaced server is running, suspect or dead, judging by the leader's view of it.
 
-    ``problems``: those that the leader has noted for it. ``configured_at``: the index of the Raft configuration.
+    ``problems`` are the problems that the leader has noted for the server. ``configured_at`` is the log index of the
+    current Raft configuration.
     """
     if server.leader:
         return Predecessor.RUNNING
@@ -57,8 +63,8 @@ def judge(
         return Predecessor.DEAD
     if server.node_status != ALIVE and server.last_contact_ns > policy.last_contact_threshold_ns:
         return Predecessor.SUSPECT
-    # Gossip may take longer to find a failure than a new leader takes to promote the successor. But a dead server has
-    # not stored that promotion, and reports no cause, such as a full disk.
+    # Gossip may take longer to find a failure than a new leader takes to promote the successor. But a dead server can
+    # be recognized earlier: it has not stored that promotion, and reports no reason for it, such as a full disk.
     if server.last_index < configured_at and all(problem.kind == BEHIND for problem in problems):
         return Predecessor.SUSPECT
     return Predecessor.RUNNING

@@ -1,6 +1,6 @@
 """Computes how the catalog and the Raft configuration must change to match the gossip members. No IO.
 
-Rules: design/gossip.md, "What the leader does with members".
+The rules are in docs/design/gossip.md, "What the leader does with members".
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ class MemberView(msgspec.Struct, frozen=True):
     datacenter: str
     status: int
     server: ServerInfo | None
-    serf_versions: tuple[int, int, int]  # current, min, max of memberlist
+    serf_versions: tuple[int, int, int]  # memberlist's protocol versions: current, lowest, highest
 
 
 class AddServer(msgspec.Struct, frozen=True):
-    """Adds a server as non-voter. A known server only gets its new address and keeps its vote."""
+    """The action that adds a server to Raft as a non-voter. A known server gets a new address and keeps its vote."""
 
     server: Server
 
@@ -57,7 +57,7 @@ Action = Register | Deregister | AddServer | DropServer
 def member_actions(
     member: MemberView, store: Store, configuration: Configuration, own_id: str, datacenter: str
 ) -> list[Action]:
-    """The changes for one member; empty if everything matches."""
+    """Returns the actions that make the catalog and Raft match one member; none if they match already."""
     if member.datacenter != datacenter or (member.server is None and member.role != "node"):
         return []
     if member.status == ALIVE:
@@ -70,8 +70,10 @@ def member_actions(
 
 
 def holder_of(member: MemberView, store: Store, view: Callable[[str], MemberView | None]) -> MemberView | None:
-    """The alive member that owns the catalog node which this member would get. Node names are case-insensitive there,
-    and IDs are unique. An alive member with the ID of another is a clone of its machine.
+    """Returns another alive member that owns the catalog node which ``member`` would get, or None.
+
+    Two members can claim one node because the catalog ignores the case of node names, and requires unique IDs. An alive
+    member with the ID of another member runs on a clone of that member's machine. ``view`` looks up a member by name.
     """
     catalog = store.catalog
     same_name = catalog.node(member.name)
@@ -87,16 +89,17 @@ def holder_of(member: MemberView, store: Store, view: Callable[[str], MemberView
 def raft_only_actions(
     member: MemberView, holder: MemberView, store: Store, configuration: Configuration, own_id: str
 ) -> list[Action]:
-    """The changes for a member that has left while ``holder`` owns its catalog node: only Raft's."""
+    """Returns the actions for a member that has left while ``holder`` owns its catalog node: only Raft is changed."""
     if member.id == holder.id:
         return []
     return [each for each in reaped_actions(member, store, configuration, own_id) if isinstance(each, DropServer)]
 
 
 def gone_actions(members: Collection[str], store: Store, own_id: str) -> list[Action]:
-    """The changes for nodes without a member, because it was reaped while another server was the leader.
+    """Returns the actions that deregister the nodes of agents that are not among the gossip ``members``.
 
-    Autopilot then removes such a server from Raft, unless it answers.
+    Such a node remains if its member was reaped while another server was the leader. If the node is a server's,
+    autopilot then removes that server from Raft, unless it still answers.
     """
     actions: list[Action] = []
     known = {name.lower() for name in members}  # the catalog may have another spelling
@@ -115,7 +118,8 @@ def _alive(member: MemberView, store: Store, configuration: Configuration, own_i
         actions += _join_raft(server, configuration)
     known = store.catalog.node(member.name)
     if known is not None and known.id and known.id.lower() != member.id.lower():
-        # Gossip knows one member per name, so the former one is gone. Its passing check would still reserve the name.
+        # Gossip knows one member per name, so the member with the former ID is gone. Its node is marked critical first,
+        # because a passing check would still reserve the name.
         actions += failed_actions(member.name, store)
     register = _registration(member, known)
     if not _is_registered(register, store):
@@ -139,10 +143,11 @@ def _join_raft(server: ServerInfo, configuration: Configuration) -> list[Action]
 
 
 def _registration(member: MemberView, known: Node | None) -> Register:
-    """The registration of a member's node.
+    """Builds the command that registers an alive member's node, with the ``consul`` service if it is a server.
 
-    A ``known`` node keeps its tagged addresses, metadata and locality, which its agent maintains, if its token allows.
-    Tagged addresses follow a host whose address has changed. A new node gets the first two from gossip.
+    A ``known`` node keeps its tagged addresses, metadata and locality, which its agent maintains if its token allows.
+    If the host's address has changed, the tagged addresses that equal the old one change with it. A new node gets
+    default metadata, and its gossip address as its tagged addresses.
     """
     host = member.host
     family = "ipv6" if ":" in host else "ipv4"
@@ -201,7 +206,7 @@ def _is_registered(register: Register, store: Store) -> bool:
 
 
 def failed_actions(name: str, store: Store) -> list[Action]:
-    """The changes for a member that has failed; empty if its node is critical already, or if it has none."""
+    """Returns the action that marks a failed member's node critical; none if it has no node, or a critical one."""
     node = store.catalog.node(name)
     if node is None:
         return []
@@ -216,7 +221,7 @@ def failed_actions(name: str, store: Store) -> list[Action]:
 
 
 def reaped_actions(member: MemberView, store: Store, configuration: Configuration, own_id: str) -> list[Action]:
-    """The remaining changes for a member that has left, or was just reaped."""
+    """Returns the actions still needed to remove a member that has left, or was reaped, from Raft and the catalog."""
     if member.id == own_id:
         return []
     actions: list[Action] = []

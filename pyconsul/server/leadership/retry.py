@@ -12,11 +12,11 @@ from pyconsul.system.retry import RetryPolicy
 
 RETRY = RetryPolicy(0.5)
 UPGRADE_RETRY = RetryPolicy(5.0)
-"""The delay while a server is too old for a write. That may last for days, so it is logged once."""
+"""The delay between retries while a server is too old for a write. That may last for days, so it is logged once."""
 
 
 class Retry:
-    """Retries one duty after failures. ``text``: the log message."""
+    """Retries one of the leader's duties after failures, and logs the failures with the message ``text``."""
 
     def __init__(self, logger: logging.Logger, text: str) -> None:
         self._logger = logger
@@ -42,6 +42,6 @@ class Retry:
                 self._logged = str(error)
                 self._logger.info(self._text, extra=pairs(until=error))
             await asyncio.sleep(UPGRADE_RETRY.delay())
-        else:  # no quorum, a full disk: both are temporary
+        else:  # Other errors, such as a missing quorum or a full disk, are temporary.
             self._logger.warning(self._text, extra=pairs(error=error))
             await asyncio.sleep(RETRY.delay())

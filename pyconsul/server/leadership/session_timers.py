@@ -18,36 +18,42 @@ TTL_MULTIPLIER = 2
 
 
 EXPIRED_AT_ONCE = 500
-"""Sessions per tick: after an outage of many clients, all of theirs may expire at the same moment."""
+"""The most sessions that expire in one tick: after an outage of many clients, all their sessions may be due at once."""
 RESTARTED_AT_ONCE = 2500
-"""Timers that a new leader sets per tick. Each counts from the start of its leadership all the same."""
+"""The most timers that a new leader sets in one tick. Timers set later still count from the start of its leadership."""
 
 
 @lru_cache
 def ttl_seconds(ttl: str) -> float:
-    """A session's TTL, or 0 if it has none."""
+    """Converts a session's TTL to seconds. Returns 0 if the TTL is empty or invalid."""
     try:
         return max(0, parse_duration(ttl)) / SECOND if ttl else 0.0
-    except DecodeError:  # checked before it was stored; what an older version stored must not stop the leader
+    except DecodeError:
+        # TTLs are validated before they are stored, but one that an older version stored must not stop the leader.
         return 0.0
 
 
 class SessionTimers:
-    """``_heap`` holds (deadline, id). An item is valid only while ``_deadlines`` has the same deadline for that ID."""
+    """The deadlines at which the sessions with a TTL expire, in monotonic time.
+
+    ``_heap`` holds pairs of (deadline, session ID). A pair is valid only while ``_deadlines`` has the same deadline for
+    that ID.
+    """
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, str]] = []
         self._deadlines: dict[str, float] = {}
         self._waiting: list[Session] = []
-        """Those of the last ``restart`` that have no timer yet. ``_changed``: the IDs started or stopped meanwhile."""
+        """The sessions of the last ``restart`` that have no timer yet."""
         self._changed: set[str] = set()
+        """The IDs of the sessions whose timers were started or stopped while ``_waiting`` was not empty."""
         self._restarted_at = 0.0
 
     def __len__(self) -> int:
         return len(self._deadlines)
 
     def start(self, session: Session, now_seconds: float) -> None:
-        """A session was created or renewed at ``now_seconds`` (monotonic)."""
+        """Starts the timer of a session that was created or renewed at ``now_seconds`` (monotonic)."""
         if self._waiting:
             self._changed.add(session.id)
         self._set(session, now_seconds)
@@ -63,7 +69,7 @@ class SessionTimers:
             self._rebuild()
 
     def restart(self, sessions: Iterable[Session], now_seconds: float) -> None:
-        """This server became the leader: every session gets its full time."""
+        """Gives every session its full time, counted from ``now_seconds``. Call this on becoming the leader."""
         self.clear()
         self._waiting, self._restarted_at = list(sessions), now_seconds
         self._set_waiting(RESTARTED_AT_ONCE)
@@ -76,44 +82,50 @@ class SessionTimers:
             self._changed.clear()
 
     def resume(self, remaining: dict[str, float], now_seconds: float) -> None:
-        """After ``restart``: those of these sessions that still exist get only the seconds that they had left."""
+        """Sets the timers back to the seconds that they had ``remaining``, by session ID. Call this after ``restart``.
+
+        Sessions that no longer exist are ignored.
+        """
         self._set_waiting(len(self._waiting))
         self._deadlines |= {id_: now_seconds + left for id_, left in remaining.items() if id_ in self._deadlines}
         self._rebuild()
 
     def stop(self, session_id: str) -> None:
-        """The session was destroyed."""
+        """Stops the timer of a session that was destroyed."""
         if self._waiting:
             self._changed.add(session_id)
         self._deadlines.pop(session_id, None)
 
     def clear(self) -> None:
-        """This server is not the leader any more."""
+        """Stops all timers, as when this server loses leadership."""
         self._heap.clear()
         self._deadlines.clear()
         self._waiting.clear()
         self._changed.clear()
 
     def remaining(self, now_seconds: float) -> dict[str, float]:
-        """The seconds until each session expires."""
+        """Returns the seconds until each session expires, by session ID."""
         self._set_waiting(len(self._waiting))
         return {session_id: max(0.0, deadline - now_seconds) for session_id, deadline in self._deadlines.items()}
 
     def last_deadline(self) -> float:
-        """When all sessions will have expired unless they are renewed; 0 if none has a TTL."""
+        """Returns the time by which all sessions will have expired unless they are renewed; 0 if none has a TTL."""
         longest = max(map(ttl_seconds, {session.ttl for session in self._waiting}), default=0.0)
         waiting = self._restarted_at + longest * TTL_MULTIPLIER if longest else 0.0
         return max(waiting, max(self._deadlines.values(), default=0.0))
 
     def next_deadline(self) -> float | None:
-        """When to call ``expired`` next; None if no session has a TTL."""
+        """Returns the time at which to call ``expired`` next; None if no session has a TTL."""
         if self._waiting:
             return self._restarted_at
         self._drop_stale()
         return self._heap[0][0] if self._heap else None
 
     def expired(self, now_seconds: float) -> list[str]:
-        """The expired sessions, in the order of their deadlines. Each is returned once; of many, the first ones."""
+        """Removes the timers that have run out, and returns their session IDs in the order of their deadlines.
+
+        One call returns at most ``EXPIRED_AT_ONCE`` sessions, and leaves the rest for later calls.
+        """
         self._set_waiting(RESTARTED_AT_ONCE)
         ended: list[str] = []
         while len(ended) < EXPIRED_AT_ONCE:

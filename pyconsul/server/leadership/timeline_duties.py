@@ -1,4 +1,7 @@
-"""Gives a cluster its timeline (state/changes/timeline.py): the first one, and a new one after ``peers.json``."""
+"""Sets a cluster's timeline ID (state/changes/timeline.py): the first, and a new one after a recovery.
+
+A recovery here means a restart with ``peers.json``.
+"""
 
 from __future__ import annotations
 
@@ -19,21 +22,24 @@ WAITS = "the timeline of the cluster waits"
 
 
 async def begin_timeline(consensus: ConsensusApi, formats: FormatPolicy) -> None:
-    """Sets a timeline if there is none, and the data format allows it. This takes a cluster to format 5.
+    """Sets a timeline ID if there is none and the format policy allows it. This raises the cluster to data format 5.
 
-    The other features of that format only look at ``store.format``.
+    The other features of format 5 do not raise the format themselves: they only check ``store.format``.
     """
     if not consensus.store.timeline.is_set and await formats.may_use(FORMAT_5):
         await consensus.write(TimelineSet(random_uuid(), inherits=not formats.was_founded_with(FORMAT_5)))
 
 
 async def lead_timeline(consensus: ConsensusApi, formats: FormatPolicy, logger: logging.Logger) -> None:
-    """The leader's duty. Runs until it is cancelled."""
+    """Calls ``begin_timeline`` every ``CHECK_SECONDS`` at the leader, until it is cancelled."""
     await Retry(logger, WAITS).repeat(lambda: begin_timeline(consensus, formats), CHECK_SECONDS)
 
 
 async def finish_recovery(consensus: ConsensusApi, logger: logging.Logger) -> None:
-    """For every server, at its start: renews the timeline if the leader does not, because it had no ``peers.json``."""
+    """Sets a new timeline ID after this server's recovery with ``peers.json``, unless the leader sets one first.
+
+    Every server runs this at its start, because a leader that had no ``peers.json`` itself does not renew the timeline.
+    """
     retry = Retry(logger, WAITS)
     while consensus.store.timeline.id == RECOVERED:
         await asyncio.sleep(CHECK_SECONDS)
