@@ -1,6 +1,7 @@
-"""ACL replication: diffs the primary datacenter's tokens, policies and roles against the local ones by their hashes.
+"""Replicates the primary datacenter's ACL tokens, policies and roles, comparing them with the local ones by hash.
 
-The rules of a legacy token become a policy that only this datacenter has. It lives as long as a token links it.
+The rules of a legacy token become a policy that only this datacenter has. That policy exists as long as a token links
+to it.
 """
 
 from __future__ import annotations
@@ -32,24 +33,32 @@ from pyconsul.system.time_slices import in_steps
 
 READ_BATCH = 250
 READ_AHEAD = 2
-"""In batches."""
+"""How many batches are fetched from the primary ahead of the batch that is being written."""
 WRITE_BATCH = 32
-"""Leaves room for other writes."""
+"""The most records that are written concurrently. The limit leaves room for other writes."""
 DELETE_BATCH = 1000
 LINKS_WAIT_SECONDS = 2 * ROUND_SECONDS
-"""How long a round waits in all for the policies and roles that its records link. The next revocation waits as long."""
+"""How long one round waits in total for the policies and roles that its records link to.
+
+The wait also delays the next round, and thus the next revocation, by as much.
+"""
 
 HIDDEN = "<hidden>"
-"""The redacted secret that tokens without ``acl:write`` get."""
+"""The placeholder that the primary sends instead of a token's secret if the caller lacks ``acl:write``."""
 _OF_SECONDARY = "secondary"
-"""The variant of policies for legacy rules. It keeps them apart from those that a restore made in the primary."""
+"""The ``variant`` from which the IDs of the policies for legacy tokens' rules are derived in a secondary datacenter.
+
+The variant keeps these policies apart from those that a restore made from the same rules in the primary.
+"""
 
 
 class AclRecordKind(NamedTuple):
-    """How one kind of ACL record is replicated.
+    """Describes how one kind of ACL record (policy, role or token) is replicated.
 
-    ``list_method`` lists stubs of all records, ``batch_method`` reads full ones; empty: the list has full records.
-    ``field``: the reply's field with the records. ``is_shared``: whether a local record comes from the primary.
+    - ``list_method`` is the RPC that lists stubs of all records.
+    - ``batch_method`` is the RPC that reads full records. It is empty if the list has full records already.
+    - ``field`` is the field of both replies that holds the records.
+    - ``is_shared`` returns whether a local record comes from the primary.
     """
 
     noun: str
@@ -95,8 +104,12 @@ TOKEN = AclRecordKind(
 
 
 class AclDiff(NamedTuple):
-    """``wanted``: the primary's records that are missing or different here; only their IDs, if it lists stubs.
-    ``changed``: how many of them are different. ``gone``: the records that exist only here.
+    """The difference between the primary's ACL records of one kind and the local ones.
+
+    - ``wanted`` holds the primary's records that are missing or different here; only their IDs if the primary lists
+      stubs.
+    - ``changed`` is how many of the wanted records exist here, but differ.
+    - ``gone`` holds the records that exist only here.
     """
 
     wanted: list[Any]
@@ -105,7 +118,7 @@ class AclDiff(NamedTuple):
 
 
 class AclRound:
-    """A ``Round`` of one kind of ACL record."""
+    """Replicates one kind of ACL record. Each call is one ``replicator.Round``."""
 
     def __init__(self, kind: AclRecordKind, primary: Primary, consensus: ConsensusApi, logger: logging.Logger) -> None:
         self._kind = kind
@@ -122,7 +135,7 @@ class AclRound:
                 "ACL replication remote index moved backwards, forcing a full ACL sync",
                 extra=pairs(**{"from": last, "to": index}),
             )
-            return 0  # that server may only have been stale: the next round queries the leader
+            return 0  # The replying server may only have been stale. After 0, the next round queries the leader.
         wanted, _, gone = await self._diff(listed)
         await self._delete(gone)
         await self._copy(wanted)
@@ -134,16 +147,17 @@ class AclRound:
         return int(index)
 
     async def is_copy(self) -> bool:
-        """Whether every local record exists unchanged in the primary."""
+        """Returns whether every local record of the replicated kind exists unchanged in the primary."""
         kind = self._kind
         listed = (await self._primary.follow(kind.list_method, 0, **kind.options))[kind.field] or []
         diff = await self._diff(listed)
         return not diff.gone and not diff.changed
 
     async def _diff(self, listed: list[dict[str, Any]]) -> AclDiff:
-        """Empties ``listed`` step by step: to free a long list at once would block the event loop.
+        """Compares the primary's ``listed`` records with the local ones, and returns the difference.
 
-        Indexes do not show what has changed: a restored snapshot brings back records with old ones.
+        Empties ``listed`` step by step, because freeing a long list at once would block the event loop. Indexes cannot
+        show what has changed: a restored snapshot brings back records with old indexes.
         """
         kind = self._kind
         rows = self._acl.tables[kind.table].unsorted_values()
@@ -153,7 +167,7 @@ class AclRound:
         async for record in in_steps(listed.pop() for _ in range(len(listed))):
             old = local.pop(record[kind.id_field], None)
             if not record[kind.id_field]:
-                continue  # a legacy token, until the primary has given it an accessor
+                continue  # A legacy token is skipped until the primary has given it an accessor ID.
             if old is None or not self._is_same(record, old):
                 wanted.append(record[kind.id_field] if kind.batch_method else record)
                 changed += old is not None
@@ -161,7 +175,8 @@ class AclRound:
 
     def _is_same(self, listed: dict[str, Any], old: Any) -> bool:
         kind = self._kind
-        if kind is TOKEN and (listed.get("Legacy") or not _is_same_credential(listed, old)):  # a list has no rules
+        # A legacy token always counts as changed, because the list does not show its rules.
+        if kind is TOKEN and (listed.get("Legacy") or not _is_same_credential(listed, old)):
             return False
         local: bytes = old.hash
         # The primary's hash includes links to deleted records, but the record is listed, and copied, without them.
@@ -172,7 +187,10 @@ class AclRound:
         return self._consensus.store.acl
 
     async def _copy(self, wanted: Sequence[Any]) -> None:
-        """Fetches the next batches while it writes one, so that the link and the disk work at the same time."""
+        """Fetches the ``wanted`` records from the primary in batches, and writes them here.
+
+        The next batches are fetched while one is written, so that the network and the disk work at the same time.
+        """
         fetches: deque[asyncio.Task[Sequence[dict[str, Any]]]] = deque()
         links_deadline = asyncio.get_running_loop().time() + LINKS_WAIT_SECONDS
         try:
@@ -185,7 +203,7 @@ class AclRound:
         finally:
             for fetch in fetches:
                 fetch.cancel()
-            await asyncio.gather(*fetches, return_exceptions=True)  # the round ends with its first error
+            await asyncio.gather(*fetches, return_exceptions=True)  # Only the round's first error is raised.
 
     async def _fetch(self, wanted: Sequence[Any]) -> Sequence[dict[str, Any]]:
         kind = self._kind
@@ -200,7 +218,8 @@ class AclRound:
     async def _write(self, listed: Sequence[dict[str, Any]], links_deadline: float) -> None:
         kind = self._kind
         read = asyncio.get_running_loop().run_in_executor
-        records = await read(None, lambda: [kind.read(record) for record in listed])  # parses rules
+        # Parsing rules is slow, so the records are decoded in a thread.
+        records = await read(None, lambda: [kind.read(record) for record in listed])
         if kind is TOKEN:
             for policy in await read(None, _legacy_policies, listed):
                 if policy.id not in self._acl.policies:
@@ -213,7 +232,9 @@ class AclRound:
                 await asyncio.gather(*(self._consensus.write(AclSet(record)) for record in free))
                 for record in free:
                     records.remove(record)
-            else:  # a cycle of renames
+            else:
+                # Every remaining record conflicts, as in a cycle of renames. Deleting one local record breaks the
+                # cycle.
                 await self._delete([self._conflicting(records[0])])
 
     async def _wait_for_links(self, records: Sequence[Policy | Role | Token], deadline: float) -> None:
@@ -252,7 +273,7 @@ class AclRound:
             await self._consensus.write(AclDelete(POLICIES, unused))
 
     def _conflicting(self, record: Any) -> Any:
-        """The local record that still has this one's name or secret; None if there is no conflict."""
+        """Returns another local record that still has the name, secret or accessor ID of ``record``, or None."""
         kind, acl = self._kind, self._acl
         if kind is TOKEN:
             others = [acl.tokens.get(record.secret), acl.token(record.accessor)]
@@ -271,6 +292,9 @@ class AclRound:
 
 
 def _is_same_credential(listed: dict[str, Any], token: Token) -> bool:
-    """Compares what the hash leaves out. It differs if a token was deleted and recreated with the same accessor."""
+    """Returns whether a listed token has the secret and expiration time of the local one. A hidden secret matches.
+
+    A token's hash leaves out both fields. They differ if a token was deleted and recreated with the same accessor ID.
+    """
     expires_ns = time_from_msgpack(listed.get("ExpirationTime"))
     return (listed.get("SecretID") or HIDDEN) in (HIDDEN, token.secret) and expires_ns == token.expires_ns

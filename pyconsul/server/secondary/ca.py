@@ -21,9 +21,10 @@ RENEW_AFTER = 0.5
 
 
 class SecondaryCa(CertificateAuthority):
-    """Its roots and its trust domain are the primary's; TTLs and the key type are its own.
+    """The certificate authority of a datacenter that is configured as a secondary.
 
-    ``follows``: whether ``primary_datacenter`` is in force. While it is not, this acts as a primary's CA.
+    The roots and the trust domain are the primary's; the TTLs and the key type are this datacenter's own. ``follows``
+    returns whether ``primary_datacenter`` is in force. While it is not, this class acts as a primary's CA.
     """
 
     def __init__(
@@ -45,7 +46,10 @@ class SecondaryCa(CertificateAuthority):
         return "secondary" if self._follows() else super()._role
 
     async def lead(self) -> None:
-        """Watches the primary's roots. Each round, at least every few minutes, checks the intermediate for renewal."""
+        """Replicates the primary's roots until it is cancelled.
+
+        Each round, which is at least every few minutes, also renews the intermediate certificate if that is due.
+        """
         if self._follows():
             self._reset_grace_periods()
             await Replicator("CA root", self._follow, self._clock, self._logger, self._primary.pause).run()
@@ -56,7 +60,7 @@ class SecondaryCa(CertificateAuthority):
         if self.eager:
             await self.begin()
         elif self._current is None:
-            await self.wait_for_new_root("")  # until the first request initializes it
+            await self.wait_for_new_root("")  # Waits until the first request initializes the CA.
         index: int = (await self._primary.follow("ConnectCA.Roots", last))["Index"]
         async with self._changing:
             if (current := self._current) is not None:
@@ -82,7 +86,7 @@ class SecondaryCa(CertificateAuthority):
             await self._write(new, old)
 
     async def _still_valid(self, old: CaState, settings: CASettings, root_id: str) -> Root | None:
-        """The active root with its intermediate certificate, unless that needs renewal."""
+        """Returns the active root with its intermediate certificate, or None if a new intermediate is needed."""
         root = old.roots[0]
         same_key = settings.identity == read_settings(old.config).identity
         if root.id != root_id or not root.signer or not same_key:
@@ -102,7 +106,10 @@ class SecondaryCa(CertificateAuthority):
 
 
 def _read_roots(found: Any) -> tuple[str, list[Root]]:
-    """The first part of the trust domain, and the roots, the active one first. Raises DecodeError."""
+    """Decodes the primary's reply into the cluster ID (the trust domain without ``.consul``) and the roots.
+
+    The active root comes first. Raises DecodeError if there is no active root, or a root is malformed.
+    """
     records = sorted(found["Roots"] or [], key=lambda record: not record.get("Active"))
     if not records or not records[0].get("Active"):
         raise DecodeError("the primary datacenter has no root certificate yet")
@@ -110,6 +117,6 @@ def _read_roots(found: Any) -> tuple[str, list[Root]]:
 
 
 def _content(ca: CaState) -> Any:
-    """The fields whose change needs a write."""
+    """Returns the fields of a CA state that are compared to decide whether a new state must be written."""
     roots = [(root.id, root.signer, bool(root.retired)) for root in ca.roots]
     return ca.cluster_id, ca.config, roots

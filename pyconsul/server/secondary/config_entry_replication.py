@@ -1,6 +1,7 @@
 """Replication of config entries, including intentions, from the primary datacenter.
 
-A primary of Consul before 1.9 has a table of legacy intentions instead. They become config entries here.
+A primary that runs Consul before 1.9 keeps its intentions in a legacy table instead. These intentions are converted to
+config entries here.
 """
 
 from __future__ import annotations
@@ -26,9 +27,9 @@ from pyconsul.system.log import pairs
 from pyconsul.system.time_slices import in_steps
 
 WRITE_BATCH = 32
-"""Leaves room for other writes."""
+"""The most config entries that are written concurrently. The limit leaves room for other writes."""
 _REPLICATED = [kind for kind in KINDS if kind != "exported-services"]
-"""``exported-services`` is not replicated."""
+"""The kinds of config entries that are replicated: all except ``exported-services``."""
 _FILTERED = (
     "the replication token may not see all config entries: it needs operator:read, service:read and intention:read"
 )
@@ -42,14 +43,14 @@ class _Legacy(NamedTuple):
 
 
 class ConfigEntryRound:
-    """A ``Round`` of config entries."""
+    """Replicates the config entries. Each call is one ``replicator.Round``."""
 
     def __init__(self, primary: Primary, consensus: ConsensusApi, logger: logging.Logger) -> None:
         self._primary = primary
         self._consensus = consensus
         self._logger = logger
         self._legacy: _Legacy | None = None
-        """As of the last round."""
+        """The primary's table of legacy intentions as of the last round; None if the primary has no such table."""
         self._warned: set[str] = set()
 
     async def __call__(self, last: int) -> int:
@@ -62,7 +63,7 @@ class ConfigEntryRound:
                 "Config Entry replication remote index moved backwards, forcing a full Config Entry sync",
                 extra=pairs(**{"from": last, "to": index}),
             )
-            return 0  # that server may only have been stale: the next round queries the leader
+            return 0  # The replying server may only have been stale. After 0, the next round queries the leader.
         changed, gone = await self._diff(entries)
         await self._write([ConfigEntryDelete(entry.kind, entry.name) for entry in gone])
         await self._write([ConfigEntrySet(entry) for entry in changed])
@@ -75,14 +76,14 @@ class ConfigEntryRound:
         return index
 
     async def is_copy(self) -> bool:
-        """Whether every local entry exists unchanged in the primary."""
+        """Returns whether every local config entry of a replicated kind exists unchanged in the primary."""
         entries, _, _ = await self._list(0)
         changed, gone = await self._diff(entries)
         local = self._consensus.store.config_entries
         return not gone and not any(local.get(entry.kind, entry.name) for entry in changed)
 
     async def _wait(self, entries_index: int, intentions_index: int) -> None:
-        """Until either has changed in the primary."""
+        """Waits until the primary's config entries or legacy intentions change, or a blocking query times out."""
         queries = (
             asyncio.ensure_future(self._primary.follow("ConfigEntry.ListAll", entries_index, Kinds=_REPLICATED)),
             asyncio.ensure_future(self._primary.follow("Intention.List", intentions_index, Legacy=True)),
@@ -96,11 +97,16 @@ class ConfigEntryRound:
             await asyncio.gather(*queries, return_exceptions=True)
 
     async def _list(self, last: int) -> tuple[list[ConfigEntry], int, _Legacy | None]:
-        """The entries with the legacy intentions among them, the index of the entries, and the legacy table."""
+        """Fetches the primary's config entries, with a blocking query unless the index ``last`` is 0.
+
+        Returns the entries (including converted legacy intentions), their index, and the table of legacy intentions.
+        """
         if last:
             packed = await self._primary.follow("ConfigEntry.ListAll", last, Kinds=_REPLICATED)
             legacy = await self._legacy_table()
-        else:  # in this order, because a primary that is upgraded moves its intentions to the entries
+        else:
+            # The legacy table is read first, because an upgrade of the primary moves its intentions from that table to
+            # the config entries. The other order could miss them in both places.
             legacy = await self._legacy_table()
             packed = await self._primary.follow("ConfigEntry.ListAll", 0, Kinds=_REPLICATED)
         in_thread = asyncio.get_running_loop().run_in_executor
@@ -113,20 +119,21 @@ class ConfigEntryRound:
         return entries, index, legacy
 
     async def _legacy_table(self) -> _Legacy | None:
-        """None if the primary keeps its intentions in config entries."""
+        """Fetches the primary's legacy intentions. Returns None if it uses config entries, or has Connect disabled."""
         try:
             found = await self._primary.follow("Intention.List", 0, Legacy=True)
         except ConnectDisabledError:
             return None
         if found.get("ResultsFilteredByACLs"):
             raise CallerError(_FILTERED, 500)
-        if "DataOrigin" in found and not found["Intentions"]:  # the field came with 1.9
+        if "DataOrigin" in found and not found["Intentions"]:  # Consul 1.9 introduced the field DataOrigin.
             return None
         return _Legacy(found["Intentions"] or [], max(found["Index"], 1))
 
     async def _diff(self, entries: Sequence[ConfigEntry]) -> tuple[list[ConfigEntry], list[ConfigEntry]]:
-        """The primary's entries that are missing or different here, ignoring indexes, and those that exist only
-        here.
+        """Compares the primary's ``entries`` with the local ones, ignoring their indexes.
+
+        Returns the primary's entries that are missing or different here, and the entries that exist only here.
         """
         table = self._consensus.store.config_entries.table
         local = {table.key_of(entry): entry for entry in table.values() if entry.kind in _REPLICATED}
@@ -143,7 +150,10 @@ class ConfigEntryRound:
 
 
 def _with_legacy(entries: list[ConfigEntry], legacy: _Legacy) -> tuple[list[ConfigEntry], set[str]]:
-    """All entries, and warnings. Raises DecodeError."""
+    """Merges legacy intentions into the config entries. Returns all entries, and the conversion's warnings.
+
+    Raises DecodeError for a malformed intention.
+    """
     warnings: list[str] = []
     given = (entry for entry in entries if entry.kind == INTENTIONS)
     converted = list(with_intentions(given, map(read_intention, legacy.intentions), warnings))
@@ -151,8 +161,10 @@ def _with_legacy(entries: list[ConfigEntry], legacy: _Legacy) -> tuple[list[Conf
 
 
 def _unpacked(packed: Any) -> tuple[list[ConfigEntry], int]:
-    """Decodes the entries and the primary's index. The bytes hold their number, each one's kind and value, and the
-    query metadata. Raises DecodeError, and CallerError if ACLs filtered some out: they would be deleted here.
+    """Decodes the reply of ``ConfigEntry.ListAll`` into the config entries and the primary's index.
+
+    The reply holds the number of entries, each entry's kind and value, and the query metadata. Raises DecodeError if it
+    is malformed. Raises CallerError if ACLs filtered out some entries, which would otherwise be deleted here.
     """
     try:
         values = msgpack.Unpacker(raw=True, strict_map_key=False)

@@ -1,8 +1,9 @@
-"""What the leader writes to make the decision of ``own_data.py`` permanent.
+"""Records permanently whether this datacenter is a secondary or keeps its own data, as ``state/own_data.py`` decides.
 
-It uses commands that exist anyway. A secondary datacenter writes ``FormatSet`` as the first command of a new cluster,
-and always before it replicates. One that keeps its own data creates a CA root: before ``FormatPolicy`` allows a newer
-format, when the primary turns out to have other data, and for a restored snapshot with another ACL bootstrap.
+The leader does so with commands that exist anyway. A secondary datacenter writes ``FormatSet``: as the first command of
+a new cluster, and always before it replicates. A datacenter that keeps its own data creates a CA root: before
+``FormatPolicy`` allows a newer format, when the primary turns out to have other data, and for a restored snapshot with
+another ACL bootstrap.
 """
 
 from __future__ import annotations
@@ -22,17 +23,20 @@ from pyconsul.state.fsm.commands import FormatSet
 from pyconsul.system.log import pairs
 
 SECONDARY = FormatSet(FORMAT_3, RELEASES[FORMAT_3])
-"""The data of a secondary datacenter has at least the format of the first release with replication."""
+"""The command that marks the state as a secondary datacenter's.
+
+A secondary's data has at least format 3, the format of the first release with replication.
+"""
 
 
 def is_founding(core: Raft) -> bool:
-    """Whether no leader before this one has written a command."""
+    """Returns whether this leader founds the cluster: no earlier leader has written a command."""
     log = core.log
     return log.snapshot is None and not any(each.kind == NORMAL and each.term < core.term for each in log.entries)
 
 
 async def record_secondary(consensus: ConsensusApi, logger: logging.Logger) -> None:
-    """Returns when the state is marked as a secondary datacenter's. Nothing may be replicated before."""
+    """Marks the state as a secondary datacenter's, retrying until that succeeds. Call this before any replication."""
     retry = Retry(logger, "replication from the primary datacenter waits")
     while consensus.store.format < FORMAT_3:
         try:
@@ -44,10 +48,10 @@ async def record_secondary(consensus: ConsensusApi, logger: logging.Logger) -> N
 async def examine_own_data(
     consensus: ConsensusApi, work: SecondaryReplication, ca: CertificateAuthority, logger: logging.Logger
 ) -> None:
-    """Checks with the primary whether data of an older format is only a replica of its own, and records the result.
+    """Checks whether local data from before format 3 is only a replica of the primary's data, and records the result.
 
-    0.2.0 replicated without raising the format. Data that is not a replica gets a CA root, which marks its snapshots
-    too.
+    The check is needed because version 0.2.0 replicated without raising the format. A replica is marked as a
+    secondary's. Other data gets a CA root, which marks it as this datacenter's own, also in its snapshots.
     """
     failures = 0
     while consensus.store.ca.current is None and consensus.store.format < FORMAT_3:

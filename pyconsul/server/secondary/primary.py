@@ -13,26 +13,32 @@ CALL_SECONDS = 10.0
 BLOCKING_SECONDS = 300.0
 """The wait time of blocking queries."""
 JITTER_SECONDS = 30.0
-"""Blocking queries return up to a sixteenth later, because of jitter."""
+"""The extra time allowed for a blocking query, which jitter prolongs by up to a sixteenth of its wait time."""
 TRANSFER_SECONDS = 120.0
-"""For a long list to be built and to cross a slow link. Keepalive pings find a server that hangs much sooner."""
+"""The time allowed for the primary to build a long list and send it over a slow link.
+
+The limit can be generous, because keepalive pings detect a hung server much sooner.
+"""
 
 
 class Datacenters(Protocol):
-    """Calls to servers of other datacenters."""
+    """The interface for calling the servers of other datacenters."""
 
     async def call(
         self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = CALL_SECONDS
     ) -> Any:
-        """The result of a call. Its strings are UTF-8, with surrogate escapes for invalid bytes.
+        """Calls an RPC method in ``datacenter``, and returns the result.
 
-        Raises CallerError if the call was rejected or cannot be made, RpcError if no server replies.
+        Strings in the result are decoded as UTF-8, with surrogate escapes for invalid bytes. Raises CallerError if the
+        call was rejected or cannot be made, and RpcError if no server replies.
         """
 
 
 class Primary:
-    """``token``: returns the replication token, which may change; empty while there is none. ``is_needed``: without the
-    primary, tokens that are not replicated are refused.
+    """An RPC client for the primary datacenter, which sends the replication token with its calls.
+
+    ``token`` returns the replication token, which may change, and is empty while there is none. ``is_needed`` says that
+    ACL tokens which are not replicated here are refused while the primary is unreachable.
     """
 
     def __init__(
@@ -41,9 +47,9 @@ class Primary:
         self.datacenter = datacenter
         self.token = token
         self.is_awaited = is_needed
-        """It is needed, and none of its servers has been alive since this one's start."""
+        """Whether the primary is needed, but none of its servers has been seen alive since this server started."""
         self.resolves_tokens = True
-        """False from a failure to resolve a token there until the next success."""
+        """Whether the last attempt to resolve a token at the primary succeeded. True before the first attempt."""
         self._datacenters = datacenters
         self._server_joined = asyncio.Event()
 
@@ -52,14 +58,18 @@ class Primary:
         return await self._datacenters.call(self.datacenter, method, argument, seconds_max=seconds_max)
 
     async def follow(self, method: str, index: int, **fields: Any) -> Any:
-        """A blocking query after ``index``. 0: the leader replies at once, because another server may be stale."""
+        """Sends a blocking query that waits for changes after ``index``, and returns the reply.
+
+        Any server may answer, except with index 0: then the leader replies at once, because another server may be
+        stale.
+        """
         wait = {"AllowStale": index > 0, "MinQueryIndex": index, "MaxQueryTime": int(BLOCKING_SECONDS * SECOND)}
         argument = {"Token": self.token(), **wait, **fields}
         seconds_max = BLOCKING_SECONDS + JITTER_SECONDS + TRANSFER_SECONDS
         return await self._datacenters.call(self.datacenter, method, argument, seconds_max=seconds_max)
 
     async def pause(self, seconds: float) -> None:
-        """Backoff before a retry: sleeps for ``seconds``, or until another of the primary's servers is reachable."""
+        """Sleeps before a retry: for ``seconds``, or until another of the primary's servers becomes reachable."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._server_joined.wait()

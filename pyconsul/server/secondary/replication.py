@@ -18,7 +18,11 @@ KINDS = (POLICY, ROLE, TOKEN)
 
 
 class SecondaryReplication:
-    """``acls``: ACLs are enabled. ``tokens``: tokens are replicated too, not only policies and roles."""
+    """The replicators of a secondary datacenter: one for config entries, and one for each kind of ACL record.
+
+    ``acls`` says whether ACLs are enabled. ``tokens`` says whether tokens are replicated too, not only policies and
+    roles.
+    """
 
     def __init__(
         self,
@@ -46,11 +50,14 @@ class SecondaryReplication:
         self._entries = replicator("config entry", self._entries_round, acls)
 
     async def is_copy(self) -> bool:
-        """Whether there is local data, and all of it is the same in the primary. Raises PyconsulError."""
+        """Returns whether there are local ACLs or config entries, and all of them exist unchanged in the primary.
+
+        Raises PyconsulError if the primary cannot be queried.
+        """
         store = self._consensus.store
         has_acls = store.acl.bootstrap_index > 0
         if has_acls and TOKEN.noun not in self._acl_rounds:
-            return False  # its own tokens would stop working
+            return False  # Without token replication, this datacenter's own tokens would stop working.
         if not has_acls and not store.config_entries.table:
             return False
         for each in self._acl_rounds.values():
@@ -59,12 +66,12 @@ class SecondaryReplication:
         return await self._entries_round.is_copy()
 
     def duties(self) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
-        """What is replicated, and a function that does it until it is cancelled."""
+        """Yields the name of each kind of replicated data, with a function that replicates it until it is cancelled."""
         yield "config entries", self._entries.run
         yield from ((noun, each.run) for noun, each in self._acl_replicators.items())
 
     def progress(self) -> dict[str, ReplicationProgress]:
-        """The progress of each replicator, by Consul's names for them."""
+        """Returns the progress of each replicator, keyed by Consul's name for that replicator."""
         found = {
             kind.table: self._acl_replicators[kind.noun].progress
             for kind in KINDS
@@ -73,7 +80,7 @@ class SecondaryReplication:
         return {**found, "config-entries": self._entries.progress}
 
     def status(self) -> ReplicationStatus:
-        """The status of ACL replication."""
+        """Returns the status of ACL replication."""
         all_ = [each.progress for each in self._acl_replicators.values()]
         last_failed = max(all_, key=lambda progress: progress.failed, default=ReplicationProgress())
 

@@ -14,20 +14,24 @@ from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 BURST = 5
-"""The rate limit's burst; after it there is one round per ``ROUND_SECONDS``."""
+"""The burst size of the rate limit on rounds. After a burst, one round starts per ``ROUND_SECONDS``."""
 ROUND_SECONDS = 1.0
 RETRY = RetryPolicy(2.0, 64.0)
-"""While the primary does not reply."""
+"""The backoff after failed rounds, for example while the primary does not reply."""
 
 Round = Callable[[int], Awaitable[int]]
-"""Blocks until the primary has changes after an index, and replicates them. Returns the primary's index.
+"""One round of replication: a function that waits for the primary's changes after an index, and replicates them.
 
-Raises PyconsulError; the next round then does a full sync.
+The function returns the primary's new index. If it raises PyconsulError, the next round does a full sync.
 """
 
 
 class ReplicationProgress(msgspec.Struct):
-    """``index``: the primary's index up to which everything is replicated. Times are in seconds since 1970."""
+    """The progress of one replicator, with its last success and its last failure.
+
+    ``index`` is the primary's index up to which everything is replicated. The times ``succeeded`` and ``failed`` are in
+    seconds since 1970.
+    """
 
     index: int = 0
     succeeded: float = 0.0
@@ -37,8 +41,11 @@ class ReplicationProgress(msgspec.Struct):
 
 
 class Replicator:
-    """``what``: for the log. ``pause``: sleeps for the backoff after a failure, or less if a retry may succeed earlier.
-    ``ready``: whether replication may start.
+    """A loop that replicates one kind of data by calling ``do_round`` repeatedly, with a rate limit and backoff.
+
+    - ``what`` names the data in log messages.
+    - ``pause`` sleeps for the backoff after a failure, or less if a retry may succeed earlier.
+    - ``ready`` returns whether a round may start.
     """
 
     def __init__(

@@ -14,13 +14,14 @@ from pyconsul.server.secondary.primary import Primary
 from pyconsul.state.archive.legacy_tokens import policy_with, read_token
 
 NO_ACCESSOR = "legacy-token"
-"""What Consul calls a legacy token until its leader has given it an accessor."""
+"""The accessor ID that Consul uses for a legacy token until its leader has assigned a real one."""
 
 
 async def look_up(primary: Primary, secret: str, seconds_max: float) -> tuple[Token, list[Policy]] | None:
-    """The token, and its policies with those of its roles and identities. None: there is no such token.
+    """Fetches the token with this secret from the primary. Returns it with its policies, or None if it does not exist.
 
-    Raises as ``Primary.call`` does, and any exception if a reply is malformed.
+    The policies include those of the token's roles and identities. Raises the errors of ``Primary.call``, and may raise
+    any exception if a reply is malformed.
     """
 
     async def read(method: str, **fields: Any) -> Any:
