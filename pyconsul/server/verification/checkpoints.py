@@ -20,7 +20,10 @@ REPLACED = "its state was replaced meanwhile"
 
 
 class Checkpoints:
-    """``seconds``: the CPU time that the last hashes took."""
+    """Freezes this server's state at a no-op entry, and hashes it in the background for a verification.
+
+    ``seconds`` is the CPU time that the last completed hashing took.
+    """
 
     def __init__(self, raft: RaftLoop, clock: Clock, tasks: Tasks, logger: logging.Logger) -> None:
         self.seconds = 0.0
@@ -36,19 +39,20 @@ class Checkpoints:
 
     @property
     def current(self) -> Checkpoint:
-        """The checkpoint since the last ``prepare``."""
+        """The checkpoint that the last ``prepare`` asked for, which may still be incomplete or hold an error."""
         if self._after is not None and self._epoch is not self._raft.machine.store.epoch:
-            return Checkpoint(error=REPLACED)  # by a snapshot, which may cover the no-op entry
+            # A snapshot has replaced the state, and may have skipped over the no-op entry.
+            return Checkpoint(error=REPLACED)
         return self._current
 
     def prepare(self, after: int) -> None:
-        """The next checkpoint is at the first no-op entry after this index."""
+        """Schedules a checkpoint at the first no-op entry after index ``after``. Cancels any hashing in progress."""
         if self._hashing is not None:
             self._hashing.cancel()
         self._current, self._after, self._epoch = Checkpoint(), after, self._raft.machine.store.epoch
 
     def is_of_present_state(self, index: int) -> bool:
-        """Whether the checkpoint is at this index, and no snapshot has replaced the state since."""
+        """Returns whether the current checkpoint is at ``index``, and no snapshot has replaced the state since."""
         return self._current.index == index and self._epoch is self._raft.machine.store.epoch
 
     def _reached(self) -> None:
@@ -71,7 +75,7 @@ class Checkpoints:
                     if not self.is_of_present_state(index):  # the former state is being freed
                         self._current = Checkpoint(index, error=REPLACED)
                         return
-        except Exception as error:  # it only reads, so the state is as good as it was
+        except Exception as error:  # Hashing only reads, so a failure leaves the state intact.
             self._logger.error("failed to hash the state", extra=pairs(index=index, error=locate(error)))
             self._current = Checkpoint(index, error=f"it has failed to hash its state: {type(error).__name__}")
         else:

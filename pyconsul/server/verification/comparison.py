@@ -1,4 +1,4 @@
-"""Compares the hashes of the servers, and decides what follows. No IO."""
+"""Compares the state hashes of the servers, and decides which servers to quarantine and repair. No IO."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from pyconsul.server.verification.messages import Outcome, ReplicaStatus
 ALONE = "no other server of its version was compared"
 NOT_CONFIRMED = "the second comparison did not confirm or refute it, so nothing is replaced"
 NO_MAJORITY = "no majority of the voters with its version has the same state, so nothing is replaced"
-"""This detail marks the parties of a dispute, also in the outcomes of older leaders. So its text must stay."""
+"""The ``detail`` of a verdict that marks a server as a party to a dispute.
+
+The text must not change, because it also identifies the parties in the outcomes that leaders of older versions send.
+"""
 DISPUTED = "no majority of the voters agreed at index {}, so nothing is replaced until an operator decides"
 NOW_EQUAL = "it now equals the servers that were compared"
 REMOVED = "it is no Raft peer any more: start it, or run force-leave -prune"
@@ -23,8 +26,10 @@ QUARANTINED = "it is out of service until a majority of the voters confirms or r
 
 
 class Replica(msgspec.Struct):
-    """One server in one comparison. ``status``: None if it was not asked, or did not reply. ``tables``: its hashes;
-    None if it has given none, and then ``why_not`` says why.
+    """What the leader has learned about one server in one comparison.
+
+    ``status`` is None if the server was not asked, or did not reply. ``tables`` holds the server's hashes by table. If
+    the server has given none, ``tables`` is None and ``why_not`` gives the reason.
     """
 
     id: str
@@ -36,17 +41,25 @@ class Replica(msgspec.Struct):
 
     @property
     def counts(self) -> bool:
-        """A quarantined server's hashes are only checked against the others."""
+        """Whether the server's hashes count as evidence about other servers: it has replied, and is not quarantined.
+
+        A quarantined server's hashes are only checked against the others.
+        """
         return self.status is not None and not self.status.is_quarantined
 
 
 class Comparison:
-    """The hashes of all servers at one ``index``.
+    """The comparison of all servers' hashes at one log ``index``. Only servers of the same version are compared.
 
-    ``differing``: the tables of each server that differs: from the ``majority`` if that has its version (then it is
-    ``outvoted``), else from any other server of its version. ``compared``: those that had a counterpart.
+    The results name servers by their IDs:
 
-    ``is_disputed``: nobody is outvoted then, because a majority may consist of copies of one wrong state.
+    - ``majority`` lists the servers that have the same state as a majority of the voters.
+    - ``outvoted`` lists the servers that differ from a majority that runs their version.
+    - ``differing`` maps each server that differs to the tables in which it does: from the majority if that runs the
+      server's version, and otherwise from any other server of its version.
+    - ``compared`` lists the servers that had a counterpart to be compared with.
+
+    With ``is_disputed``, no server is outvoted: during a dispute, a majority may consist of copies of one wrong state.
     """
 
     def __init__(self, index: int, replicas: Sequence[Replica], is_disputed: bool = False) -> None:
@@ -64,7 +77,7 @@ class Comparison:
             self._compare(hashes, is_disputed)
 
     def _compare(self, hashes: Mapping[str, Mapping[str, bytes]], is_disputed: bool) -> None:
-        """``hashes``: by server, all of one version."""
+        """Compares the servers of one version, and adds them to the results. ``hashes`` is keyed by server ID."""
         voters = [each.id for each in self.replicas if each.is_voter]
         counted = {each.id: hashes[each.id] for each in self.replicas if each.id in hashes and each.counts}
         votes = [counted[voter] for voter in voters if voter in counted]
@@ -83,16 +96,17 @@ class Comparison:
 
 
 def conclude(first: Comparison, second: Comparison, before: Outcome | None, at_ns: int) -> Outcome:
-    """``second``: the comparison after a ``first`` that has found a difference; else the same one.
+    """Returns the outcome of a verification: a verdict for each server, and which servers to quarantine and repair.
 
-    ``before``: the outcome of the last verification, if this server knows it.
+    ``second`` is the comparison that was repeated because ``first`` found a difference, or else ``first`` itself.
+    ``before`` is the outcome of the previous verification, if this server knows it.
     """
     outvoted = [each for each in second.outvoted if each in first.outvoted]
     repair = _in_repair(second.replicas, before) or _next_repair(second.replicas, outvoted)
     tied = [each.id for each in second.replicas if each.counts and each.id in second.differing]
     tied = [each for each in tied if each not in second.outvoted]
     is_confirmed = any(each in first.differing for each in tied)
-    if is_confirmed:  # also if the servers of another version are a majority
+    if is_confirmed:  # A dispute stops quarantines and repairs, even if the servers of another version form a majority.
         outvoted, repair = [], ""
     earlier = {} if before is None else {each.id: each for each in before.verification.servers}
     verdicts = []
@@ -116,12 +130,18 @@ def conclude(first: Comparison, second: Comparison, before: Outcome | None, at_n
 
 
 def parties(verification: Verification) -> list[ServerVerdict]:
-    """The servers with a confirmed difference without a majority. If there are any, a dispute begins."""
+    """Returns the verdicts of the parties to a dispute: servers that differed twice, with no majority to decide.
+
+    If there are any, a dispute begins.
+    """
     return [each for each in verification.servers if each.detail == NO_MAJORITY]
 
 
 def in_dispute(verification: Verification, dispute: Verification) -> Verification:
-    """A verification as it is reported in a dispute: the parties differ, whatever has become of them."""
+    """Returns ``verification`` as it is reported during the dispute that the verification ``dispute`` began.
+
+    The parties to the dispute are shown as differing, even if they are down, were removed, or agree by now.
+    """
     if verification.index <= dispute.index:
         return dispute
     disputed = DISPUTED.format(dispute.index)
@@ -136,13 +156,19 @@ def in_dispute(verification: Verification, dispute: Verification) -> Verificatio
 
 
 def _in_repair(replicas: Sequence[Replica], before: Outcome | None) -> str:
-    """The server that is being repaired. One that was, and does not reply, still counts."""
+    """Returns the ID of the server that is being repaired; empty if there is none.
+
+    A server that was being repaired at the previous verification, and does not reply now, still counts.
+    """
     last = before.repair if before is not None else ""
     return next((each.id for each in replicas if (each.status.is_repairing if each.status else each.id == last)), "")
 
 
 def _next_repair(replicas: Sequence[Replica], outvoted: Sequence[str]) -> str:
-    """A server whose repair keeps failing does not hold up the others."""
+    """Returns the ID of the outvoted server to repair next; empty if none allows a repair.
+
+    Servers whose last repair failed come last, so that a repair that keeps failing does not hold up the others.
+    """
     willing = [
         (bool(each.status.repair_error), each.id)
         for each in replicas

@@ -1,6 +1,7 @@
-"""Remembers a confirmed difference without a majority until an operator ends it.
+"""Remembers a dispute, a confirmed difference between servers without a majority, until an operator ends it.
 
-Each server keeps it in a file, and exchanges it with the leader. An entry in the log would rule out a downgrade.
+Each server keeps the dispute in a file, and exchanges it with the leader. The dispute is not in the Raft log, because a
+new kind of entry would rule out a downgrade.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ from pyconsul.system.log import pairs
 
 
 class Dispute:
-    """``origin``: the verification that began it; None while there is no dispute."""
+    """This server's record of the current dispute, kept in memory and in the file ``raft/dispute``.
+
+    ``origin`` is the verification that began the dispute, or None while there is no dispute.
+    """
 
     def __init__(self, files: QuarantineFiles, pool: RpcPool, logger: logging.Logger) -> None:
         self.origin: Verification | None = None
@@ -33,17 +37,21 @@ class Dispute:
         self._in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
 
     async def open(self, own_id: str, own_name: str) -> None:
-        """Raises StorageError."""
+        """Loads the dispute from its file, if there is one. Raises StorageError if the file cannot be read."""
         if (data := await self._in_thread(self._files.dispute)) is not None:
             try:
                 self._saved = msgspec.msgpack.decode(data, type=Verification)
             except (msgspec.DecodeError, UnicodeDecodeError) as error:
                 self._logger.error("the file raft/dispute is damaged", extra=pairs(error=error))
             self.learn(self._saved)
-            self.learn(Verification(0, 0, [ServerVerdict(own_id, own_name, DIFFERS, [], NO_MAJORITY)]))  # if damaged
+            # A damaged file still means a dispute, with this server as its party. Otherwise this call does nothing.
+            self.learn(Verification(0, 0, [ServerVerdict(own_id, own_name, DIFFERS, [], NO_MAJORITY)]))
 
     def learn(self, verification: Verification | None) -> None:
-        """Begins a dispute if this verification has parties, unless there is one already. ``save`` has to follow."""
+        """Begins a dispute if ``verification`` has parties to one, unless a dispute exists already.
+
+        Call ``save`` afterwards.
+        """
         if self.origin is None and verification is not None and parties(verification):
             self.origin = verification
             self._logger.error(
@@ -58,7 +66,7 @@ class Dispute:
         await self.save()
 
     async def save(self) -> None:
-        """After a failure, the next verification tries again."""
+        """Updates the file if the dispute has begun or ended. A failure is logged; the next verification retries."""
         async with self._saving:
             if (origin := self.origin) is not self._saved:
                 try:
@@ -68,7 +76,10 @@ class Dispute:
                     self._logger.error("failed to record the dispute for the next start", extra=pairs(error=error))
 
     async def exchange(self, address: str) -> None:
-        """If this server or the other one remembers a dispute, both do afterwards. Raises RpcError."""
+        """Exchanges disputes with the server at ``address``: if either remembers a dispute, both do afterwards.
+
+        Raises RpcError if the call fails.
+        """
         await self.merge(await ask(self._pool, address, EXCHANGE_DISPUTE, self.origin))
 
     async def merge(self, other: Verification | None) -> Verification | None:

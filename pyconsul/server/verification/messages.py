@@ -24,9 +24,12 @@ RETRY = RetryPolicy(0.1)
 
 
 class ReplicaStatus(msgspec.Struct, array_like=True, frozen=True):
-    """``release``: version and data format. ``may_repair``: its setting ``raft_verification.repair``.
+    """A server's reply to ``PREPARE``: its version, and the state of its quarantine and repair.
 
-    ``repair_error``: why its last repair has failed. ``copies``: as in ServerVerdict.
+    - ``release`` is the server's version and data format.
+    - ``may_repair`` is the server's setting ``raft_verification.repair``.
+    - ``repair_error`` says why the server's last repair failed.
+    - ``copies`` names the files in which the server saved its state before a repair, or during a dispute.
     """
 
     release: str
@@ -38,8 +41,11 @@ class ReplicaStatus(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Checkpoint(msgspec.Struct, array_like=True, frozen=True):
-    """``index``: the no-op entry at which a server has frozen its state; 0 before it has. ``tables``: the hashes by
-    table; None while it computes them. ``error``: why there will be none.
+    """The hashes of one server's state at one log index, or the server's progress towards them.
+
+    - ``index`` is that of the no-op entry at which the server has frozen its state; 0 before it has.
+    - ``tables`` holds the hashes by table; None while the server computes them.
+    - ``error`` says why there will be no hashes.
     """
 
     index: Number = 0
@@ -48,10 +54,11 @@ class Checkpoint(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Outcome(msgspec.Struct, array_like=True, frozen=True):
-    """What follows from a verification, by server ID.
+    """The result of a verification and its consequences, which the leader sends to all servers.
 
-    ``majority``: servers with the state of a majority of the voters. ``outvoted``: those that differ from it twice in
-    a row. ``repair``: the one that may be repaired now, or still is; empty for none.
+    - ``majority`` lists the IDs of the servers that have the same state as a majority of the voters.
+    - ``outvoted`` lists the IDs of the servers that differed from the majority twice in a row.
+    - ``repair`` is the ID of the server that may be repaired now, or is still being repaired; empty for none.
     """
 
     verification: Verification
@@ -61,7 +68,11 @@ class Outcome(msgspec.Struct, array_like=True, frozen=True):
 
 
 class SnapshotRequest(msgspec.Struct, array_like=True, frozen=True):
-    """At ``offset`` 0, it asks for any snapshot of ``index`` or later; then for the rest of the one at ``index``."""
+    """A request for part of a snapshot file, from a server that is being repaired.
+
+    With ``offset`` 0, it asks for the start of any snapshot at ``index`` or later. With a larger offset, it asks for
+    the next part of the snapshot at exactly ``index``.
+    """
 
     sender: str
     index: Number
@@ -69,7 +80,7 @@ class SnapshotRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class SnapshotPart(msgspec.Struct, array_like=True, frozen=True):
-    """Bytes of a snapshot file, whose size is ``total``."""
+    """A part of a snapshot file. ``total`` is the size of the whole file in bytes."""
 
     meta: SnapshotMeta
     data: bytes
@@ -77,30 +88,33 @@ class SnapshotPart(msgspec.Struct, array_like=True, frozen=True):
 
 
 PREPARE = Method[int, ReplicaStatus]("verification.prepare", FORMAT_5)
-"""Argument: an index. The server hashes its state at the first no-op entry after it."""
+"""Asks a server to hash its state at the first no-op entry after the index in the argument."""
 
 CHECKPOINT = Method[None, Checkpoint]("verification.checkpoint", FORMAT_5)
 
 CONCLUDE = Method[Outcome, None]("verification.conclude", FORMAT_5)
 
 START = Method[None, None]("verification.start", FORMAT_5)
-"""The leader starts a verification, unless one is in progress. The reply comes at once."""
+"""Asks the leader to start a verification, unless one is in progress. The reply comes at once."""
 
 VERIFY = Method[None, Verification]("verification.verify", FORMAT_5)
-"""The reply comes when a new verification has ended."""
+"""Asks the leader to run a new verification for an operator. The reply comes when the verification has ended."""
 
 READ_SNAPSHOT = Method[SnapshotRequest, SnapshotPart | None]("verification.read-snapshot", FORMAT_5)
-"""Result: None while the server is taking that snapshot."""
+"""Reads part of a snapshot for a repair. The result is None while the server is still taking the requested snapshot."""
 
 EXCHANGE_DISPUTE = Method[Verification | None, Verification | None]("verification.exchange-dispute", FORMAT_6)
-"""Argument and result: the verification that began the dispute which the sender remembers."""
+"""Exchanges what two servers remember of a dispute. Each sends the verification that began its dispute, or None."""
 
 END_DISPUTE = Method[int, None]("verification.end-dispute", FORMAT_6)
-"""Argument: the index of the operator's verification in which all servers agree."""
+"""Tells a server to end its dispute. The argument is the index of the operator's verification in which all agreed."""
 
 
 async def ask(pool: RpcPool, address: str, method: Method[A, R], argument: A) -> R:
-    """Calls an idempotent method, with retries: a change of leader closes connections. Raises RpcError."""
+    """Calls an idempotent RPC method at ``address``, with retries, because a change of leader closes connections.
+
+    Raises RpcError if all ``CALL_TRIES`` attempts fail.
+    """
     for _ in range(CALL_TRIES - 1):
         try:
             return await pool.client(address).invoke(method, argument, CALL_SECONDS_MAX)

@@ -1,6 +1,7 @@
 """Quarantines this server if its state differs from the majority's, and replaces that state by a snapshot of theirs.
 
-A quarantined server serves nothing, but still stores entries and votes. A repair changes neither its log nor its vote.
+A quarantined server serves nothing from its own state, but still stores entries and votes. A repair changes neither the
+server's log nor its vote.
 """
 
 from __future__ import annotations
@@ -34,15 +35,18 @@ from pyconsul.system.tasks import Tasks, poll_until
 DIVERGED = "this server's state differs from that of the other servers (pyconsul operator raft verify)"
 TRANSFER_TICKS_MAX = 200
 SNAPSHOT_SECONDS_MAX = 300.0
-"""How long the other server may need to take a snapshot."""
+"""How long a repair waits for a server of the majority to take a snapshot."""
 CATCH_UP_SECONDS_MAX = 10.0
 POLL_SECONDS = 0.05
 
 
 class Repair:
-    """``on_service``: called when this server goes out of service, or back into it. ``on_done``: after a repair.
+    """Quarantines and repairs this server, and serves snapshots to other servers that are being repaired.
 
-    ``error``: why the last repair has failed. ``count``: the repairs since the start.
+    - ``on_service`` is called when this server goes out of service, or back into service.
+    - ``on_done`` is called after a successful repair.
+    - ``error`` says why the last repair failed.
+    - ``count`` is the number of successful repairs since the server started.
     """
 
     def __init__(
@@ -71,14 +75,14 @@ class Repair:
         self._in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
 
     async def open(self) -> None:
-        """A quarantine outlasts a restart. Raises StorageError."""
+        """Resumes a quarantine that was in force before the restart. Raises StorageError if its file is unreadable."""
         if await self._in_thread(self._files.is_marked):
             self._logger.error("this server stays out of service until its state is verified or repaired")
             self.is_quarantined = True
             self._raft.take_out_of_service(DIVERGED)
 
     async def copies(self) -> list[str]:
-        """The files with former states."""
+        """Returns the paths of the saved copies of this server's former states; none if they cannot be listed."""
         try:
             return list(map(str, await self._in_thread(self._files.copies)))
         except StorageError as error:
@@ -88,14 +92,14 @@ class Repair:
     # Quarantine
 
     def quarantine(self, majority: Sequence[str]) -> None:
-        """``majority``: the IDs of the servers whose state is right."""
+        """Takes this server out of service. ``majority`` lists the IDs of the servers whose state is right."""
         self._majority = majority
         if not self.is_quarantined:
             self._logger.error("this server's state differs from the majority's: it is out of service")
             self._set_quarantined(True)
 
     def release(self) -> None:
-        """This server has the state of the majority."""
+        """Ends the quarantine, if there is one. Call this when this server has the state of the majority."""
         if self.is_quarantined:
             self._logger.info("this server has the majority's state, and is in service again")
             self.error = ""
@@ -115,7 +119,10 @@ class Repair:
         self.tick()
 
     def tick(self) -> None:
-        """A quarantined leader transfers leadership. It can be elected again, since it may have the longest log."""
+        """Transfers leadership if this server is a quarantined leader.
+
+        Call this periodically: a quarantined server can be elected again, since it may have the longest log.
+        """
         core = self._raft.core
         if not self.is_quarantined or core.transferring:
             return
@@ -132,7 +139,7 @@ class Repair:
     # At the server that is repaired
 
     def start(self) -> None:
-        """Replaces the state of this quarantined server by that of the majority."""
+        """Starts replacing the state of this quarantined server by that of the majority, unless a repair is running."""
         if not self.is_running:
             self._tasks.start(self._run())
             self.is_running = True
@@ -163,7 +170,11 @@ class Repair:
             self.is_running = False
 
     async def save_disputed_state(self, dispute_index: int) -> None:
-        """Once for a dispute. Raft still gives the leader's snapshot to a follower that falls far behind."""
+        """Saves a copy of this server's state, once for the dispute that began at ``dispute_index``.
+
+        The state could otherwise be lost: even in a dispute, Raft sends the leader's snapshot to a follower that falls
+        far behind.
+        """
         path = self._files.copy_path(DISPUTE_COPY, dispute_index)
         try:
             async with self._copying:
@@ -173,8 +184,8 @@ class Repair:
             self._logger.error("failed to save a copy of this server's disputed state", extra=pairs(error=error))
 
     async def _save_copy(self, path: Path) -> None:
-        """Writes the state as an archive, like ``snapshot save``. Raises StorageError."""
-        for name in ("container", "state_writer"):  # rarely needed, and slow to import
+        """Saves this server's state to ``path`` as an archive like that of ``snapshot save``. Raises StorageError."""
+        for name in ("container", "state_writer"):  # These modules are rarely needed, and slow to import.
             await self._in_thread(import_module, f"pyconsul.state.archive.{name}")
         from pyconsul.state.archive.container import ArchiveWriter, Meta
         from pyconsul.state.archive.state_writer import write_state
@@ -191,7 +202,8 @@ class Repair:
                 raise StorageError(f"the state cannot be saved: {describe(error)}") from None
 
         meta = Meta(id=f"1-{index}-{int(self._clock.wall() * 1000)}", index=index, term=1)
-        meta.size = sum([len(piece) async for piece in pieces(measured)])  # the archive begins with it
+        # The archive begins with the size of the state, so a first pass only measures it.
+        meta.size = sum([len(piece) async for piece in pieces(measured)])
         archive, file = ArchiveWriter(int(self._clock.wall())), await self._in_thread(self._files.begin_copy)
         try:
             await self._in_thread(file.write, archive.begin(meta))
@@ -204,10 +216,11 @@ class Repair:
             await self._in_thread(file.close)
 
     async def _download(self) -> SnapshotMeta:
-        """Stores a snapshot that is at least as new as this server's state, from any server of the majority."""
+        """Downloads a snapshot that is at least as new as this server's state, from any server of the majority."""
         core = self._raft.core
         failure: PyconsulError = RetryError("no server of the majority is known")
-        for donor in sorted(self._majority, key=lambda id_: id_ == core.leader_id):  # the leader has enough to do
+        # The leader is tried last, because it is the busiest server.
+        for donor in sorted(self._majority, key=lambda id_: id_ == core.leader_id):
             if address := self._raft.peers.address_of(donor):
                 try:
                     return await self._download_from(address)
@@ -235,7 +248,11 @@ class Repair:
                 return part.meta
 
     async def _until_stored(self, meta: SnapshotMeta) -> None:
-        """Once the snapshot's last entry is committed and on this disk, the log goes on from it as it is."""
+        """Waits until the snapshot's last entry is committed and on this server's disk.
+
+        The log then continues from the snapshot without any change. Raises RetryError after ``CATCH_UP_SECONDS_MAX``,
+        and PeerError if the snapshot's term does not match the log.
+        """
         log = self._raft.core.log
         await self._until(lambda: min(log.applying, log.stable) >= meta.index, CATCH_UP_SECONDS_MAX, "it catches up")
         if log.term(meta.index) != meta.term:

@@ -52,15 +52,16 @@ from pyconsul.version import VERSION
 RELEASE = f"{VERSION}/{FORMAT}"
 
 FIRST_SECONDS = 30.0
-"""After its start, a server asks for a verification this soon: it has just read its state from the disk."""
+"""How soon after its start a server asks for a verification, because it has just read its state from the disk."""
 RETRY = RetryPolicy(5.0, 300.0, jitter=0)
-"""After a difference or a failure, the next verification follows this soon, and then ever later. Jitter would
-let followers ask before the leader.
+"""The growing delay before the next verification after a difference or a failure.
+
+There is no jitter, which would let followers ask before the leader.
 """
 CPU_SHARE_MAX = 1 / 200
-"""For a very large state the interval grows, so that hashing takes at most this share of a core."""
+"""The largest share of a core that periodic hashing may take. For a very large state, the interval grows to fit."""
 FOLLOWER_FACTOR = 1.2
-"""Followers wait longer than the leader, so they ask only if it has not verified by itself."""
+"""The factor by which followers wait longer than the leader, so that they ask only if the leader has not verified."""
 
 REACH_SECONDS_MAX = 10.0
 HASH_SECONDS_MAX = 300.0
@@ -73,9 +74,11 @@ LAST_IN_SERVICE = (
 
 
 class Verifier:
-    """``last``: the newest outcome that this server has heard of. ``settings``: may be replaced.
+    """Schedules verifications, runs them while this server is the leader, and acts on their outcomes.
 
-    ``is_in_service(id)``: what another server has reported to this leader; None if it has not.
+    ``last`` is the newest outcome that this server has heard of. ``settings`` may be replaced at run time.
+    ``is_in_service(id)`` returns whether another server has reported to this leader that it is in service, or None if
+    there is no report.
     """
 
     def __init__(
@@ -88,28 +91,31 @@ class Verifier:
         self.dispute = dispute
         self._is_in_service = is_in_service
         self._suspects: list[str] = []
-        """Those that are outvoted in the verification that this leader is running."""
+        """The IDs of the servers that were outvoted in the first comparison of the verification now running here."""
         self._exchanged_term = 0
         self._copied_for: Verification | None = None
         self._consensus = consensus
         self._raft = consensus.raft
         self._clock = clock
-        # These tasks only read, and the next verification follows after one that has failed.
+        # A failed task is only logged: these tasks only read the state, and another verification follows.
         self._tasks = Tasks(lambda error: logger.error("a verification has failed", exc_info=error))
         self._checkpoints = Checkpoints(self._raft, clock, self._tasks, logger)
         self._logger = logger
         self._running = asyncio.Lock()
         self._replies = ReplyTasks()
         self._since = clock.monotonic()
-        """When the last verification has ended, or was asked for."""
+        """The monotonic time at which the last verification ended, or was asked for."""
         self._failures = 1 if repair.is_quarantined else 0
-        """The wait for the next verification if something is wrong, else 0."""
+        """The step of the ``RETRY`` backoff, while verifications fail or find a difference; 0 if all is well."""
         repair.on_done = self._request
         self._raft.core.check_remaining = self._check_remaining
 
     @property
     def verification(self) -> Verification | None:
-        """The newest result. It shows a dispute also after a restart, and under a leader that does not know of it."""
+        """The newest verification that this server knows of, or None.
+
+        The result shows an open dispute even after a restart, and under a leader that does not know of the dispute.
+        """
         last = None if self.last is None else self.last.verification
         return last if self.dispute.origin is None else in_dispute(last or self.dispute.origin, self.dispute.origin)
 
@@ -124,9 +130,9 @@ class Verifier:
         await self.repair.stop()
 
     async def verify(self) -> Verification:
-        """Has the leader run a new verification for an operator, which ends a dispute if all servers agree.
+        """Has the leader run a new verification for an operator, and returns it. Ends a dispute if all servers agree.
 
-        Raises like ``Consensus.at_leader``, and NotYetError.
+        Raises the errors of ``Consensus.at_leader``, and NotYetError if the leader's version is too old to verify.
         """
         if self._has_old_leader():
             raise NotYetError("the leader has to be upgraded first: versions before 0.4.0 cannot verify their state")
@@ -140,7 +146,7 @@ class Verifier:
     # The schedule
 
     def tick(self) -> None:
-        """Call it periodically."""
+        """Requests a verification if one is due, and exchanges disputes with a new leader. Call this periodically."""
         self.repair.tick()
         core = self._raft.core
         if core.term != self._exchanged_term and core.leader_id and self._remembers_disputes(core.leader_id):
@@ -156,7 +162,10 @@ class Verifier:
         return self._consensus.format_gate.format_of(server_id) >= EXCHANGE_DISPUTE.since
 
     async def _exchange_with(self, leader_id: str) -> None:
-        """So a rebuilt server learns of a dispute when it copies a state, and a new leader when it is elected."""
+        """Exchanges disputes with the leader. After a failure, the next tick tries again.
+
+        This is how a rebuilt server learns of a dispute when it copies a state, and a new leader when it is elected.
+        """
         try:
             await self.dispute.exchange(self._address(leader_id))
         except PyconsulError as error:
@@ -164,7 +173,7 @@ class Verifier:
             self._exchanged_term = 0
 
     def _wait_seconds(self) -> float:
-        """Between two verifications; 0: none follows.
+        """Returns the seconds between the last verification and the next; 0 if none is to follow.
 
         A single server has nothing to compare with, so it does not verify periodically.
         """
@@ -179,7 +188,7 @@ class Verifier:
 
     def _request(self) -> None:
         self._since = self._clock.monotonic()
-        self._failures = self._failures or 1  # until there is an outcome
+        self._failures = self._failures or 1  # The request counts as failed until an outcome arrives.
         self._tasks.start(self._start_at_leader())
 
     async def _start_at_leader(self) -> None:
@@ -229,12 +238,20 @@ class Verifier:
         return outcome.verification
 
     def _is_settled(self, origin: Verification, comparison: Comparison) -> bool:
-        """Whether all servers agree. A party that autopilot has removed may be right, so it counts while a member."""
+        """Returns whether all servers agree, so that the dispute which began with ``origin`` can end.
+
+        A party that autopilot has removed from Raft may have the right state, so it keeps the dispute open as long as
+        it is a gossip member.
+        """
         members = [each.id for each in parties(origin) if self._consensus.describe_peer(each.id)]
         return {*members, *(each.id for each in comparison.replicas)} <= set(comparison.majority)
 
     async def _compare(self) -> Comparison:
-        """Raises NotLeaderError or another RetryError."""
+        """Has all servers hash their state at a new no-op entry, and returns the comparison of their hashes.
+
+        Raises NotLeaderError if this server is not the leader throughout, and another RetryError if the entry is not
+        committed.
+        """
         core = self._raft.core
         if not self._raft.is_leader:
             raise NotLeaderError
@@ -251,7 +268,7 @@ class Verifier:
         self._raft.wake()
         term = core.term
         await asyncio.gather(*(self._collect(each, index) for each in replicas if not each.why_not))
-        if core.term != term:  # the entry at that index may be another one
+        if core.term != term:  # In a new term, another entry may have replaced the no-op at that index.
             raise NotLeaderError
         if core.commit_index < index:
             raise RetryError("the servers cannot be compared while no entries are committed")
@@ -266,7 +283,8 @@ class Verifier:
                 replica.status = await self._prepare_here(after)
             else:
                 status = await ask(self._consensus.pool, self._address(replica.id), PREPARE, after)
-                if status.release == RELEASE or self._remembers_disputes(replica.id):  # gossip may lag
+                # The reply's release is checked too, because the data format that gossip reports may be outdated.
+                if status.release == RELEASE or self._remembers_disputes(replica.id):
                     await self.dispute.exchange(self._address(replica.id))
                 replica.status = status
         except RpcError as error:
@@ -275,7 +293,7 @@ class Verifier:
             replica.why_not = "it is being repaired" if replica.status.is_repairing else ""
 
     async def _collect(self, replica: Replica, index: int) -> None:
-        """Polls for the hashes at ``index``."""
+        """Polls a server for its hashes at ``index``, and sets ``replica.tables``, or else ``replica.why_not``."""
         began, polls = self._clock.monotonic(), 0
         while replica.tables is None and not replica.why_not:
             polls += 1
@@ -304,7 +322,7 @@ class Verifier:
             if ends_dispute:
                 await ask(self._consensus.pool, self._address(replica.id), END_DISPUTE, outcome.verification.index)
             await ask(self._consensus.pool, self._address(replica.id), CONCLUDE, outcome)
-        except RpcError as error:  # if it differs, the next verification follows soon
+        except RpcError as error:  # If that server differs, the next verification follows soon.
             self._logger.warning("failed to send a verification's outcome", extra=pairs(to=replica.node, error=error))
 
     def _address(self, server_id: str) -> str:
@@ -314,9 +332,13 @@ class Verifier:
         return address
 
     def _check_remaining(self, voters: Sequence[str]) -> None:
-        """Refuses a configuration without a voter in service: it would serve nothing, and could repair nobody."""
+        """Refuses a Raft configuration with no voter in service: the cluster would serve nothing, and repair nobody.
+
+        Raises CallerError if all ``voters`` are out of service, and RetryError if none is known to be in service.
+        """
         own, verdicts = self._raft.core.id, () if self.last is None else self.last.verification.servers
-        outvoted = {each.id for each in verdicts if not each.in_service}  # their reports take up to a second
+        # The last verdicts count as well, because a server's own report of its quarantine takes up to a second.
+        outvoted = {each.id for each in verdicts if not each.in_service}
         serving = {id_: id_ not in outvoted and self._is_in_service(id_) for id_ in voters}
         if own in voters:
             serving[own] = not self.repair.is_quarantined
@@ -346,13 +368,13 @@ class Verifier:
         )
 
     async def _end_dispute_here(self, index: int) -> None:
-        if self._checkpoints.is_of_present_state(index):  # else the request is late
+        if self._checkpoints.is_of_present_state(index):  # Otherwise the request is outdated.
             await self.dispute.end()
 
     async def _conclude_here(self, outcome: Outcome) -> None:
         verification, own, repair = outcome.verification, self._raft.core.id, self.repair
         if self.last is not None and verification.index <= self.last.verification.index:
-            return  # repeated, or overtaken
+            return  # The outcome is a duplicate, or a newer one has overtaken it.
         self.last, self._since = outcome, self._clock.monotonic()
         self.dispute.learn(verification)
         origin = self.dispute.origin
