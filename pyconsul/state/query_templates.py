@@ -1,4 +1,4 @@
-"""Prepared query templates: one query for all names with a common prefix."""
+"""Renders prepared query templates. A template is one stored query that answers all names with a common prefix."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 BY_PREFIX = "name_prefix_match"
 PATTERNS_MAX = 64
 PLACEHOLDERS_MAX = 256
-"""The most ``${`` placeholders in one template: each may expand to a long name."""
+"""The most ``${`` placeholders in one template. There is a limit because each may expand to a long name."""
 
 
 def render_template(template: PreparedQuery, name: str) -> PreparedQuery:
-    """Renders the query for one name. Raises DecodeError for an invalid template, or a name too long for its Regexp."""
+    """Returns the prepared query that a template gives for ``name``, with its placeholders filled in.
+
+    Raises DecodeError if the template is invalid, or if the name is too long for the template's ``Regexp``.
+    """
     if template.template.type != BY_PREFIX:
         raise DecodeError(f"Bad Template.Type '{template.template.type}'")
     variables = {

@@ -16,6 +16,6 @@ FILE_QUEUE = WorkThread("small_files")
 async def run_in_file_queue(work: Callable[[], T]) -> T:
     """Runs ``work`` in a single worker thread, in FIFO order, so that the last write of a file wins.
 
-    It completes even if the caller is cancelled because a client has disconnected.
+    Returns the result of ``work``. The work completes even if the caller is cancelled, as when a client disconnects.
     """
     return await asyncio.shield(FILE_QUEUE.run(work))

@@ -1,6 +1,6 @@
-"""Writes and frees large files incrementally, because they share the disk with the log.
+"""Writes and frees large files incrementally, because they share the disk with the Raft log.
 
-An fsync of the log waits for all of the disk's pending IO, and 100 MB at once take 0.1 s and more.
+An fsync of the log waits for all of the disk's pending IO, and 100 MB at once would delay it by 0.1 s or more.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ class SyncingWriter:
 
 
 def free(files: Files, handle: int) -> None:
-    """Truncates an unlinked file step by step; closing it frees the rest. Raises ``OSError``."""
+    """Frees the disk space of an unlinked file by truncating it in steps of ``FREED_BYTES``.
+
+    The caller then closes the file, which frees the rest. Raises ``OSError`` if a truncation or sync fails.
+    """
     for size in range(files.size(handle) - FREED_BYTES, 0, -FREED_BYTES):
         files.truncate(handle, size)
         files.sync(handle)

@@ -1,11 +1,12 @@
-"""The format of snapshots. The same state gives the same bytes on every server.
+"""Encodes and decodes the state in Raft snapshots. The same state gives the same bytes on every server.
 
 The stream is a magic number, followed by frames: length of the payload (4 bytes, big-endian), kind (1 byte), payload
 (msgpack). The first frame is a header with the version and the number of rows of each kind, and the last one marks the
 end. Between them are the rows of ``Store.parts``, about 48 KiB per frame. The storage layer adds checksums.
 
-The version is the data format (formats.py) of the state, which is the oldest that has everything in it. The first two
-are both version 1: the header of the second lists kinds that the first did not know, even if there are no rows.
+The version is the data format (formats.py) of the state: the oldest format that can express all of its contents.
+Formats 1 and 2 are both written as version 1. A header of format 2 is recognized by listing kinds of rows that format 1
+did not know, even if there are no such rows.
 """
 
 from __future__ import annotations
@@ -33,12 +34,12 @@ _SAMPLE_BYTES = 2048
 _FRAME_HEAD = struct.Struct(">IB")
 
 _HEAD, _END = 0, 1
-_ARRAY_HEAD = struct.Struct(">BI")  # of a msgpack array: 0xDD, number of items
+_ARRAY_HEAD = struct.Struct(">BI")  # The header of a msgpack array: the byte 0xDD, and the number of items.
 _ARRAY = 0xDD
 
 
 class _Head(msgspec.Struct, array_like=True):
-    """``rows``: how many of each kind follow, by kind."""
+    """The header frame of a snapshot. ``rows`` maps each kind of row to the number of such rows that follow."""
 
     version: int
     index: int
@@ -55,7 +56,10 @@ _head_decoder = msgspec.msgpack.Decoder(_Head)
 
 
 def write_snapshot(contents: Contents) -> Iterator[bytes]:
-    """Chunks of at most CHUNK_BYTES_MAX. Each step does a bounded amount of work: one frame, or an empty chunk."""
+    """Encodes the state as a snapshot, and yields it in chunks of at most ``CHUNK_BYTES_MAX``.
+
+    Each step does a bounded amount of work: it encodes at most one frame, and may yield an empty chunk.
+    """
     is_first = contents.format == FORMAT_1
     counts = {kind: len(rows) for kind, rows in contents.rows.items() if len(rows) or (not is_first and kind < HISTORY)}
     version = FIRST_VERSION if contents.format <= FORMAT_2 else contents.format
@@ -67,7 +71,10 @@ def write_snapshot(contents: Contents) -> Iterator[bytes]:
 
 
 def row_batches(rows: Iterable[Any]) -> Iterator[bytes]:
-    """Arrays of rows. A row that is None ends a step, with an empty result."""
+    """Encodes rows in batches, and yields each batch as a msgpack array.
+
+    None in ``rows`` is not a row, but a chance for the caller to pause: the generator yields empty bytes for it.
+    """
     encoded = bytearray()
     count = 0
     for row in rows:
@@ -100,7 +107,10 @@ def _chunks(frame: bytes) -> Iterator[bytes]:
 
 
 def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Contents:
-    """Decodes chunks of any size. Raises DecodeError if the stream is no snapshot, corrupt, truncated or too new."""
+    """Decodes a snapshot from chunks of any size, and returns its contents.
+
+    Raises DecodeError if the stream is not a snapshot, or is corrupt, truncated or too new.
+    """
     frames = _frames(chunks)
     kind, payload = next(frames, (_END, b""))
     if kind != _HEAD:
@@ -122,7 +132,8 @@ def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Content
     if next(frames, None) is not None:
         raise DecodeError("the state snapshot has data after its end")
     for kind, table in tables.items():
-        if head.rows.get(kind, 0) != len(table) and kind != HISTORY:  # whose rows are generated lazily
+        # The history's rows are generated lazily, so the header does not have their exact number.
+        if head.rows.get(kind, 0) != len(table) and kind != HISTORY:
             raise DecodeError(
                 f"the state snapshot has {len(table)} rows of kind {kind} instead of {head.rows.get(kind, 0)}"
             )
@@ -136,7 +147,10 @@ def _format_of(head: _Head) -> int:
 
 
 def encode_rows(rows: Iterable[Any]) -> Iterator[bytes]:
-    """Rows of one kind in chunks, for ``decode_rows``. Compressed, because they go to the disks of all servers."""
+    """Encodes rows of one kind as chunks that ``decode_rows`` reads.
+
+    The chunks are compressed, because they are written to the disks of all servers.
+    """
     return map(_compressed, row_batches(rows))
 
 
@@ -148,14 +162,17 @@ def encode_checked_rows(rows: Iterable[Any], part: Part) -> Iterator[bytes]:
 
 
 def _compressed(payload: bytes) -> bytes:
-    """Encrypted or compressed values are only wrapped: deflate takes the longest for data that it cannot shrink."""
+    """Compresses a payload with zlib, or only wraps it in zlib's format if a sample hardly shrinks.
+
+    Deflate takes the longest for data that it cannot shrink, such as encrypted or compressed values.
+    """
     sample = payload[:_SAMPLE_BYTES]
     is_futile = len(payload) > len(sample) and len(zlib.compress(sample, _COMPRESSION_LEVEL)) > 0.85 * len(sample)
     return zlib.compress(payload, 0 if is_futile else _COMPRESSION_LEVEL)
 
 
 def decode_rows(payload: bytes, part: Part) -> list[Any]:
-    """Raises DecodeError."""
+    """Decodes one chunk from ``encode_rows`` into rows of ``part``. Raises DecodeError if the chunk is malformed."""
     try:
         plain = zlib.decompress(payload)
     except zlib.error as error:
@@ -176,7 +193,11 @@ def _decoded(decoder: Any, payload: bytes, what: str) -> Any:
 
 
 def _frames(chunks: Iterable[bytes]) -> Iterator[tuple[int, bytes]]:
-    """(kind, payload) of each frame. A length from the stream is only trusted up to FRAME_BYTES_MAX."""
+    """Splits the stream into frames, and yields the kind and payload of each.
+
+    Raises DecodeError if the stream lacks the magic number, is truncated, or announces a frame that exceeds
+    ``FRAME_BYTES_MAX``.
+    """
     buffer = bytearray()
     at = 0
     begun = False
