@@ -18,6 +18,7 @@ class AgentTokens(msgspec.Struct, frozen=True):
     - ``default`` is used for requests that carry no token.
     - ``agent`` is used for the agent's internal operations, such as registering its node.
     - ``agent_recovery`` is known to this agent only, and works when no server is reachable.
+    - ``replication`` lets the servers of a secondary datacenter replicate ACLs and config entries from the primary.
     - ``config_file_service_registration`` registers the services and checks that configuration files define.
     """
 

@@ -138,7 +138,10 @@ def _service_keys(given: Mapping[str, object]) -> dict[str, Any]:
 
 
 def _check_keys(given: object) -> dict[str, Any]:
-    """Renames the keys of a service's check: its ID is ``id`` in files and ``checkid`` over HTTP."""
+    """Converts the keys of a service's check from their form in files to that of the HTTP API.
+
+    ``id`` becomes ``checkid``. The check's own service ID and token are dropped.
+    """
     fields = _normalize_keys(an_object(given))
     if "id" in fields:
         fields["checkid"] = fields.pop("id")

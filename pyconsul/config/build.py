@@ -87,8 +87,8 @@ def read(
 ) -> RuntimeConfig:
     """Reads the configuration like ``load``, but skips ``check_setup``.
 
-    That step validates the log level, the TLS files, auto-config and the data directory's contents. A reload, which
-    applies only some settings, starts with this function.
+    That step validates the log level, the TLS files, auto-config and the data directory's contents. This function is
+    for callers that only inspect an agent's settings. The agent itself uses ``load``, also for a reload.
     """
     return _Builder(from_command_line(argv), network or HostNetwork(), hostname).build()
 

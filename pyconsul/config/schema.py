@@ -404,7 +404,7 @@ def look_up(tree: Tree, path: str) -> object:
 
 
 def put(tree: Tree, path: str, value: object) -> None:
-    """Sets the value at a dotted path; None unsets it."""
+    """Sets the value at a dotted path. None is stored like any value, and ``look_up`` treats it as not set."""
     *parents, last = path.split(".")
     for parent in parents:
         inner = tree.setdefault(parent, {})

@@ -148,7 +148,7 @@ def omits_local_config(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
 
 @redacted_errors()
 def from_files(paths: Sequence[str], config_format: str = "") -> Sources:
-    """Reads and merges configuration files and directories, for ``pyconsul validate``. Raises ConfigError."""
+    """Reads and merges configuration files and directories, without an agent's command line. Raises ConfigError."""
     sources = Sources()
     for name, text, kind in _files(paths, config_format, sources, ""):
         sources.add(_decoded(name, text, kind, sources.warnings), name)

@@ -18,7 +18,8 @@ _is_host_label = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)").fullmatch
 class ParsedName(NamedTuple):
     """The parts of a DNS name in the ``consul`` zone, which say what to look up.
 
-    ``tag`` is a service tag to filter by, or "" for no filter. ``datacenter`` is "" for the local datacenter.
+    ``tag`` is a service tag to filter by, or "" for no filter. ``datacenter`` is "" if the name includes none, which
+    means the local datacenter.
     """
 
     kind: str

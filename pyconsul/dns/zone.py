@@ -195,8 +195,8 @@ class Zone:
         texts = [wire.txt_record(owner, ttl, text) for text in _metadata(node)]
         if kind in ADDRESS_TYPES:
             more = texts if self._settings.enable_additional_node_meta_txt else []
-            # Replies about remote nodes or with a CNAME are not cached, because they can change while all local nodes
-            # stay the same.
+            # A reply is not cached if the name includes a datacenter or the reply has a CNAME, because such a reply
+            # may change while all local nodes stay the same.
             is_of_node = not wanted.datacenter and all(item.record.type in ADDRESS_TYPES for item in items)
             return Reply(items=items, additional=more, is_of_node=is_of_node)
         return Reply(items=items if depth else items + [Item(text) for text in texts])

@@ -1,4 +1,4 @@
-"""Removes everything that the plugin has created on this host. The other hosts keep their networks."""
+"""Removes the plugin's overlay networks and its socket from this host. The other hosts keep their networks."""
 
 from __future__ import annotations
 

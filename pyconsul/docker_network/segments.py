@@ -107,11 +107,14 @@ class Segments:
         return await self._in_thread(_icmp_socket, NAMESPACE if is_encrypted else f"{NAME}{HOSTS_VNI}")
 
     async def set_peers(self, peers: Iterable[str]) -> None:
-        """Updates the peers of all existing segments."""
+        """Sets the addresses of the other hosts on the VXLAN device of each overlay network on this host."""
         await self._in_thread(self._set_peers, set(peers))
 
     async def encrypts(self) -> bool:
-        """Returns whether the WireGuard namespace exists, which means that this host has had an encrypted network."""
+        """Returns whether the WireGuard namespace exists.
+
+        It is created for this host's first encrypted network, and lasts until ``clear`` or a reboot.
+        """
         return await self._in_thread(self._wireguard.exists)
 
     async def encrypt(self, keys: Mapping[str, str] | None, is_key_new: bool = False) -> str:

@@ -147,7 +147,9 @@ class LoopWatchdog:
         profiling timer is only sampled, but includes any C call that delayed the handler.
         """
         left, _ = signal.setitimer(signal.ITIMER_PROF, 0)
-        has_fired = left > COUNTDOWN_SECONDS / 2  # If the timer has not fired, another process sent SIGPROF.
+        # The profiling timer starts at RESUME_CPU_SECONDS, and restarts at the far larger COUNTDOWN_SECONDS when it
+        # fires. So a small remainder means that it has not fired, and that another process sent the SIGPROF.
+        has_fired = left > COUNTDOWN_SECONDS / 2
         self._tick(max(time.thread_time() - handled_cpu_time, COUNTDOWN_SECONDS - left if has_fired else 0.0))
 
     def _tick(self, late_seconds_max: float = math.inf) -> None:

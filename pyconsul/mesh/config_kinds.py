@@ -81,7 +81,7 @@ def validated_entry(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry
 
 
 def raise_first(errors: Errors) -> None:
-    """Turns the first validation error into a CallerError and raises it. Does nothing if there are no errors."""
+    """Raises the first validation error as a CallerError with status 500. Does nothing if there are no errors."""
     for error in errors:
         raise CallerError(error, 500)
 

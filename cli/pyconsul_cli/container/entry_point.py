@@ -218,8 +218,9 @@ def choose_data_dir(usual: str, configured: str) -> str:
 def choose_user(environ: Mapping[str, str], data_dir: str, arguments: Sequence[str]) -> User:
     """Returns the user to run the command as, normally ``consul``.
 
-    UID 8500, the user of images before 0.3.0, is chosen if it owns the agent's data, or if it owns other files that the
-    command uses and ``consul`` owns no data. CONSUL_UID and CONSUL_GID override the choice.
+    UID 8500, the user of images before 0.3.0, is chosen if it owns the agent's data. It is also chosen if it owns other
+    files that the command uses, provided that ``consul`` owns no data and CONSUL_DATA_DIR is not set. CONSUL_UID and
+    CONSUL_GID override the choice.
     """
     usual = find_user("consul")
     owners = _data_owners(data_dir) if data_dir else set()

@@ -189,7 +189,8 @@ class RpcProbe:
                 f"its certificate is of another CA ({_short(new.issuer)}) than that of the old servers: if "
                 "the agents' ca_file is good for both, name it by -agent-ca-file"
             )
-        # If no CA file is found, trust the server's own certificate. The handshake still checks its names and validity.
+        # If no CA file is found, trust the server's own certificate. The handshake still checks its validity period,
+        # and its names if `check_hostname` is set.
         anchors = [each for path in self._ca_files for each in _certificates_in(path) if _has_signed(each, old)]
         der = serialization.Encoding.DER
         context.load_verify_locations(cadata=b"".join(each.public_bytes(der) for each in anchors or [new]))

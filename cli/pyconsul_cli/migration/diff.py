@@ -39,7 +39,10 @@ class Pair(msgspec.Struct, rename="pascal", frozen=True, gc=False):
 
     @property
     def size(self) -> int:
-        """An upper bound for the bytes that writing this pair adds to a transaction's JSON body."""
+        """A generous estimate of the bytes that writing this pair adds to a transaction's JSON body.
+
+        It allows four bytes for each character of the key. Only a control character can need more, as a JSON escape.
+        """
         return len(self.value or b"") * 4 // 3 + 4 * len(self.key) + STEP_BYTES
 
 

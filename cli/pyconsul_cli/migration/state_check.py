@@ -37,7 +37,7 @@ def check_state(source: Client, old: ClusterMember, new: ClusterMember) -> Verdi
 
 
 def is_newest(client: Client) -> bool:
-    """Returns whether the cluster runs pyconsul or Consul 1.16, judging by the config entry kinds that it knows.
+    """Returns whether the cluster runs pyconsul, or Consul 1.16 or later, judging by its config entry kinds.
 
     Unlike asking for the version, this needs no ACL permissions.
     """

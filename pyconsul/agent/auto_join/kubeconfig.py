@@ -63,7 +63,7 @@ def _parse(content: str) -> Any:
     except ModuleNotFoundError:
         raise missing_extra("PyYAML", "k8s") from None
     try:
-        # Only the first YAML document counts, as in Go.
+        # Only the first non-empty YAML document counts, as in Go.
         return next((each for each in yaml.safe_load_all(content) if each is not None), None)
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)

@@ -43,7 +43,10 @@ def _service(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _all_fields(fields: Iterable[Field], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Renders all fields under their JSON names, with zero values for those whose attribute is not in ``given``."""
+    """Renders the fields under their JSON names, except those in ``_INPUT_ONLY``.
+
+    A field whose attribute is not in ``given`` gets its zero value, or null if it is in ``_NULL``.
+    """
     rendered = {}
     for field in fields:
         if (field.name, field.attribute) not in _INPUT_ONLY:

@@ -55,7 +55,11 @@ class WatchPlan(msgspec.Struct, frozen=True):
 
 
 def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[WatchPlan], list[str]]:
-    """Parses the configured watches, and returns their plans and warnings. Raises ConfigError for the first error."""
+    """Parses the configured watches, and returns their plans and warnings.
+
+    Raises ConfigError for the first invalid watch, except that an invalid ``agent_service`` watch is only skipped with
+    a warning.
+    """
     found, warnings = [], []
     for at, given in enumerate(watches):
         fields = _Fields(given)

@@ -69,7 +69,10 @@ class Watch:
 
     @property
     def query(self) -> Query:
-        """The parameters of the next request, which blocks if there was a response before."""
+        """The parameters of the next request: a blocking query for changes since the last response.
+
+        The request does not block at first, after a failure, or after the index has gone backwards.
+        """
         if self._hash:
             return [*self._query, ("hash", self._hash)]
         return [*self._query, *([("index", str(self._index))] if self._index else [])]

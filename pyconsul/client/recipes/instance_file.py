@@ -165,8 +165,11 @@ class InstanceFile:
     def leave(self, vacates: bool) -> bool:
         """Gives up the shared lock, and returns whether this process was the last to use the instance.
 
-        The last process keeps an exclusive lock, so that none can join until ``close``. With ``vacates``, the remaining
-        processes register again, even if the agent already has the definition of one of them.
+        The last process keeps an exclusive lock, so that none can join until ``close``.
+
+        If other processes remain and this one has registered last, it writes ``VACANT`` into the file. That makes one
+        of them register the instance again, with its own service definition. With ``vacates``, ``VACANT`` is written
+        no matter who has registered last. Pass it if this process may have left the instance's check failing.
         """
         if self._file is None:
             return True

@@ -374,7 +374,8 @@ class Controller:
     async def _await_removal_reports(self, missing: Collection[int]) -> None:
         """Waits until the engine has reported the removal of those ``missing`` networks that it had a moment ago.
 
-        Creating such a network before that report would bring back one that its user has removed for good.
+        Creating such a network before that report would bring back one that its user has removed for good. After
+        REMOVAL_SECONDS, the wait ends and the report counts as lost.
         """
         for _ in range(round(REMOVAL_SECONDS / POLL_SECONDS)):
             if not any(self._states[vni] is NetworkState.VANISHED for vni in missing):

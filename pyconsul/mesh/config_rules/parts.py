@@ -123,5 +123,5 @@ def is_domain(name: str) -> bool:
 
 
 def beyond_wildcard(host: str) -> bool:
-    """Returns whether the host name has a ``*`` anywhere other than as its first label."""
+    """Returns whether the host name has a ``*`` anywhere but in a leading ``*.``. A lone ``*`` gives True."""
     return "*" in host.removeprefix("*.")

@@ -14,7 +14,11 @@ _OTHER_GATEWAY = {INGRESS: TERMINATING, TERMINATING: INGRESS}
 
 
 def write_conflicts(entries: ConfigEntries, new: ConfigEntry) -> Errors:
-    """Yields an error for each conflict between a new or replaced config entry and the stored entries."""
+    """Yields errors if a new or replaced config entry conflicts with the stored entries.
+
+    It checks for a gateway of the other kind with the same name, for permissive mutual TLS that the ``mesh`` entry does
+    not allow, and for references to missing JWT providers. Discovery chains are left to ``check_chains``.
+    """
     other = _OTHER_GATEWAY.get(new.kind, "")
     if other and entries.get(other, new.name) is not None:
         yield (
