@@ -147,7 +147,7 @@ class ConfigError(CallerError):
 
     @property
     def problem(self) -> str:
-        """The message without the remedy. This part may quote the user's input."""
+        """The part of the message that precedes the remedy. It may quote the user's input, including secrets."""
         return str(self).removesuffix(self.remedy)
 
 
@@ -160,7 +160,10 @@ class DecodeError(PeerError):
 
 
 class OverBudgetError(DecodeError):
-    """Decoding a message would take more work or memory than allowed. The message is rejected, and never forwarded."""
+    """Decoding a message, or evaluating a filter or regular expression, would take more work or memory than allowed.
+
+    The input is rejected. A gossip message that cannot be decoded within its budget is never rebroadcast.
+    """
 
 
 class RetryError(PyconsulError):
@@ -203,7 +206,10 @@ class LeadershipLostError(RetryError):
 
 
 class OverloadedError(RetryError):
-    """A bounded queue is full."""
+    """A server cannot accept a request for now.
+
+    A queue or a limit on concurrent requests is full, the disk is full, or the leader is about to step down.
+    """
 
 
 class NotYetError(RetryError):

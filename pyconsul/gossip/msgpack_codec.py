@@ -1,7 +1,8 @@
 """MessagePack as memberlist and Serf encode it: the old format, with one raw type for text and bytes.
 
-Writes no ``bin`` type, and reads every format. Strings are returned as ``bytes``. Text is UTF-8 and not validated;
-invalid bytes are preserved as surrogate escapes.
+The encoder writes no ``bin`` type. The decoders accept the old and the new string types, but no application-defined
+extension types, and return strings as ``bytes``. Text is UTF-8 and not validated; invalid bytes are preserved as
+surrogate escapes.
 """
 
 from __future__ import annotations

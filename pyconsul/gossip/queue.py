@@ -10,7 +10,7 @@ from pyconsul.system.limits import limit_reached
 
 
 def retransmit_limit(multiplier: int, members: int) -> int:
-    """Returns how often each member sends a broadcast, so that it reaches all members of a pool of this size."""
+    """Returns how many times each member sends a broadcast, so that it very likely reaches a whole pool this large."""
     return multiplier * math.ceil(math.log10(members + 1))
 
 

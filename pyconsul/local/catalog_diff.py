@@ -1,8 +1,11 @@
 """Anti-entropy: marks where the catalog differs from this agent's node, services and checks. No IO.
 
-The agent's version wins, with three exceptions. The leader maintains the node's address, the service ``consul`` and the
-check ``serfHealth``. Tags of services with EnableTagOverride are taken from the catalog. ``node`` is always the desired
-node record.
+The agent's version wins, with these exceptions:
+
+- The leader creates the node, and maintains its address, the service ``consul`` and the check ``serfHealth``.
+- Tags of services with EnableTagOverride are taken from the catalog.
+
+The parameter ``node`` is always the desired node record.
 """
 
 from __future__ import annotations

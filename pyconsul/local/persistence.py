@@ -355,7 +355,8 @@ class LocalFiles:
         """Calls ``work`` for each item: before the ``with`` block, or in other threads while the block runs.
 
         Threads are used for many items or a slow disk. The yielded function waits for all calls, as does the end of the
-        block. The first error cancels the calls that have not begun, and is raised when the others have ended.
+        block. When this wait comes to a call that has failed, it cancels the calls that have not begun, and raises the
+        error once the others have ended.
         """
         jobs: deque[Future[None]] = deque()
         if len(items) >= MANY_CHECKS or self._sync_seconds >= SLOW_SYNC_SECONDS:

@@ -1,8 +1,9 @@
 """The schema of config entries, and its decoder. One schema serves requests, responses and snapshot archives.
 
 Each line of the schema lists the fields of an object. A name alone declares a string. In ``Name:type``, the type is a
-key of ``_PLAIN`` (scalars) or of ``_PARTS`` (nested objects). ``[type]`` is a list, and ``{type}`` is a map with
-arbitrary keys. An empty or zero value counts as absent, except for nested objects and for numbers marked with ``!``.
+key of ``_PLAIN`` (scalars) or of ``_PARTS`` (nested objects), or ``any`` for an arbitrary JSON value. ``[type]`` is a
+list, and ``{type}`` is a map with arbitrary keys. An empty or zero value counts as absent, except for nested objects
+and for numbers marked with ``!``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Transports between agents, and the HTTP server. Nothing here knows what the messages mean.
+"""The network layer: transports between agents, the HTTP server, and clients for external servers (``outbound``).
+
+The transports carry messages without knowing what they mean.
 
 - On the server port, ``listener.Listener`` accepts connections, ``dial.Dialer`` opens them, and ``connection`` carries
   frames. ``sliced`` limits the share of the event loop spent on input from accepted connections.

@@ -39,6 +39,9 @@ def keep_alive(connection: Configurable, seconds: int) -> None:
 
 
 def set_user_timeout(connection: Configurable, seconds: int) -> None:
-    """Has the kernel drop the connection when the peer acknowledges nothing for ``seconds``, not even a probe."""
+    """Has the kernel drop the connection when the peer acknowledges nothing for ``seconds``, not even a probe.
+
+    On a system without TCP_USER_TIMEOUT, this only turns on keepalive probes, and the system decides when to give up.
+    """
     keep_alive(connection, max(1, seconds // PROBES))
     set_optional(connection, socket.IPPROTO_TCP, "TCP_USER_TIMEOUT", seconds * 1000)

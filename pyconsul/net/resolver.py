@@ -1,7 +1,8 @@
 """Looks up host names with the system's resolver, so that a name that gets no answer delays no other.
 
 ``getaddrinfo`` blocks and cannot be cancelled, and event loops run only a few at a time: uvloop two. Here each name has
-a thread of its own while it is looked up, and all who ask for it meanwhile share the result.
+a thread of its own while it is looked up, and all who ask for it meanwhile share the result. Beyond ``LOOKUPS_MAX``
+concurrent names, a lookup returns the name's last known addresses, or fails if there are none.
 """
 
 from __future__ import annotations

@@ -213,7 +213,7 @@ class Configurations:
         return len(history) != count
 
     def compact(self, index: int) -> None:
-        """Forgets the configurations that were replaced before ``index``."""
+        """Forgets the configurations that were replaced at or before the log index ``index``."""
         history = self._history
         while len(history) > 1 and history[1][0] <= index:
             del history[0]

@@ -284,7 +284,10 @@ class Raft(RaftState):
         self.transfer = Transfer(self.id, self.ticks + self.config.election_ticks)
 
     def campaign(self) -> None:
-        """Starts an election now. No effect on leaders and non-voters."""
+        """Starts an election now, beginning with a pre-vote if that is configured.
+
+        It has no effect on a leader, or on a server that may not stand for election (``on_config.may_campaign``).
+        """
         if self.role is not LEADER and on_config.may_campaign(self):
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 
@@ -369,7 +372,11 @@ class Raft(RaftState):
         return ready
 
     def _take_hard_state(self, with_entries: bool) -> HardState | None:
-        """Returns the hard state if it must be stored, otherwise None. A new commit index alone is not worth a sync."""
+        """Returns the hard state if it must be stored, otherwise None.
+
+        A new commit index is not worth a sync of its own, so it is a reason to store the state only if entries are
+        being written anyway (``with_entries``).
+        """
         saved = self.saved_state
         if self.forgotten != NOTHING and not self.is_incomplete:
             self.forgotten = NOTHING

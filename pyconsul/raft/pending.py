@@ -43,7 +43,7 @@ class Rounds:
 
     __slots__ = ("begun", "confirmed", "confirmed_tick", "newest")
 
-    # How many unconfirmed rounds are remembered. The limit is reached only without check-quorum, when no follower
+    # How many unconfirmed rounds are remembered. The limit is reached only without check-quorum, when no quorum
     # replies. Dropping old rounds is harmless.
     LIMIT = 1024
 
@@ -146,7 +146,11 @@ class FollowerReads:
 
 
 class Candidacy:
-    """The votes for this server in its current term, and the tick until which they count."""
+    """This server's election in its current term.
+
+    ``votes`` maps each voter that has replied to whether it granted its vote. Replies count only before the tick
+    ``deadline``.
+    """
 
     __slots__ = ("deadline", "votes")
 

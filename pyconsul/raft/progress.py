@@ -106,7 +106,10 @@ class Progress:
         return advanced
 
     def rejected(self, hint: int, read_round: int) -> bool:
-        """Goes back to probing, from the index ``hint``, after the follower has rejected an append.
+        """Goes back to probing after the follower has rejected an append.
+
+        The next probe starts at the index ``hint``, but before the current ``next`` and after the entries known to
+        match. A snapshot transfer goes on, unless the follower has lost its disk.
 
         A stale rejection costs one more probe. Returns True if the follower has lost its disk, which shows when it
         rejects in a later round what it had acknowledged. Its earlier replies are then void, and the next request must

@@ -224,7 +224,7 @@ class SortedMap(Generic[V]):
             block.shared = True
         return other
 
-    # Changes of one name
+    # Operations that add, replace or remove values by name
 
     def put(self, name: bytes, value: V) -> None:
         """Adds or replaces a value, whose Raft index must be at least that of every other value."""

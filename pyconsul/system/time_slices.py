@@ -190,12 +190,18 @@ class TimeSlices:
     def _advance(self, seconds: float) -> None:
         """Advances the virtual time after a child queue has worked for ``seconds``.
 
-        It advances by much less than an equal share per waiting item, so that constantly busy children lose priority.
+        If the children that wait in this queue shared those seconds equally, each would get ``seconds`` divided by
+        their number. The virtual time gains less than a quarter of that. So the ``_used_seconds`` of a child that is
+        constantly busy outgrow the virtual time, which puts its work behind that of children that are mostly idle.
         """
         self._fair_seconds += seconds / (4 * (len(self._waiting) + len(self._expensive)) + 2)
 
     def end(self) -> None:
-        """Ends this iteration's time slice early, for work that was just started and continues in the next one."""
+        """Ends the current time slice early, so that other queued work waits for the next event loop iteration.
+
+        Call it after starting work that runs later, such as a new task. That work's time cannot be measured against
+        this slice's deadline, so one slice could otherwise start enough of it to block the loop.
+        """
         (self._root or self)._deadline = 0.0
         self.charge(FREE_SECONDS)  # Charge for the extra loop iteration that ending early causes.
         share_gil()

@@ -522,7 +522,10 @@ def run_command(
     program: Sequence[str] = PYCONSUL,
     deadline_s: float = 60.0,
 ) -> subprocess.CompletedProcess[str]:
-    """Runs ``pyconsul ARGUMENTS``, against the agent at ``address`` if given, and returns what it printed."""
+    """Runs ``pyconsul ARGUMENTS``, against the agent at ``address`` if given.
+
+    Returns the completed process, with its exit code and its captured output. A nonzero exit code does not raise.
+    """
     environment = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
     if address:
         environment["CONSUL_HTTP_ADDR"] = f"{address}:{HTTP_PORT}"
