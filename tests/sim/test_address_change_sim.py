@@ -72,7 +72,9 @@ def events_about(cluster: GossipSimulation, rival: Host) -> list[str]:
 
 
 @pytest.mark.parametrize(("servers", "clients"), [(2, 0), (3, 0), (5, 0), (3, 6)])
-def test_each_server_of_a_rolling_restart_is_accepted_in_seconds(seed: int, servers: int, clients: int) -> None:
+def test_each_servers_new_address_is_accepted_within_seconds_in_a_rolling_restart(
+    seed: int, servers: int, clients: int
+) -> None:
     """If a new address were refused until the server had been dead for 30 s, each pod would not vote for a minute."""
     cluster = formed(seed, servers, [client_tags(f"client{number}", "dc1", 0) for number in range(clients)])
     for number in range(servers):
@@ -100,7 +102,7 @@ def test_a_servers_new_address_is_accepted_under_packet_loss(seed: int) -> None:
     settle(cluster, 20)
 
 
-def test_another_member_at_the_old_address_does_not_delay_a_move(seed: int) -> None:
+def test_a_servers_new_address_is_accepted_within_seconds_although_another_member_has_its_old_one(seed: int) -> None:
     cluster = formed(seed)
     cluster.crash("m0")
     join_servers(cluster, cluster.add(0, client_tags("other", "dc1", 0), name="other"))
@@ -138,7 +140,9 @@ def test_the_clone_of_a_running_server_is_never_accepted(seed: int, loss: float)
     assert not events_about(cluster, clone)
 
 
-def test_a_known_clone_is_not_accepted_while_the_original_restarts(seed: int) -> None:
+def test_a_clone_that_appeared_while_the_original_server_ran_is_not_accepted_while_that_server_restarts(
+    seed: int,
+) -> None:
     cluster = formed(seed)
     original = cluster.by_name["m0"]
     clone = join_servers(cluster, start_copy(cluster, original))
@@ -160,7 +164,9 @@ def test_the_clone_of_a_paused_server_is_not_accepted(seed: int) -> None:
 
 
 @pytest.mark.parametrize(("servers", "with_original"), [(3, 2), (5, 2), (5, 3), (5, 4)])
-def test_a_clone_beyond_a_partition_is_not_accepted(seed: int, servers: int, with_original: int) -> None:
+def test_a_clone_is_not_accepted_by_servers_that_a_partition_separates_from_the_original(
+    seed: int, servers: int, with_original: int
+) -> None:
     """If silence at the old address counted as a move without witnesses, a clone would vote with a live server's ID."""
     cluster = formed(seed, servers)
     hosts = cluster.alive_hosts()
@@ -190,7 +196,7 @@ def test_one_server_that_reaches_the_original_keeps_the_clone_out(seed: int) -> 
     assert not events_about(cluster, clone)
 
 
-def test_neither_of_two_copies_of_a_moved_server_is_accepted_early(seed: int) -> None:
+def test_neither_of_two_new_addresses_that_claim_one_crashed_server_is_accepted_within_20_seconds(seed: int) -> None:
     cluster = formed(seed)
     first = move(cluster, "m0")
     second = join_servers(cluster, start_copy(cluster, first, 101))
@@ -198,7 +204,7 @@ def test_neither_of_two_copies_of_a_moved_server_is_accepted_early(seed: int) ->
     assert not events_about(cluster, first) + events_about(cluster, second)
 
 
-def test_a_moved_server_that_stops_again_is_not_accepted(seed: int) -> None:
+def test_a_servers_new_address_is_not_accepted_if_the_server_stops_right_after_its_move(seed: int) -> None:
     cluster = formed(seed)
     moved = move(cluster, "m0")
     cluster.run(3.5)
@@ -210,7 +216,7 @@ def test_a_moved_server_that_stops_again_is_not_accepted(seed: int) -> None:
 @pytest.mark.parametrize(
     ("own_tags", "client_format"), [({"id": "other"}, "5"), ({"role": "node"}, "5"), ({}, "4"), ({}, "")]
 )
-def test_a_new_address_is_not_accepted_early_with_another_identity_or_an_older_agent_in_the_pool(
+def test_a_new_address_is_accepted_only_after_a_delay_if_node_id_or_role_changed_or_any_agent_runs_an_old_release(
     seed: int, own_tags: dict[str, str], client_format: str
 ) -> None:
     cluster = formed(seed, more=[client_tags("client", "dc1", 0) | {"format": client_format}])

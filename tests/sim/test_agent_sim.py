@@ -29,7 +29,9 @@ def test_the_api_stays_correct_and_available_during_a_fault(fault: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("role", ["leader", "follower"])
 @pytest.mark.parametrize("kind", ["cut-off", "paused", "killed", "mute", "very-late", "hung-disk"])
-def test_optimistic_writes_stay_correct_and_available_during_a_fault(kind: str, role: str) -> None:
+def test_writes_that_followers_authorize_optimistically_stay_correct_and_available_during_a_fault(
+    kind: str, role: str
+) -> None:
     fault = f"{kind}:{role}"
     assert run_seed(seeds.first_seed() + FAULTS.index(fault), [fault], has_acls=True).counts["writes"] > 20
 
@@ -43,14 +45,14 @@ def test_without_faults_no_request_fails_and_only_restores_reset_streams() -> No
 
 @pytest.mark.soak
 @pytest.mark.timeout(0)
-def test_the_api_stays_correct_and_available_with_further_seeds() -> None:
+def test_the_api_stays_correct_and_available_under_the_faults_of_random_seeds() -> None:
     first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
     for seed in range(first, first + scaled(len(FAULTS))):
         run_seed(seed)
 
 
 @pytest.mark.slow
-def test_a_seed_gives_the_same_output_in_each_process() -> None:
+def test_an_agent_simulation_with_one_seed_gives_the_same_output_under_different_python_hash_seeds() -> None:
     command = [sys.executable, "-m", "tests.sim.agent_cluster", "4", "--faults", "power-loss:leader"]
     first, second = (
         subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout

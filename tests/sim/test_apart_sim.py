@@ -45,7 +45,7 @@ def knows(host: Host, other: Host) -> bool:
 
 
 @pytest.mark.parametrize("role", ["consul", "node"])
-def test_clusters_that_are_kept_apart_refuse_joins_in_both_directions(role: str) -> None:
+def test_joins_between_a_pyconsul_agent_and_a_consul_cluster_are_refused_in_both_directions(role: str) -> None:
     cluster, old, bystander, _ = two_clusters(0)
     ours = start(cluster, MOVED, role, ours=True)
     for theirs in (old, bystander):
@@ -69,7 +69,7 @@ def test_gossip_does_not_reconnect_to_a_failed_member_that_has_moved_to_a_consul
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_gossip_reconnects_to_a_failed_consul_agent_that_returns_without_servers(seed: int) -> None:
+def test_gossip_reconnects_to_a_failed_consul_client_agent_that_restarts_and_joins_no_cluster(seed: int) -> None:
     cluster, _, _, new = two_clusters(seed)
     cluster.crash(start(cluster, MOVED, "node", ours=False, join=new).name)
     cluster.run(45.0)
@@ -79,7 +79,7 @@ def test_gossip_reconnects_to_a_failed_consul_agent_that_returns_without_servers
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_our_agent_that_replaces_a_killed_consul_agent_does_not_merge_the_two_pools(seed: int) -> None:
+def test_a_pyconsul_agent_that_replaces_a_killed_consul_agent_does_not_merge_the_two_gossip_pools(seed: int) -> None:
     """If a push/pull told our members, Consul's agents would send requests to the servers of both clusters."""
     cluster, old, bystander, new = two_clusters(seed)
     start(cluster, MOVED, "node", ours=False, join=old)
@@ -93,7 +93,9 @@ def test_our_agent_that_replaces_a_killed_consul_agent_does_not_merge_the_two_po
 
 @pytest.mark.gate
 @pytest.mark.parametrize("seed", SEEDS)
-def test_all_servers_warn_within_seconds_of_a_merge_with_a_consul_cluster_until_it_ends(seed: int) -> None:
+def test_all_servers_warn_within_seconds_of_a_merge_with_a_consul_cluster_until_consuls_server_is_gone(
+    seed: int,
+) -> None:
     cluster, old, bystander, new = two_clusters(seed)
     ours = [new, *(start(cluster, 10 + n, "consul" if n < 2 else "node", ours=True, join=new) for n in range(12))]
     servers = ours[:3]

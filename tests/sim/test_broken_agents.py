@@ -117,11 +117,13 @@ def a_stream_resumes_in_another_timeline(patch: Patch) -> None:
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_a_deliberate_bug_is_found(name: str) -> None:
+def test_the_agent_simulator_detects_a_deliberate_bug_in_the_handling_of_a_faulty_server(name: str) -> None:
     planted, fault = BUGS[name]
     find(planted, partial(run_seed, faults=[fault]), 0, LONG_SEEDS_MAX)
 
 
-def test_a_follower_that_cannot_forward_serves_reads_over_a_late_link(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_read_fails_at_a_follower_with_delayed_messages_whose_leader_is_too_old_for_forwarding(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     _leader_is_too_old_for_forwarding(Patch(monkeypatch))
     assert run_seed(0, ["late:follower"]).counts["failed: read"] == 0

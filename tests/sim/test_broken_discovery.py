@@ -128,6 +128,6 @@ def checks_have_no_early_run(patch: Patch) -> None:
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_a_deliberate_bug_of_discovery_is_found(name: str) -> None:
+def test_the_simulator_detects_a_deliberate_bug_in_service_discovery(name: str) -> None:
     planted, faults = BUGS[name]
     find(planted, partial(run_seed, faults=faults), 0, LONG_SEEDS_MAX)

@@ -116,5 +116,5 @@ SHOWN_BY = {
 @pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
-def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
+def test_the_server_simulator_detects_a_deliberate_bug_in_gossip_membership(name: str, seed: int) -> None:
     find(BUGS[name], partial(run_seed, gossip=MEMBERS), seed)

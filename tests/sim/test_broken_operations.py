@@ -122,6 +122,6 @@ def an_outside_candidate_is_heard_for_three_seconds_with_any_multiplier(patch: P
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_a_deliberate_bug_is_found(name: str) -> None:
+def test_the_simulator_detects_a_deliberate_bug_in_bootstrap_membership_changes_or_recovery(name: str) -> None:
     planted, plan = BUGS[name]
     find(planted, partial(run_seed, plan=plan), 0, LONG_SEEDS_MAX)

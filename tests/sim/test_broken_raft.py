@@ -368,5 +368,5 @@ SHOWN_BY = {
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
-def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
+def test_the_raft_simulator_detects_a_deliberate_bug_in_the_raft_core(name: str, seed: int) -> None:
     find(BUGS[name], raft_cluster.run_seed, seed)

@@ -511,5 +511,5 @@ SHOWN_BY = {
 @pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
-def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
+def test_the_server_simulator_detects_a_deliberate_bug_in_the_code_around_the_raft_core(name: str, seed: int) -> None:
     find(BUGS[name], partial(run_with, name), seed)

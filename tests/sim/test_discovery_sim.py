@@ -23,7 +23,7 @@ IN_FULL_SUITE = (*OWN_FAULTS, "mute:follower", "paused:follower")
     "fault",
     [pytest.param(each, marks=pytest.mark.gate if each == IN_GATE else pytest.mark.slow) for each in IN_FULL_SUITE],
 )
-def test_discovery_follows_the_health_of_programs_during_a_fault(fault: str) -> None:
+def test_discovery_results_follow_the_health_of_service_instances_during_a_fault(fault: str) -> None:
     counts = run_seed(seeds.first_seed() + FAULTS.index(fault), [fault]).counts
     for what in ("blocking queries", *(f"reads: {way}" for way in WAYS)):
         assert counts[what] > 20, what
@@ -31,14 +31,14 @@ def test_discovery_follows_the_health_of_programs_during_a_fault(fault: str) -> 
 
 @pytest.mark.soak
 @pytest.mark.timeout(0)
-def test_discovery_follows_the_health_of_programs_with_further_seeds() -> None:
+def test_discovery_results_follow_the_health_of_service_instances_under_the_faults_of_random_seeds() -> None:
     first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
     for seed in range(first, first + scaled(len(FAULTS))):
         run_seed(seed)
 
 
 @pytest.mark.slow
-def test_a_discovery_seed_gives_the_same_output_in_each_process() -> None:
+def test_a_discovery_simulation_with_one_seed_gives_the_same_output_under_different_python_hash_seeds() -> None:
     command = [sys.executable, "-m", "tests.sim.discovery_cluster", "0", "--faults"]
     first, second = (
         subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout

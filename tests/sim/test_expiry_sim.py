@@ -249,7 +249,7 @@ def test_events_and_queries_are_delivered_once_while_buffers_wrap_and_clocks_pas
     cluster.twice(cross)
 
 
-def test_a_member_whose_incarnation_wraps_around_comes_back() -> None:
+def test_a_failed_member_becomes_alive_and_a_voter_again_although_its_incarnation_wraps_around() -> None:
     """The others take its refutation for an old one, so it is dead to them until they have dropped its record."""
     cluster = Ageing()
     cluster.gossip_checker._look = lambda *_: None  # it wants incarnations to grow

@@ -67,6 +67,8 @@ def decorators_of(test: str) -> str:
 
 
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda each: f"{each.simulator}-{each.seeds[0]}")
-def test_the_tests_of_a_scenario_exist_and_are_expected_to_fail_only_while_its_bug_is_open(finding: Finding) -> None:
+def test_regression_tests_cited_in_seeds_toml_exist_and_are_marked_xfail_exactly_while_their_bug_is_open(
+    finding: Finding,
+) -> None:
     for test in finding.tests:
         assert ("mark.xfail" in decorators_of(test)) == bool(finding.open_violation), test

@@ -48,7 +48,7 @@ def test_all_members_detect_a_crash_within_the_probe_and_suspicion_timeouts(size
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_nobody_is_suspected_on_a_good_network(size: int) -> None:
+def test_no_member_is_suspected_on_a_network_without_packet_loss(size: int) -> None:
     cluster = formed(size, seed=first_seed() + 100 + size)
     for _ in range(60):
         cluster.run(0.5)
@@ -74,7 +74,7 @@ def test_packet_loss_makes_no_live_member_count_as_dead_for_long(size: int, loss
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_a_user_event_reaches_everybody_once(size: int) -> None:
+def test_a_user_event_reaches_every_member_exactly_once_under_packet_loss(size: int) -> None:
     cluster = formed(size, seed=first_seed() + 300 + size, loss=0.05)
     first = cluster.by_name["m0"]
     first.core.context.enter(cluster.now)
@@ -103,7 +103,7 @@ def test_a_briefly_paused_member_is_suspected_but_never_declared_dead(size: int)
 
 
 @pytest.mark.parametrize("size", [3, 30])
-def test_a_partition_heals_into_one_view_with_all_tags(size: int) -> None:
+def test_all_members_see_each_other_alive_with_the_right_tags_after_a_partition_heals(size: int) -> None:
     cluster = formed(size, seed=first_seed() + 500 + size)
     names = list(cluster.by_name)
     small, large = names[: size // 3], names[size // 3 :]

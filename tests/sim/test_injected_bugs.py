@@ -53,13 +53,13 @@ def test_a_bug_does_not_count_as_found_by_another_violation(simulator):
 
 
 @each_simulator
-def test_a_wrong_signature_fails_the_search_even_if_its_text_matches(simulator):
+def test_a_type_error_in_an_injected_bug_is_reported_as_incidental_even_if_it_matches_the_expected_violation(simulator):
     with pytest.raises(IncidentalError, match="TypeError"):
         search(simulator, lambda: None, "positional argument")
 
 
 @each_simulator
-def test_a_swallowed_exception_fails_the_search_although_the_expected_violation_follows(simulator):
+def test_a_swallowed_exception_in_an_injected_bug_is_reported_although_the_expected_violation_follows(simulator):
     def plant(patch):
         patch.setattr(Raft, "tick", lambda: None)
         wrong_signature = Raft.tick
@@ -119,19 +119,19 @@ def as_the_cause_of_a_stop():
         *(("servers", hide) for hide in (logged_without_traceback, in_a_task, in_a_thread, as_the_cause_of_a_stop)),
     ],
 )
-def test_a_wrapped_or_logged_exception_fails_the_search(simulator, hide):
+def test_a_wrapped_or_logged_exception_in_an_injected_bug_is_reported_as_incidental(simulator, hide):
     once = [hide]
     with pytest.raises(IncidentalError, match="a misspelled name"):
         search(simulator, lambda self: once and once.pop()())
 
 
 @pytest.mark.parametrize("violation", ["", ".", ".*", "stale read|", "Violation"])
-def test_a_pattern_that_matches_any_violation_is_refused(violation):
+def test_an_injected_bug_is_refused_if_its_expected_violation_pattern_matches_any_violation(violation):
     with pytest.raises(ValueError, match="names no particular violation"):
         Bug(lambda patch: None, violation)
 
 
-def test_a_noted_seed_must_be_far_below_the_bound_of_the_search():
+def test_an_injected_bug_is_refused_as_too_rare_if_the_seed_that_exposes_it_is_above_the_limit():
     bugs = Bugs(rare=Bug(lambda patch: None, "stale read"))
     assert cases(bugs, {"rare": NOTED_SEED_MAX})
     with pytest.raises(ValueError, match="choose faults that bring these bugs out"):

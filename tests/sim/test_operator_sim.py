@@ -29,7 +29,7 @@ SCENARIOS = (
 
 @pytest.mark.gate
 @pytest.mark.parametrize("step", STEPS)
-def test_a_cluster_needs_no_help_after_a_correct_operator_step(step: str) -> None:
+def test_a_cluster_becomes_healthy_by_itself_after_a_correctly_performed_maintenance_procedure(step: str) -> None:
     number = seeds.first_seed() + STEPS.index(step)
     counts = run_seed(number, [FOUNDINGS[number % len(FOUNDINGS)], step]).counts
     assert counts[f"step: {step}"] and counts["writes"]
@@ -39,14 +39,18 @@ def test_a_cluster_needs_no_help_after_a_correct_operator_step(step: str) -> Non
 @pytest.mark.parametrize(
     "number", [pytest.param(each, marks=pytest.mark.slow if each else pytest.mark.gate) for each in range(8)]
 )
-def test_no_second_cluster_harms_the_first(plan: str, number: int) -> None:
+def test_no_data_is_lost_when_bootstrap_settings_or_stale_servers_could_form_a_second_cluster(
+    plan: str, number: int
+) -> None:
     assert run_seed(seeds.first_seed() + number, plan.split()).counts["writes"]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mistake", MISTAKES)
 @pytest.mark.parametrize("step", STEPS)
-def test_a_cluster_heals_after_an_operator_step_with_a_mistake(step: str, mistake: str) -> None:
+def test_a_cluster_heals_once_the_operator_corrects_a_mistake_in_a_maintenance_procedure(
+    step: str, mistake: str
+) -> None:
     number = seeds.first_seed() + STEPS.index(step) + MISTAKES.index(mistake)
     counts = run_seed(number, [FOUNDINGS[number % len(FOUNDINGS)], f"{step}:{mistake}"]).counts
     assert counts[f"mistake: {mistake}"] and counts["writes"]
@@ -54,14 +58,14 @@ def test_a_cluster_heals_after_an_operator_step_with_a_mistake(step: str, mistak
 
 @pytest.mark.soak
 @pytest.mark.timeout(0)
-def test_no_order_of_steps_loses_data_with_further_seeds() -> None:
+def test_random_sequences_of_maintenance_procedures_lose_no_data() -> None:
     first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
     for seed in range(first, first + scaled(3 * len(STEPS))):
         run_seed(seed)
 
 
 @pytest.mark.slow
-def test_an_operator_seed_gives_the_same_output_in_each_process() -> None:
+def test_an_operator_simulation_with_one_seed_gives_the_same_output_under_different_python_hash_seeds() -> None:
     command = [sys.executable, "-m", "tests.sim.operator_cluster", "0", "--plan", "tutorial", "replace:killed"]
     first, second = (
         subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout

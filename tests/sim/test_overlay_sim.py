@@ -44,7 +44,9 @@ def test_hosts_converge_on_the_same_networks_under_faults(block: int) -> None:
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-def test_everyday_maintenance_has_the_results_of_dockers_own_overlay(block: int) -> None:
+def test_container_network_and_host_operations_give_the_same_results_as_a_model_of_dockers_overlay_driver(
+    block: int,
+) -> None:
     seen = Maintenance.run_seeds(first_seed() + block * MAINTENANCE_SEEDS, MAINTENANCE_SEEDS)
     assert {"kept network shared", "reconnected", "stale record reused", "address kept", "duplicate"} <= set(seen), seen
     assert {"first instruction in two networks", "resolved by pings", "no quorum", "HostConflictError"} <= set(seen), (
@@ -59,7 +61,7 @@ def test_concurrent_maintenance_under_faults_never_gives_two_containers_one_addr
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-def test_compose_redeploys_on_any_host_and_settings_change_only_while_no_container_runs(block: int) -> None:
+def test_compose_redeploys_on_any_host_and_network_settings_change_only_while_no_container_runs(block: int) -> None:
     seen = ComposeLife.run_seeds(first_seed() + block * COMPOSE_SEEDS, COMPOSE_SEEDS)
     assert {"pruned", "setting kept", "setting changed"} <= set(seen), seen
     assert {"two at once", "displaced", "alias in two networks"} <= set(seen), seen
@@ -70,7 +72,9 @@ DISASTERS = [Run.restore_the_store, Run.forget_a_host, Run.lose_a_host, Run.rebo
 
 @pytest.mark.gate
 @pytest.mark.parametrize("disaster", DISASTERS, ids=lambda disaster: disaster.__name__)
-def test_running_containers_keep_their_addresses_and_networks(disaster: Callable[[Run], None]) -> None:
+def test_running_containers_keep_their_addresses_and_networks_when_the_store_or_a_host_loses_state(
+    disaster: Callable[[Run], None],
+) -> None:
     """Whatever the store or a host has forgotten."""
     for seed in range(SEEDS // 5):
         run_disaster(first_seed() + seed, disaster.__name__)
@@ -99,7 +103,7 @@ def replace_the_network_and_restore(run: Run, hosts: list[Host], name: str) -> N
 
 
 @pytest.mark.parametrize("name", ["db", "other"], ids=["same-name", "same-subnet"])
-def test_a_network_with_running_containers_displaces_a_restored_one_that_has_none(name: str) -> None:
+def test_a_network_with_running_containers_displaces_a_conflicting_unused_one_restored_from_a_backup(name: str) -> None:
     run = Run(1)
     replace_the_network_and_restore(run, run.hosts, name)
     run.check_addresses()
@@ -107,7 +111,9 @@ def test_a_network_with_running_containers_displaces_a_restored_one_that_has_non
     assert [one.name for one in run.runtime.view().all.networks] == [name]
 
 
-def test_a_restored_network_stays_while_a_host_that_is_down_has_containers_in_it_and_that_host_is_named() -> None:
+def test_a_network_restored_from_a_backup_stays_and_the_conflict_names_the_down_host_that_has_containers_in_it() -> (
+    None
+):
     run = Run(1)
     replace_the_network_and_restore(run, run.hosts[:2], "other")
     assert [one.name for one in run.runtime.view().all.networks] == ["db"]
@@ -143,7 +149,7 @@ def test_the_restored_record_of_a_stopped_container_leaves_no_conflict_about_its
     assert not run.conflicts()
 
 
-def test_two_running_containers_with_one_address_are_a_conflict_until_one_stops() -> None:
+def test_two_running_containers_with_one_address_are_reported_as_a_conflict_until_one_stops() -> None:
     run = Run(1)
     first, second, _ = run.hosts
     run.runtime.start(first.create("db", "10.5.0.0/24"))
@@ -218,7 +224,7 @@ def test_a_late_release_does_not_free_the_address_of_its_next_container() -> Non
     assert "10.5.0.9" in run.runtime.view().endpoints[vni].by_address
 
 
-def test_a_reconciliation_that_outlasts_the_engine_keeps_the_address_of_a_container_that_started_meanwhile() -> None:
+def test_a_reconciliation_that_spans_a_docker_restart_keeps_the_address_of_a_container_that_started_meanwhile() -> None:
     for steps in range(8):
         run, host, vni = host_with_network()
         run.runtime.start(host.controller.add_endpoint(vni, "10.5.0.9"))
@@ -232,7 +238,7 @@ def test_a_reconciliation_that_outlasts_the_engine_keeps_the_address_of_a_contai
         assert "10.5.0.9" in run.runtime.view().endpoints[vni].by_address
 
 
-def test_an_allocation_serves_one_interface_and_only_once_it_is_committed() -> None:
+def test_an_allocated_address_can_be_attached_to_only_one_interface_and_only_after_it_is_committed() -> None:
     run, host, vni = host_with_network()
     run.runtime.start(host.controller.add_endpoint(vni, "10.5.0.9"))
     while "10.5.0.9" not in run.runtime.view().endpoints[vni].by_address:

@@ -38,7 +38,7 @@ def test_the_same_seed_gives_the_same_trace() -> None:
 
 
 @pytest.mark.slow
-def test_the_faults_and_operations_of_the_model_do_happen() -> None:
+def test_the_raft_simulator_produces_each_expected_kind_of_fault_and_operation() -> None:
     faults: dict[str, int] = {}
     operations: dict[str, int] = {}
     for seed in range(25):

@@ -76,7 +76,9 @@ async def warnings(host) -> str:
 
 
 @pytest.mark.parametrize("founding", [pytest.param("expect-3", marks=pytest.mark.gate), "expect-5"])
-def test_a_returning_majority_stops_and_its_client_agent_moves_to_the_recovered_cluster(founding: str) -> None:
+def test_the_old_majority_stops_and_its_client_agent_moves_to_the_recovered_cluster_when_a_partition_heals(
+    founding: str,
+) -> None:
     async def scenario(cluster) -> None:
         survivor, lost = await split(cluster)
         (client,) = cluster.clients
@@ -97,7 +99,7 @@ def test_a_returning_majority_stops_and_its_client_agent_moves_to_the_recovered_
 
 
 @pytest.mark.gate
-def test_a_majority_that_returns_before_the_recovery_has_a_leader_is_superseded_afterwards() -> None:
+def test_an_old_majority_that_is_reachable_before_the_recovered_cluster_has_a_leader_still_stops_afterwards() -> None:
     """The waiting survivor answered the old leader with its new term, which closed the gap between the two."""
 
     async def scenario(cluster) -> None:
@@ -114,7 +116,7 @@ def test_a_majority_that_returns_before_the_recovery_has_a_leader_is_superseded_
     play(scenario, "expect-5")
 
 
-def test_a_follower_whose_link_returns_after_its_leaders_is_superseded_too() -> None:
+def test_a_follower_of_the_old_majority_also_stops_if_it_reaches_the_recovered_server_later_than_its_leader() -> None:
     async def scenario(cluster) -> None:
         survivor, lost = await split(cluster)
         follower, leader = sorted(lost, key=lambda each: each.leads)
@@ -128,7 +130,7 @@ def test_a_follower_whose_link_returns_after_its_leaders_is_superseded_too() -> 
     play(scenario)
 
 
-def test_the_recovery_of_a_non_voter_stops_no_server_and_both_leaders_log_it() -> None:
+def test_peers_json_recovery_of_a_non_voter_stops_no_server_and_is_logged_by_the_leaders_of_both_clusters() -> None:
     async def scenario(cluster) -> None:
         await asyncio.sleep(15.0)  # a new leader would promote it at once
         leader, new = next(each for each in cluster.servers if each.leads), Host(cluster, "s4")
@@ -141,7 +143,7 @@ def test_the_recovery_of_a_non_voter_stops_no_server_and_both_leaders_log_it() -
     play(scenario, stabilization_seconds=10)
 
 
-def test_a_superseded_server_stops_although_its_full_disk_cannot_store_that() -> None:
+def test_a_server_superseded_by_a_peers_json_recovery_stops_even_if_its_disk_is_too_full_to_record_it() -> None:
     async def scenario(cluster) -> None:
         _, lost = await split(cluster)
         follower = next(each for each in lost if not each.leads)
@@ -154,7 +156,7 @@ def test_a_superseded_server_stops_although_its_full_disk_cannot_store_that() ->
 
 
 @pytest.mark.gate
-def test_a_lone_server_that_was_left_out_rejoins_the_recovered_cluster() -> None:
+def test_a_minority_server_that_was_left_out_of_peers_json_rejoins_the_recovered_cluster_as_a_voter() -> None:
     async def scenario(cluster) -> None:
         lone, dead, survivor = sorted(cluster.servers, key=lambda each: each.leads)
         dead.kill(power=True)
@@ -168,7 +170,7 @@ def test_a_lone_server_that_was_left_out_rejoins_the_recovered_cluster() -> None
 
 
 @pytest.mark.gate
-def test_the_recovery_of_a_removed_server_stops_no_server_and_all_servers_warn_of_it() -> None:
+def test_peers_json_recovery_of_a_server_removed_from_raft_stops_no_server_and_makes_all_servers_warn() -> None:
     async def scenario(cluster) -> None:
         removed, *others = cluster.servers
         removed.kill()
@@ -189,7 +191,9 @@ def test_the_recovery_of_a_removed_server_stops_no_server_and_all_servers_warn_o
     ("of_leader", "has_same_name"),
     [pytest.param(True, False, marks=pytest.mark.gate), (True, True), (False, False), (False, True)],
 )
-def test_the_recovery_of_a_copy_stops_nobody_even_after_the_original_has_died(of_leader, has_same_name) -> None:
+def test_peers_json_recovery_of_a_cloned_server_stops_no_server_even_after_the_original_has_died(
+    of_leader, has_same_name
+) -> None:
     async def scenario(cluster) -> None:
         original, *others = sorted(cluster.servers, key=lambda each: each.leads != of_leader)
         await recover_alone(cluster, copy_of(original, has_same_name))
@@ -203,7 +207,7 @@ def test_the_recovery_of_a_copy_stops_nobody_even_after_the_original_has_died(of
     play(scenario)
 
 
-def test_a_recovered_copy_that_has_no_leader_yet_does_not_take_the_place_of_its_dead_original() -> None:
+def test_raft_does_not_adopt_the_address_of_a_dead_servers_leaderless_clone_that_was_started_with_peers_json() -> None:
     """Once its address was stored, its election would supersede the healthy cluster."""
 
     async def scenario(cluster) -> None:
@@ -221,7 +225,9 @@ def test_a_recovered_copy_that_has_no_leader_yet_does_not_take_the_place_of_its_
     play(scenario)
 
 
-def test_a_returning_majority_with_a_server_of_an_older_release_warns_and_keeps_serving(monkeypatch) -> None:
+def test_the_old_majority_warns_of_a_peers_json_recovery_but_keeps_serving_if_one_server_runs_an_older_release(
+    monkeypatch,
+) -> None:
     """That server cannot be told to stop. It would be left alone, and the recovered leader would replace its data."""
     own_tags, older = tags.own_tags, {FORMAT_TAG: str(FORMAT_7)}
     monkeypatch.setattr(tags, "own_tags", lambda: own_tags() | (older if current_process().name == "s3" else {}))
@@ -238,7 +244,7 @@ def test_a_returning_majority_with_a_server_of_an_older_release_warns_and_keeps_
     play(scenario)
 
 
-def test_a_voter_that_bootstraps_on_an_empty_disk_stops_nobody_and_is_not_called_a_recovery() -> None:
+def test_a_voter_that_bootstraps_on_an_empty_disk_stops_no_server_and_is_not_logged_as_a_peers_json_recovery() -> None:
     async def scenario(cluster) -> None:
         wiped = cluster.servers[0]
         wiped.wipe(keeps_id=True)

@@ -116,7 +116,7 @@ class SlowDisks(CountingSimulation):
 
 
 @pytest.mark.parametrize("kind", [SlowLinks, SlowDisks])
-def test_round_trips_and_syncs_per_request_match_their_budgets(kind):
+def test_network_round_trips_and_disk_syncs_per_request_match_their_budgets(kind):
     cluster = kind(0, faults=())
     cluster.setting.slow_network, cluster.setting.snapshot_threshold = 0.0002, 10_000
     for each in cluster.nodes.values():

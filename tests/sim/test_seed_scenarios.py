@@ -67,7 +67,7 @@ def depose_by_a_pause(cluster: Scripted) -> tuple[Node, Node]:
 
 
 @pytest.mark.parametrize("is_optimistic", [False, True], ids=["plain", "optimistic"])
-def test_a_deposed_leader_refuses_a_forwarded_renewal(cluster: Scripted, is_optimistic: bool) -> None:
+def test_a_deposed_leader_refuses_a_forwarded_session_renewal(cluster: Scripted, is_optimistic: bool) -> None:
     """The new leader would not know of the renewal, and end the session within its TTL."""
     old, new = depose_by_a_pause(cluster)
     call: tuple[Any, Any] = rpc_methods.RENEW_SESSION, SESSION_ID.encode()
@@ -132,7 +132,7 @@ def try_to_remove(cluster: Scripted, leader: Node, removed: Node) -> None:
         cluster.run_at(leader, leader.server.operators.remove_peer(removed.name, ""))
 
 
-def test_the_cluster_stays_available_if_an_operator_tries_to_remove_all_but_a_quarantined_voter(
+def test_the_cluster_stays_writable_if_an_operator_tries_to_remove_all_voters_but_a_corrupted_one(
     cluster: Scripted,
 ) -> None:
     """The repair waits for a snapshot of the removed follower, which no longer gets the entries for it."""
@@ -149,7 +149,9 @@ def test_the_cluster_stays_available_if_an_operator_tries_to_remove_all_but_a_qu
     assert corrupted.raft.out_of_service or not is_corrupted(corrupted.raft.machine.store)
 
 
-def test_a_quarantine_lasts_if_an_operator_tries_to_remove_all_other_servers(cluster: Scripted) -> None:
+def test_a_corrupted_server_stays_out_of_service_if_an_operator_tries_to_remove_all_other_servers(
+    cluster: Scripted,
+) -> None:
     leader, healthy, corrupted = quarantine_a_follower(cluster)
     try_to_remove(cluster, leader, healthy)
     try_to_remove(cluster, leader, leader)

@@ -47,7 +47,7 @@ def test_gossip_and_catalog_notice_a_dead_server_and_accept_it_again_after_its_r
         check_agreement(cluster)
 
 
-def test_a_cluster_of_two_survives_its_leaders_death_a_second_after_a_third_server_joins() -> None:
+def test_a_cluster_of_two_elects_a_new_leader_if_its_leader_dies_a_second_after_a_third_server_joins() -> None:
     cluster = Calm()
     cluster.setting.expect, cluster.setting.stabilization = 2, "10s"
     *first, third = cluster.nodes.values()
@@ -101,7 +101,7 @@ def test_a_live_server_refutes_a_forced_leave() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("failed", [False, True], ids=["at once", "after they were missed"])
 @pytest.mark.parametrize("power", [False, True], ids=["processes", "machines"])
-def test_islands_of_servers_that_started_while_they_were_cut_off_find_each_other(failed: bool, power: bool) -> None:
+def test_servers_that_restarted_on_both_sides_of_a_partition_reunite_after_it_heals(failed: bool, power: bool) -> None:
     """Each server finds a member on its own side, which ends its joining. If it then forgot the other known members,
     gossip would stay split, and autopilot would remove the smaller part.
     """

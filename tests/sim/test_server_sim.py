@@ -41,7 +41,7 @@ def test_invariants_hold_under_faults(first: int) -> None:
 @pytest.mark.parametrize(
     "block", [pytest.param(n, marks=pytest.mark.slow if n < 2 else pytest.mark.soak) for n in range(2 + scaled(3))]
 )
-def test_invariants_hold_with_further_seeds(block: int) -> None:
+def test_invariants_hold_under_the_faults_of_random_seeds(block: int) -> None:
     first = random.Random(f"{seeds.seed()} {block}").randrange(10_000, 10_000_000)
     print(f"block {block}: seeds {first} to {first + 9}")
     for seed in range(first, first + 10):
@@ -61,7 +61,7 @@ def test_the_same_seed_gives_the_same_trace() -> None:
 
 
 @pytest.mark.gate
-def test_without_faults_nothing_is_refused() -> None:
+def test_without_faults_no_request_is_refused_or_has_an_unknown_outcome() -> None:
     cluster = run_seed(1, 6.0, frozenset(FAULTS))
     counts = cluster.checker.counts
     assert counts["writes"] > 5
@@ -70,7 +70,7 @@ def test_without_faults_nothing_is_refused() -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(0)
-def test_the_faults_and_operations_of_the_model_do_happen() -> None:
+def test_the_server_simulator_produces_each_expected_kind_of_fault_and_operation() -> None:
     """Each a few times. Some are rare, so there are as many runs as it takes."""
     missing = Counter(dict.fromkeys((
         "lost message", "late message", "message cut off", "killed", "lost power", "refused by a full disk",
@@ -86,7 +86,7 @@ def test_the_faults_and_operations_of_the_model_do_happen() -> None:
 
 
 @pytest.mark.slow
-def test_a_failure_names_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_simulation_names_the_command_that_replays_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sim_cluster, "check_agreement", lambda cluster: _fail())
     with pytest.raises(Violation, match=r"replay with: python -m tests.sim.server_cluster 5 "):
         run_seed(5, 3.0, gossip=HEARSAY)

@@ -13,7 +13,9 @@ from tests.sim.servers.invariants import Checker
 
 @pytest.mark.parametrize("response_is_late", [False, True])
 @pytest.mark.parametrize(("ended_at", "too_early"), [(14.0, True), (24.9, True), (25.0, False), (35.0, False)])
-def test_a_renewed_session_must_live_for_its_ttl_from_the_request(ended_at, too_early, response_is_late):
+def test_the_checker_reports_a_session_only_if_it_ends_less_than_one_ttl_after_its_renewal_was_requested(
+    ended_at, too_early, response_is_late
+):
     """A paused follower can hold the leader's response until the session has rightly expired."""
     checker = Checker(SimpleNamespace(now=ended_at))
     checker.session_alive("s", 10.0, asked_at=0.0)

@@ -25,7 +25,7 @@ STALLS_OF_SLOW_IDLE_DISKS = 301
 BUGS = Bugs()
 
 
-def test_twelve_seeds_cover_every_event_and_the_extreme_of_every_condition() -> None:
+def test_twelve_consecutive_seeds_cover_every_cluster_event_and_the_extreme_of_every_kind_of_slowness() -> None:
     drawn = [Conditions.of(seeds.first_seed() + number) for number in NUMBERS]
     assert {each.event for each in drawn} == set(EVENTS)
     for name, (_, far) in RANGES.items():
@@ -36,7 +36,7 @@ def test_twelve_seeds_cover_every_event_and_the_extreme_of_every_condition() -> 
     "number",
     [pytest.param(each, marks=pytest.mark.gate if each == LONGEST_STALLS else pytest.mark.slow) for each in NUMBERS],
 )
-def test_slow_servers_serve_as_well_as_their_hosts_allow(number: int) -> None:
+def test_uniformly_slow_servers_cause_no_needless_election_failed_request_or_lost_session(number: int) -> None:
     assert run_seed(seeds.first_seed() + number).counts["requests"] > 100
 
 
@@ -89,7 +89,7 @@ SHOWN_BY = {
 @pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("name", BUGS)
-def test_a_deliberately_harmful_reaction_to_slowness_is_found(name: str) -> None:
+def test_the_simulator_detects_a_deliberate_bug_in_how_agents_react_to_slowness(name: str) -> None:
     """Searches the seeds that have the same mix of conditions as the noted one."""
     seed, event = SHOWN_BY[name]
     find(BUGS[name], partial(run_seed, event=event), seed, LONG_SEEDS_MAX, step=len(MIXES))

@@ -99,5 +99,5 @@ async def test_an_unsupported_bootstrap_config_entry_logs_a_warning(caplog: pyte
     assert_about("config_entries.bootstrap: tcp-route 'x'", caplog.messages)
 
 
-def test_a_malformed_entry_of_an_early_version_has_no_warning() -> None:
+def test_a_config_entry_with_wrongly_typed_fields_gives_no_unsupported_feature_warning() -> None:
     assert entry_warnings(ConfigEntry("service-resolver", "x", {"Redirect": 7, "Failover": {"*": ["Targets"]}})) == []

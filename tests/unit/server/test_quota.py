@@ -439,5 +439,7 @@ def test_the_lower_of_quota_and_disk_limit_applies(quota_bytes, disk_limit, expe
         (DataKind.TOKENS, 700, 700, 0, 700, quota.DISK_SHORT),
     ],
 )
-def test_growth_at_the_limit_is_judged_by_the_size_of_its_kind(kind, size, disk_size, quota_bytes, ceiling, expected):
+def test_at_the_state_size_limit_more_keys_instances_or_tokens_are_refused_only_if_that_kind_itself_is_too_large(
+    kind, size, disk_size, quota_bytes, ceiling, expected
+):
     assert quota.growth_refusal(kind, size, disk_size, quota_bytes, disk_limit=640, ceiling=ceiling) == expected
