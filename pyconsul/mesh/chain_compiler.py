@@ -38,7 +38,7 @@ _overrides_hash = structure(
 
 
 class ChainError(CallerError):
-    """The config entries contradict each other."""
+    """The config entries do not form a valid discovery chain: they contradict each other, or exceed a limit."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, 500)
@@ -324,7 +324,7 @@ class _Compiler:
         return {"DialedDirectly": True} if directly else {}
 
     def _record_protocol(self, service: str) -> None:
-        """Records the service's protocol. Raises ChainError unless all services of the chain have the same one."""
+        """Records the service's protocol as the chain's. Raises ChainError if the chain already has a different one."""
         protocol = protocol_of(self._find, service)
         self._protocol = self._protocol or protocol
         if protocol != self._protocol:

@@ -81,7 +81,7 @@ def validated_entry(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry
 
 
 def raise_first(errors: Errors) -> None:
-    """Raises the first validation error as a CallerError with status 500. Does nothing if there are no errors."""
+    """Turns the first validation error, if there is any, into a CallerError with status 500, and raises it."""
     for error in errors:
         raise CallerError(error, 500)
 

@@ -1,7 +1,8 @@
 """Resolves the central config of a service and its upstreams, for its proxy.
 
 For the service, ``service-defaults`` take precedence over ``proxy-defaults``. For an upstream, the order is: the
-downstream service's override for it, that service's upstream defaults, then the upstream's own protocol.
+downstream service's override for it, that service's upstream defaults, the upstream's own protocol, then the protocol
+in ``proxy-defaults``.
 """
 
 from __future__ import annotations
@@ -63,7 +64,8 @@ class ResolvedConfig(NamedTuple):
     """The central config that applies to one proxy.
 
     ``fields`` holds the settings by name, and ``config`` the opaque proxy config. ``upstreams`` holds the opaque config
-    of each upstream, where ``*`` stands for all upstreams that are not listed.
+    of each upstream, where ``*`` stands for all upstreams that are not listed. ``upstreams`` is empty if the proxy
+    neither registers upstreams nor is transparent.
     """
 
     fields: Fields

@@ -43,10 +43,10 @@ Rule = tuple[object, str]
 
 
 def kind_errors(service: Service, sidecar: dict[str, Any] | None = None) -> str:
-    """Validates a service against the rules of its kind, and returns all errors as one string, empty if it is valid.
+    """Validates a service against the rules of its kind, and returns the errors as one string, empty if it is valid.
 
-    The errors are in Consul's order and formatted like Go's multierror. ``sidecar`` is the definition in
-    ``Connect.SidecarService``, as fields of AGENT_SERVICE.
+    The errors are in Consul's order and formatted like Go's multierror. Only the first error of each upstream is
+    included. ``sidecar`` is the definition in ``Connect.SidecarService``, as fields of AGENT_SERVICE.
     """
     kind, proxy, nested = service.kind, service.proxy or {}, sidecar or {}
     unreachable = not service.port and not service.socket_path

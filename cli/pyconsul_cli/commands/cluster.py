@@ -108,7 +108,7 @@ class ClusterAgent:
         try:
             with open(self.log_path, "wb") as log:
                 # A new process session keeps the terminal's Ctrl-C from reaching the agents, so this program stops them
-                # itself. die_with_parent ends them if this program is killed.
+                # itself. On Linux, die_with_parent ends them if this program is killed.
                 self.process = subprocess.Popen(
                     words,
                     stdin=subprocess.DEVNULL,

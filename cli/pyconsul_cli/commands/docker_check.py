@@ -71,7 +71,10 @@ def _scan(client: Client, root: str) -> Scan:
 
 
 def _repair(client: Client, root: str, damages: list[Damage]) -> int:
-    """Repairs each of ``damages`` that a new scan still finds unchanged, and returns the number of repairs."""
+    """Repairs each of ``damages`` that a new scan still finds unchanged, and returns the number of repairs.
+
+    A repair is skipped if its keys change between that scan and its transaction.
+    """
     from msgspec import json
 
     from pyconsul.docker.rules import find_damages

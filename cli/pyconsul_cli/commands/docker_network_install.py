@@ -83,7 +83,10 @@ def _check_host(engine: str) -> None:
 
 
 def _check_with_docker(change: FileChange) -> None:
-    """Has dockerd validate a changed daemon.json. Raises CommandError if Docker could not start with the file."""
+    """Has dockerd validate a changed daemon.json. Raises CommandError if Docker could not start with the file.
+
+    The file passes unchecked if dockerd is missing or cannot validate configurations.
+    """
     if change.path.name != "daemon.json" or change.after is None:
         return
     reason = _validation_error(change.after)
@@ -124,7 +127,8 @@ def _text(name: str, value: object) -> str:
 def uninstall(context: Context) -> int:
     """Removes the plugin's systemd service, Docker settings and networks from this host.
 
-    This works without the plugin's dependencies, whose absence may be the reason to uninstall.
+    This works without the plugin's dependencies, whose absence may be the reason to uninstall. Without them the
+    networks stay, and the user is told to restart the host. If -root is not /, the networks stay as well.
     """
     import asyncio
     from pathlib import Path
@@ -186,8 +190,10 @@ def _apply(
     ``before`` and ``after`` are the commands to run before and after the files are changed. Returns False if there is
     nothing to change or the user declines.
 
-    ``undo`` is a pair of command lists. If a command fails, the first list is run, the files are rolled back, and the
-    second list is run. If ``undo`` is None, a failed command is only reported, and the files stay changed.
+    ``undo`` is a pair of command lists. If a command fails, the files are rolled back and CommandError is raised. If a
+    command of ``after`` has succeeded by then, the first list is run before the rollback and the second after it. If
+    ``undo`` is None, a failed command is only reported, and the files stay changed. If a file cannot be changed, the
+    earlier files are rolled back and CommandError is raised, with or without ``undo``.
     """
     if not changes:
         context.out("Nothing has to be changed")

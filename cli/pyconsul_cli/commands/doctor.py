@@ -123,7 +123,8 @@ def _summary(count: int, *, has_leader: bool, is_complete: bool) -> str:
 def _is_out_of_service(client: Client) -> bool:
     """Returns whether the agent is a server that refuses requests because its state has diverged from the others'.
 
-    Only its readiness endpoint says so. Its other responses claim that there is no leader.
+    This asks the readiness endpoint, because such a server answers ordinary requests by claiming that there is no
+    leader.
     """
     from pyconsul_cli.hint_tools import lookup_client
 

@@ -1,7 +1,7 @@
 """The ``pyconsul exec`` command, which runs a command on many nodes.
 
-It stores the job in the KV store below ``_rexec/``, tied to a session, and announces it with a user event. The nodes
-write their results next to the job.
+It stores the job in the KV store below -prefix (by default ``_rexec/``), tied to a session, and announces it with a
+user event. The nodes write their results next to the job.
 """
 
 from __future__ import annotations

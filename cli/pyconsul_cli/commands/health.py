@@ -164,7 +164,8 @@ def _state(check: Check) -> str:
 def _names(check: Check) -> tuple[str, str, str]:
     """Returns a check's service name, node name and own name, for display and sorting.
 
-    Node checks have no service name and so sort first. They are often the cause of the other failures.
+    The service name is followed by the instance ID if the two differ. Node checks have no service name and so sort
+    first among the checks of one state. They are often the cause of the other failures.
     """
     name, instance = check.get("ServiceName") or "", check.get("ServiceID") or ""
     return name if instance == name else f"{name} ({instance})", check["Node"], check.get("Name") or check["CheckID"]

@@ -49,7 +49,10 @@ _FIELDS = ("SourceName", "DestinationName", "Action", "Permissions", "Meta")
 
 
 def _replaced(context: Context, rule: dict[str, Any], body: bytes) -> bool:
-    """Replaces an existing intention for the same services, keeping its ID. False if there is none."""
+    """Replaces the intention with the source and destination of ``rule`` by ``body``, keeping its ID.
+
+    Returns False if there is no such intention.
+    """
     client = context.client()
     exact = f"{PATH}/exact"
     services = [("source", str(rule.get("SourceName", ""))), ("destination", str(rule.get("DestinationName", "")))]

@@ -36,7 +36,10 @@ def logout(context: Context) -> int:
 
 
 def _write_secret(path: str, secret: str) -> None:
-    """Writes a token's secret ID atomically, to a file that has mode 0600 from the moment it is created."""
+    """Writes a token's secret ID to ``path`` atomically, by renaming a temporary file.
+
+    The temporary file is created with mode 0600. If it exists already, it keeps its mode.
+    """
     import os
 
     temporary = f"{path}.tmp"

@@ -39,7 +39,10 @@ class MemberRow:
         self.segment = "<all>" if self.server and all_segments else segment or "<default>"
 
     def order(self) -> tuple[bool, bool, str, str, bytes]:
-        """Returns the sort key: servers first, then the default partition, then by segment, partition and name."""
+        """Returns the sort key: servers first, then the default partition, then by segment, partition and name.
+
+        Servers come first only if all segments are listed, which is the default.
+        """
         others = self.partition != "default"
         servers_last = self.segment != "<all>"
         return servers_last, others, self.segment, self.partition, self.name.encode("utf-8", "surrogateescape")

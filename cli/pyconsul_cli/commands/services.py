@@ -115,7 +115,10 @@ def _from_files(context: Context, flag: str) -> list[Mapping[str, Any]]:
 
 
 def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
-    """Validates all definitions, so that nothing is registered if one is invalid. Raises CommandError."""
+    """Validates all service definitions before any is registered, and raises CommandError for an invalid one.
+
+    The agent may still refuse a service that passes, for example because it has script checks disabled.
+    """
     from pyconsul.agent.definitions import given_service
     from pyconsul.api.agent.service_definitions import service_definitions
 

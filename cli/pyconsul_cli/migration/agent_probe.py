@@ -124,7 +124,11 @@ class RpcProbe:
         return verdict
 
     def _compare_ca_files(self) -> Verdict:
-        """Checks that the new servers trust every CA that the old ones do, for when no agent certificate is at hand."""
+        """Checks that the new servers trust every CA that the old ones do, for when no agent certificate is at hand.
+
+        This needs the CA files of both clusters on this host. Without them, the uncertainty is reported as a loss,
+        unless the agents use ``auto_encrypt``.
+        """
         paths = _ca_files(self._old), _ca_files(self._new)
         old, new = ({each for path in some for each in _certificates_in(path)} for some in paths)
         if old and new and (paths[0] != paths[1] or (_is_here(self._old.itself) and _is_here(self._new.itself))):

@@ -1,7 +1,9 @@
 """Joins the client agents to the new servers, and confirms that each agent's RPC calls reach them.
 
 An agent that learns of a new server runs anti-entropy within seconds, which corrects its node in the catalog. So a
-marker is first added to each node's metadata. When the marker disappears, that agent has read and written by RPC.
+marker is first added to each node's metadata. When the marker disappears, that agent has read and written by RPC. A
+node that lacks the ``SEGMENT`` key gets no marker, because its agent's token presumably may not write it. Such an agent
+is asked for the leader's address instead.
 """
 
 from __future__ import annotations
@@ -21,7 +23,10 @@ from pyconsul_cli.migration.diff import STEPS_MAX
 
 MARK = "pyconsul-migrate"
 SEGMENT = "consul-network-segment"
-"""A node metadata key that each agent writes when it syncs. A node that only the servers have registered lacks it."""
+"""A node metadata key that each agent writes when it syncs.
+
+Consul's servers do not write the key when they register a node, but pyconsul's do.
+"""
 AT_ONCE = 32
 POLL_SECONDS = 0.1
 JOIN_TIMEOUT_SECONDS = 30.0
@@ -30,13 +35,16 @@ PATIENCE_SECONDS = 45.0
 
 
 def is_synced(node: Mapping[str, Any]) -> bool:
-    """Returns whether a catalog node was last written by its own agent, and not by a server or the migration."""
+    """Returns whether a catalog node looks synced by its agent: it has the ``SEGMENT`` key and no migration marker."""
     meta = node.get("Meta") or {}
     return SEGMENT in meta and MARK not in meta
 
 
 def mark_nodes(target: Client, agents: Collection[str]) -> None:
-    """Adds a marker to the agents' node metadata, which each agent removes at its next sync. Raises ClientError."""
+    """Adds a marker to the agents' node metadata, which each agent removes at its next sync.
+
+    Nodes for which ``is_synced`` is false are skipped. Raises ClientError if a request fails.
+    """
     steps = [
         {"Node": {"Verb": "set", "Node": {**node, "Meta": {**node["Meta"], MARK: "waiting"}}}}
         for node in target.get("/v1/catalog/nodes").json_objects()

@@ -28,7 +28,8 @@ from pyconsul_cli.temporary_file import temporary_file
 async def move(context: Context, source: Settings, target: Settings) -> int:
     """Replaces the target's state with a snapshot of the source, compares both, and returns the exit code.
 
-    Raises CommandError if the checks or the user refuse the move, and ClientError if a request fails.
+    With -check, it only reports what the move would lose. Raises CommandError if the checks or the user refuse the
+    move, and ClientError if a request fails.
     """
     verdict = _check(source, target)
     verdict.report(context)

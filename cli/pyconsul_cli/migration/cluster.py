@@ -147,7 +147,10 @@ def gossip_keys(client: Client) -> GossipKeys:
 
 
 def authorize(client: Client, resources: Iterable[str], agent: str = "") -> Answer:
-    """Asks the agent whether the client's token has write access to each ACL resource. Raises ClientError."""
+    """Asks the agent whether the client's token has write access to each ACL resource, and returns the response.
+
+    ``agent`` is the node name for which the resource ``agent`` is checked. Raises ClientError if there is no response.
+    """
     checks = [{"Resource": each, "Access": "write", "Segment": agent if each == "agent" else ""} for each in resources]
     return client.request("POST", "/v1/internal/acl/authorize", body=json.dumps(checks).encode())
 

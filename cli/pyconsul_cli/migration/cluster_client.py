@@ -22,7 +22,7 @@ from pyconsul_cli.migration.cluster import ACL_DISABLED
 from pyconsul_cli.migration.diff import MARKER, TRANSACTION_BYTES_MAX, Changes, Pair, keys_to_copy
 
 TIMEOUT_SECONDS = 300.0
-"""The timeout for listing all keys."""
+"""The timeout of a request to either cluster. It is long because one request lists all keys."""
 WAIT_SECONDS = 60.0
 ELECTION_SECONDS = 60.0
 """How long writes are retried while a cluster has no leader."""
@@ -154,7 +154,8 @@ class ClusterClient:
     async def write(self, changes: Changes, source: str) -> None:
         """Writes one batch from ``diff.batches`` in a transaction, together with the migration's marker key.
 
-        ``source`` is the source cluster's URL, which the marker records.
+        A value that is too large for a transaction is written on its own, before the marker. ``source`` is the source
+        cluster's URL, which the marker records.
         """
         # The marker's flags hold the current time, because rewriting an unchanged key would not advance its index.
         mark = Pair(self._prefix + MARKER, marker_value(source), time.time_ns())

@@ -54,7 +54,10 @@ QUIET_SECONDS = 0.3
 EARLY_SECONDS = 2.5
 """The longest copy time for which the state is copied speculatively, before the old leader rejects writes."""
 DRAIN_SHARE = 0.45
-"""The fraction of the leader's drain time that one copy may take: a write in flight may force a second copy."""
+"""The fraction of the old leader's drain time that one download of its state may take.
+
+It is less than half, because a write in flight may force a second download.
+"""
 GRACE_SECONDS = 45.0
 """The time limit for the final copy of the state.
 
@@ -72,7 +75,8 @@ STALE = (("stale", ""),)
 def cut_over(context: Context, source: Settings, target: Settings) -> int:
     """Runs ``migrate -agents``: checks both clusters, asks for confirmation, and moves the state and the agents.
 
-    Returns the exit code. Raises CommandError if the move is refused or given up, and ClientError if a request fails.
+    With -check, it stops after the checks. Returns the exit code. Raises CommandError if the move is refused or given
+    up, and ClientError if a request fails.
     """
     flags = context.flags
     source = _leader_of(source)

@@ -77,7 +77,8 @@ def difference(source: Tree, target: Tree) -> Changes:
 def written_by_others(changes: Changes, target: Tree, mark_index: int) -> list[str]:
     """Returns the target's keys that another client wrote and that ``changes`` would overwrite or delete.
 
-    ``mark_index`` is the index of the migration's last write to the target, or 0 if there is no marker key.
+    ``mark_index`` is the index of the migration's last write to the target, or 0 if there is no usable marker key. With
+    0, all keys of the target count as another client's.
     """
     return [key for key in changes.keys if key in target and target[key].modify_index > mark_index]
 

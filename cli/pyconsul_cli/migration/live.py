@@ -32,7 +32,8 @@ HIDDEN_KEYS = (
 async def copy(context: Context, source_settings: Settings, target_settings: Settings) -> int:
     """Runs a live KV migration: prints the plan, copies the keys, and follows changes until the user presses Enter.
 
-    Returns the exit code. Raises CommandError if the user declines, and ClientError if a request fails.
+    With -once, it does not follow changes, and with -check, it copies nothing. Returns the exit code. Raises
+    CommandError if the user declines, and ClientError if a request fails.
     """
     prefix = context.flags.string("prefix")
     source, target = ClusterClient(source_settings, prefix), ClusterClient(target_settings, prefix)
@@ -120,7 +121,10 @@ async def _follow_and_finish(context: Context, copying: KeyReplicator, plan: Pla
 
 
 def _stop_on_enter(context: Context, stop: asyncio.Event) -> None:
-    """Waits for Enter in a thread, since an event loop cannot poll every kind of standard input."""
+    """Starts a thread that sets ``stop`` when the user presses Enter. An empty standard input does not set it.
+
+    A thread is needed, since an event loop cannot poll every kind of standard input.
+    """
     loop = asyncio.get_running_loop()
 
     def wait() -> None:

@@ -1,4 +1,4 @@
-"""The read-only checks before a cutover, which compare both clusters in everything that client agents depend on."""
+"""The read-only checks before a cutover, which compare both clusters in what client agents depend on."""
 
 from __future__ import annotations
 
@@ -33,8 +33,9 @@ _ONLY_IN_CONSUL = (
 def check_clusters(source: Client, target: Client, old: ClusterView, new: ClusterView) -> None:
     """Checks the preconditions of a cutover, and raises CommandError at the first that is not met.
 
-    One cluster must be Consul and the other pyconsul, each with a leader and with enough servers alive. Raises
-    ClientError if a request fails.
+    One cluster must be Consul and the other pyconsul, each with a leader and with enough servers alive, and no node
+    name may occur in both. ``source`` must point at its cluster's leader, and ``target`` at a server. With ACLs, both
+    tokens need write access to the resources in ``PERMISSIONS``. Raises ClientError if a request fails.
     """
     for cluster in (old, new):
         if not cluster.is_server:

@@ -41,7 +41,7 @@ class KeyReplicator:
     def __init__(self, source: ClusterClient, target: ClusterClient, progress: ProgressLine) -> None:
         self._source, self._target, self._progress = source, target, progress
         self.known: dict[str, Pair] = {}
-        """The target's keys, as last read or written."""
+        """The target's keys, as ``compare`` read them or as the last successful ``apply`` left them."""
 
     async def compare(self) -> Plan:
         """Reads the keys of both clusters and returns the changes to make. Call this before the other methods."""
@@ -66,7 +66,11 @@ class KeyReplicator:
         return source
 
     async def apply(self, source: Listing, since: float) -> int:
-        """Makes the target equal to the source as read at the time ``since``. Returns the number of changed keys."""
+        """Writes the differences between ``source`` and ``known`` to the target. Returns the number of changed keys.
+
+        The target is not read again, so changes that other clients made there go unnoticed. ``since`` is the monotonic
+        time from which the progress line counts the lag.
+        """
         changes = difference(source.keys, self.known)
         waiting, done = batches(changes), 0
 
@@ -124,7 +128,10 @@ class KeyReplicator:
                 await asyncio.wait((reading,), timeout=CANCEL_AGAIN_SECONDS)
 
     async def finish(self) -> Changes:
-        """Copies the last changes and compares both sides key by key. Returns the remaining difference."""
+        """Copies the last changes and compares both sides key by key. Returns the remaining difference.
+
+        If there is no difference, the migration's marker key is deleted from the target.
+        """
         await self.apply(await self._read_source(), time.monotonic())
         source, target = await asyncio.gather(self._source.read(), self._target.read())
         left = difference(source.keys, target.keys)

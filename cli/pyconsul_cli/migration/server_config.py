@@ -179,7 +179,7 @@ def _as_hcl(lines: dict[str, Line]) -> list[str]:
             setting = f"# {key} =" if line.value is None else f"{mark}{key} = {_hcl_value(line.value)}"
             text.append(f"{setting}  # {line.comment}" if line.comment else setting)
     for block, inner in blocks.items():
-        # If all its lines are commented out, comment out the block too: Consul refuses unknown blocks even when empty.
+        # If all its lines are optional, comment out the block too: Consul refuses unknown blocks even when empty.
         mark = "# " if all(line.is_optional for line in inner.values()) else ""
         text += [f"{mark}{block} {{", *(f"  {each}" for each in _as_hcl(inner)), f"{mark}}}"]
     return text

@@ -33,8 +33,8 @@ class MigratedServer(NamedTuple):
 def compare_servers(source: Settings, target: Settings, old: ClusterView, new: ClusterView) -> Verdict:
     """Queries the servers of both clusters and returns the differences in their settings that matter.
 
-    Other servers than the two named ones are listed as unchecked if they are unreachable. Raises ClientError if a
-    request to ``source`` or ``target`` fails.
+    Unreachable servers are listed as unchecked, except for the two that ``source`` and ``target`` point at. Raises
+    ClientError if a request to ``source`` or ``target`` fails.
     """
     found = _ask_servers(source, old), _ask_servers(target, new)
     verdict = compare(*found)

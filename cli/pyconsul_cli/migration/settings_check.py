@@ -74,7 +74,7 @@ _BLOCKING: Rules = {
     f"{AUTO_CONFIG}enabled": _also,
     "connect.enabled": _also,
 }
-"""The rules whose violation blocks a migration, because agents would be cut off or ACLs weakened."""
+"""The rules whose violation blocks ``migrate -agents``, because agents would be cut off or ACLs weakened."""
 _NO_REQUEST_LIMITS = {key: value for key, value in DEFAULTS.items() if key.startswith(REQUEST_LIMITS)}
 """The request limit settings to assume for a server whose version does not report them."""
 _COMPARED: Rules = {
@@ -116,7 +116,7 @@ def compare_settings(old: Values, new: Values, name: str, old_name: str = OLD_SE
 def compare_key_history(old: ClusterView, new: ClusterView) -> Verdict:
     """Reports the settings by which the new server protects the KV history less than the old one.
 
-    Nothing is compared unless both are pyconsul servers.
+    Nothing is compared unless both are pyconsul servers that show their ``DebugConfig``.
     """
     if not all(each.is_server and each.itself.is_ours and each.debug_config for each in (old, new)):
         return Verdict()

@@ -1,4 +1,4 @@
-"""The validation function for each kind of config entry."""
+"""The validation function for each kind of config entry that can be written."""
 
 from __future__ import annotations
 

@@ -117,7 +117,10 @@ def extensions(fields: Fields) -> Errors:
 
 
 def is_domain(name: str) -> bool:
-    """Returns whether the name and its labels have lengths that DNS allows. The characters are not checked."""
+    """Returns whether a DNS name has at most 255 bytes, and 1 to 63 in each label.
+
+    A trailing dot does not count. The characters are not checked.
+    """
     labels = [len(label.encode()) for label in name.removesuffix(".").split(".")]
     return all(0 < length < 64 for length in labels) and sum(labels) + len(labels) <= 256
 

@@ -16,8 +16,9 @@ _OTHER_GATEWAY = {INGRESS: TERMINATING, TERMINATING: INGRESS}
 def write_conflicts(entries: ConfigEntries, new: ConfigEntry) -> Errors:
     """Yields errors if a new or replaced config entry conflicts with the stored entries.
 
-    It checks for a gateway of the other kind with the same name, for permissive mutual TLS that the ``mesh`` entry does
-    not allow, and for references to missing JWT providers. Discovery chains are left to ``check_chains``.
+    It checks for a gateway of the other kind with the same name, for a switch to permissive mutual TLS that the
+    ``mesh`` entry does not allow, and for references to missing JWT providers. Discovery chains are left to
+    ``check_chains``.
     """
     other = _OTHER_GATEWAY.get(new.kind, "")
     if other and entries.get(other, new.name) is not None:
