@@ -87,7 +87,11 @@ def added(old: list[Any] | None, new: list[Any]) -> list[Any]:
 
 
 def full_id(client: Client, given: str, path: str, what: str, field: str = "ID") -> str:
-    """Expands an ID prefix, or the name of a built-in policy, to the full ID. Raises CommandError."""
+    """Expands an ID prefix, or the name of a built-in policy, to the full ID.
+
+    A text as long as a UUID is returned unchecked. Otherwise the records at ``path`` are listed, and CommandError is
+    raised if that fails, or unless exactly one record matches.
+    """
     from pyconsul.acl.builtin import RESERVED_PREFIX
 
     if len(given) == 36:

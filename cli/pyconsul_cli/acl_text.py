@@ -28,9 +28,9 @@ class RecordFormat:
     """The text and JSON layout of one kind of ACL record, such as tokens or policies.
 
     ``fields`` names the fields in the order of the JSON output. ``labels`` gives the label and the field of each line
-    of text; labels are padded to ``width``. ``head`` is the field that serves as a record's heading in a list; without
-    one, listed records are printed like single records. The fields in ``always`` are printed even if they are missing,
-    and the fields in ``omit_empty`` are left out of the JSON if they are empty.
+    of text. ``head`` is the field that serves as a record's heading in a list; without one, listed records are printed
+    like single records. Labels are padded to ``width``, but to at most 14 below a heading. The fields in ``always`` are
+    printed even if they are missing, and the fields in ``omit_empty`` are left out of the JSON if they are empty.
     """
 
     def __init__(

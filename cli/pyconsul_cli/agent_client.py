@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class AgentClient(Client):
-    """An HTTP client that remembers its last buffered response.
+    """An HTTP client that remembers the last response of ``request``. Responses of ``stream`` are not remembered.
 
     ``latest`` is that response, or None before the first one. The module ``hints`` derives advice for the user from it.
     """

@@ -17,7 +17,7 @@ def atomic_file(path: str) -> Iterator[BinaryIO]:
     """Opens a temporary file that atomically replaces ``path`` if the ``with`` block succeeds.
 
     The file is readable only by its owner, since a snapshot holds all token secrets. If ``path`` is a symlink, its
-    target is replaced. Raises OSError if writing fails, or if ``path`` is a device or a pipe.
+    target is replaced. Raises OSError if writing fails, or if ``path`` is a directory, a device or a pipe.
     """
     path = os.path.realpath(path)
     if os.path.exists(path) and not os.path.isfile(path):

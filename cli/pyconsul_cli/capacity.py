@@ -33,7 +33,8 @@ REMEDIES = {
 def examine(client: Client, servers: Sequence[Mapping[str, Any]]) -> tuple[list[Finding], list[str]]:
     """Returns a finding for each capacity warning of a server, and notes on which data takes the most space.
 
-    ``servers`` is the list of servers in autopilot's health report.
+    ``servers`` is the list of servers in autopilot's health report. There is a note only if a server has a warning of
+    another kind than ``DATA_DIR``, and the note describes the first such server.
     """
     warned = [(server["Name"], each) for server in servers for each in server.get("Warnings") or ()]
     findings = [

@@ -19,7 +19,7 @@ CLOCK_SKEW = datetime.timedelta(minutes=5)
 
 
 class CertificateError(Exception):
-    """A certificate or key cannot be used. The message follows the wording of Go's errors."""
+    """A certificate or key cannot be used. Where Go has such an error, the message follows its wording."""
 
 
 class KeyPair:

@@ -70,7 +70,7 @@ def start(
 
 
 def send_signal(child: subprocess.Popen[bytes], number: int) -> None:
-    """Sends a signal to the child. Does nothing if the child runs as another user, as under ``sudo``."""
+    """Sends a signal to the child. Does nothing if that is not permitted, as for a child under ``sudo``."""
     with suppress(PermissionError):
         child.send_signal(number)
 
@@ -104,6 +104,9 @@ def terminate(
 
     ``number`` is the signal that this process received; it is forwarded first. ``others`` holds the PIDs of children
     that existed before ``child`` was started. They are left alone.
+
+    On Windows, nothing is forwarded, and the child's job object is ended. On other systems than Linux and Windows,
+    orphans are not found, and keep running.
     """
     log(f"Terminating child pid {child.pid}")
     if sys.platform == "win32" and isinstance(child, JobProcess):

@@ -109,7 +109,7 @@ class CliCommand:
       for the message. If the template is empty, the error is printed once.
     - ``usage`` is the part of the usage line after the command's name.
     - ``examples`` are command lines without the program's name.
-    - With ``raw``, the command gets its whole command line as arguments and parses the flags itself.
+    - With ``raw``, the command gets all words after its name as arguments, and parses the flags itself.
     - With ``flags_anywhere``, flags may also follow the arguments.
     """
 
@@ -270,14 +270,14 @@ class Context:
         return query, read_query
 
     def confirm(self, question: str = "\nMake these changes?") -> bool:
-        """Prompts for confirmation."""
+        """Asks ``question`` on stdout, and returns whether the answer on stdin is "y" or "yes"."""
         self.write(to_bytes(f"{question} [y/N] "))
         self.io.stdout.flush()
         return self.io.stdin.readline().strip().lower() in (b"y", b"yes")
 
     @property
     def last_client(self) -> AgentClient | None:
-        """The client that the command used last; None if it used none."""
+        """The HTTP client that the method ``client`` created last; None if it created none."""
         return self._clients[-1] if self._clients else None
 
     def close(self) -> None:

@@ -20,7 +20,10 @@ MARK = "# completion of pyconsul"
 
 
 def set_up(install: bool, io: Io, environ: Mapping[str, str]) -> int:
-    """Installs or removes the completion script and its line in the shell's rc file. Returns the exit code."""
+    """Installs or removes the completion script, and returns the exit code.
+
+    For bash and zsh, the line that sources the script is also added to the shell's rc file, or removed from it.
+    """
     shell = os.path.basename(environ.get("SHELL", ""))
     home = environ.get("HOME", "")
     if shell not in ("bash", "zsh", "fish") or not home:

@@ -123,8 +123,8 @@ def find(
 ) -> Iterator[Finding]:
     """Yields the problems with a cluster's sync, access control, encryption, federation and versions.
 
-    ``pools`` is the response of ``/v1/operator/keyring``. ``anonymous`` names the policies and roles of the anonymous
-    token. ``warnings`` come from the servers; each is a sentence followed by its remedy.
+    ``pools`` is the response of ``/v1/operator/keyring``. ``anonymous`` names the policies, roles and identities of
+    the anonymous token. ``warnings`` come from the servers; each is a sentence followed by its remedy.
     """
     for warning in warnings:
         what, _, remedy = warning.partition(". ")

@@ -74,7 +74,10 @@ def _sees_services(client: Client) -> bool:
 
 
 def _resolves(settings: Settings) -> bool | None:
-    """Returns whether requests without a token see a service and a node, or None if the default token is unknown."""
+    """Returns whether requests without a token see a service and a node.
+
+    Returns None if the agent responds with 403, which means that its default token does not exist in the cluster.
+    """
     from copy import copy
 
     without_token = copy(settings)

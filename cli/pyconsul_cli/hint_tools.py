@@ -1,4 +1,4 @@
-"""Helpers for error hints: quick requests that confirm a suspected cause, and command lines for the user to copy."""
+"""Helpers for error hints and ``doctor``: requests with a short timeout, and command lines for the user to copy."""
 
 from __future__ import annotations
 

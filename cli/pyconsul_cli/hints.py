@@ -1,8 +1,10 @@
 """Hints that explain the cause and the remedy of an error, printed after the Consul-compatible error message.
 
-Hints are shown only on a terminal, so scripts never see them. Their indented lines are commands to copy. Building a
-hint may query the agent to confirm the cause. If that query fails, there is no hint, and the command's outcome is the
-same.
+These hints are shown only on a terminal, so scripts do not see them. But ``doctor`` and ``health`` also use
+``leaderless`` or ``hidden_results`` for their regular output.
+
+A hint's indented lines are commands to copy. Building a hint may query the agent to confirm the cause. If that query
+fails, there is a more general hint or none, and the command's outcome is the same.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Writes the keys of ``kv import`` in transactions, with the same result as one PUT for each key.
+"""Writes the keys of ``kv import`` in transactions, which store the same keys and values as one PUT for each key.
 
 A PUT waits for a round trip and for the servers' disks. The keys of a transaction share that wait. But a transaction is
 refused as a whole, and it accepts some keys that a PUT refuses. In both cases the keys go by single PUTs, so that the
@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 BATCH_KEYS_MAX = 128
 """The most operations that an agent accepts in one transaction."""
 BATCH_BYTES_MAX = 128 * 1024
-"""The maximum size of a batch's keys and values. As JSON, they stay well below the default ``txn_max_req_len``."""
+"""The maximum size of a transaction's keys and values. A larger entry is written by a PUT.
+
+The limit is well below the default ``txn_max_req_len``, to leave room for the encoding as JSON.
+"""
 NOT_IMPLEMENTED = 501
 
 

@@ -122,7 +122,10 @@ def _last_change(client: Client, prefix: str) -> dict[str, Any] | None:
 
 
 def _changes(client: Client, prefix: str, query: list[tuple[str, str]]) -> list[dict[str, Any]]:
-    """Returns the newest change of any key with the prefix, as a list of at most one item."""
+    """Returns the newest change of any key with the prefix, as a list of at most one item.
+
+    ``query`` holds further parameters for the history request, which restrict the changes that count.
+    """
     with lookup_client(client) as lookup:
         page = lookup.get(f"/v1/history/{prefix}", [*query, ("recurse", ""), ("facts", ""), ("limit", "1")])
     return list(page.json_object()["Changes"])

@@ -1,6 +1,6 @@
-"""The list of modules that commands import lazily.
+"""The lazily imported modules that the snapshot agent and the Docker plugin preload at start-up.
 
-The long-running commands, the snapshot agent and the Docker plugin, preload them at start-up; see
+These two commands run for a long time, during which an upgrade may replace the modules' files; see
 ``pyconsul.system.lazy_import``.
 """
 

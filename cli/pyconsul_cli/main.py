@@ -1,7 +1,8 @@
 """The command line's entry point: finds the command, parses its flags, runs it, and reports errors.
 
 The rules are in docs/reference/cli.md: the longest known sequence of leading words is the command; ``-h`` anywhere
-before ``--`` prints help; without a known command the list of commands goes to stderr and the exit code is 127.
+before ``--`` prints that command's help. Without a known command, the list of commands goes to stderr and the exit code
+is 127, except for ``pyconsul -h`` alone, and for the flags that show the version or set up completion.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Restores the process name, command line and environment with which the user started this program.
 
-The Python interpreter, and perhaps a launcher script, change them at start-up. Restoring them needs Linux's ``/proc``;
-if that is missing or inaccessible, the program runs with the changed values.
+The Python interpreter, and perhaps a launcher script, change them at start-up. Restoring them needs Linux's ``/proc``,
+except for an environment that the launcher script has saved. If ``/proc`` is missing or inaccessible, the program runs
+with the changed values.
 """
 
 from __future__ import annotations

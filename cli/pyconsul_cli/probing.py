@@ -95,7 +95,8 @@ def _client(address: str, scheme: str, port: int, token: str = "") -> Client:
 def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
     """Fetches another agent's ``/v1/agent/self`` from the port that the command uses. Returns None if that fails.
 
-    The ACL token is sent only over verified TLS.
+    The ACL token is sent only over HTTPS. The agent's certificate is verified as for the command's own connection, so
+    not if CONSUL_HTTP_SSL_VERIFY is false.
     """
     encrypted = settings.scheme == "https"
     with _client(address, settings.scheme, settings.connect_port, settings.token if encrypted else "") as client:
@@ -110,7 +111,9 @@ def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
 def _allowed(own: Client, scheme: str, address: str, port: int) -> Sequence[str] | None:
     """Returns the permissions that a request without a token has at this port, or None if the port is unreachable.
 
-    ``own`` is the command's client, which has the operator's token.
+    The permissions in ``PERMISSIONS`` are tried. If some are granted, but no more than DNS needs, the rules of the
+    agent's default or anonymous token are read as well. That is done through ``own``, the command's client, which has
+    the operator's token.
     """
     checks = [
         dict(zip(("Resource", "Access"), permission.split(":"), strict=True)) for permission in PERMISSIONS.split()

@@ -1,7 +1,8 @@
 """The output folder of ``pyconsul secure``: a cluster's secrets, and the files for each host.
 
-``cluster.json`` lists the hosts. Only missing files are generated, so the next run completes an interrupted one.
-Existing files stay, except for what ``renew`` and ``set_gossip_key`` replace, and those of removed hosts.
+``cluster.json`` lists the hosts. A host's files are generated only if the host is new or replaced, or if its
+``secured.hcl`` is missing, so the next run completes an interrupted one. The files of other hosts stay, except for what
+``renew`` and ``set_gossip_key`` replace, and those of removed hosts.
 """
 
 from __future__ import annotations
@@ -173,10 +174,11 @@ class SecuredFolder:
             raise CommandError(f"Cannot read {error.filename}: {errno_text(error)}") from error
 
     def write(self, tokens: Mapping[str, str] | None = None) -> None:
-        """Saves ``cluster.json``, generates the missing files, and deletes those of removed hosts.
+        """Saves ``cluster.json``, deletes the files of removed hosts, and generates those of the ``missing`` hosts.
 
         ``tokens`` maps host names to the agent tokens of new client agents, and to the replication tokens of new
-        servers in secondary datacenters. Raises CommandError if the CA is missing or a file cannot be written.
+        servers in secondary datacenters. A new cluster also gets its CA and management token. Raises CommandError if
+        the CA is missing although some hosts have their files, or if a file cannot be written.
         """
         missing = self.missing()
         is_new = not (self.path / CA).exists()

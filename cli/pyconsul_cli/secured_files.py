@@ -131,9 +131,9 @@ class SecuredHost(NamedTuple):
     """The values from which one host's configuration files are generated.
 
     ``joins`` lists the server addresses for ``retry_join``. ``founders`` is the value of ``bootstrap_expect``, or 0 for
-    an agent that is added later. Each token is empty if the agent does not need it. ``primary`` names the primary
-    datacenter, and is set only for servers in secondary datacenters. ``primary_servers`` lists the addresses of the
-    primary's servers.
+    a client agent or a server that is added later. Each token is empty if the agent does not need it. ``primary`` names
+    the primary datacenter, and is set only for servers in secondary datacenters. ``primary_servers`` lists the
+    addresses of the primary's servers.
     """
 
     name: str

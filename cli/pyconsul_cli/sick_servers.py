@@ -54,11 +54,13 @@ def missing(
 ) -> Iterator[Finding]:
     """Yields findings about servers that have failed or left, based on gossip, which works without a leader.
 
-    ``sees_all`` says that ACLs hide no member. ``peers`` is the number of servers in the Raft configuration.
+    ``sees_all`` says that ACLs hide no member. ``peers`` is the number of servers in the Raft configuration, and is
+    used for the finding that a cluster of two servers tolerates no failure.
 
     Autopilot soon marks a failed server as left, and gossip does not tell whether it was replaced. So servers that have
-    left are reported, unless the number of remaining servers is odd and reaches a known ``bootstrap_expect``. They are
-    not reported without a leader, since only a leader can add a server again.
+    left are reported, unless the number of remaining servers is odd and reaches a ``bootstrap_expect`` of at least 2.
+    If ACLs may hide members, they are reported only if fewer servers than ``bootstrap_expect`` remain. They are not
+    reported without a leader, since only a leader can add a server again.
     """
     servers = [member for member in members if (member.get("Tags") or {}).get("role") == "consul"]
     alive, failed, left = ([each for each in servers if each["Status"] == status] for status in (ALIVE, FAILED, LEFT))

@@ -71,7 +71,8 @@ class SnapshotStats:
 def read(file: BinaryIO) -> SnapshotStats:
     """Returns the statistics of a snapshot archive, or of a Raft snapshot from a server's data directory.
 
-    Raises DecodeError for a damaged file.
+    A Raft snapshot is recognised only in a file that was opened with mode "rb", and is opened again by its name. Raises
+    DecodeError for a damaged file.
     """
     if isinstance(file, BufferedReader) and file.peek().startswith(MAGIC):
         from pyconsul_cli.raft_snapshot import as_archive_state

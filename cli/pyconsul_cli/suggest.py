@@ -39,7 +39,10 @@ ALIASES = {
 
 
 def suggestion(word: str, group: str, behind: Sequence[str] = ()) -> str:
-    """Returns the message for the unknown command ``word``, with a suggestion. ``behind`` holds the words after it."""
+    """Returns the message for the unknown command ``word``, with a suggestion if there is one.
+
+    ``group`` is the command group before ``word``, or "". ``behind`` holds the words after ``word``.
+    """
     typed = f"{group} {word}".strip()
     found = " ".join([*group.split(), *behind, "-h"]) if word == "help" else _closest(word.lower(), group)
     return f"There is no command {typed}." + (f" Did you mean: pyconsul {found}?" if found else "")

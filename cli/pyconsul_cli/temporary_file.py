@@ -14,7 +14,8 @@ from pyconsul_cli.command import CommandError
 def temporary_file() -> Iterator[BinaryIO]:
     """Opens an anonymous temporary file for the ``with`` block.
 
-    Raises CommandError if the file cannot be created or written, for example because the disk is full.
+    Raises CommandError if the file cannot be created or written, for example because the disk is full. Any other
+    OSError in the block is reported in the same way.
     """
     try:
         with tempfile.TemporaryFile() as file:

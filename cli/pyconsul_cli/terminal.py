@@ -15,7 +15,7 @@ WIDTH_MAX = 100
 """The maximum width of prose, and the width of help that goes to a file."""
 WIDTH_MIN = 40
 INDENT = "    "
-"""The indentation that marks a line as a command for the user to copy. Such lines are never wrapped."""
+"""The indentation that marks a line as a command for the user to copy. ``fit`` does not wrap such lines."""
 
 _ESCAPES = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n"}
 _ESCAPES |= {code: f"\\u{code:04x}" for code in (*range(0x2028, 0x202F), *range(0x2066, 0x206A))}
@@ -24,7 +24,11 @@ _ONE_LINE_ESCAPES = {code: escaped(chr(code)) for code in (*_ESCAPES, *b"\t\n")}
 
 
 def width_of(stream: BinaryIO, environ: Mapping[str, str]) -> int:
-    """Returns the width at which to wrap text for this stream. ``COLUMNS`` overrides the terminal's size."""
+    """Returns the width at which to wrap text for this stream.
+
+    For a terminal, that is ``COLUMNS`` or else the terminal's size, kept between WIDTH_MIN and WIDTH_MAX. Other streams
+    get WIDTH_MAX.
+    """
     if not stream.isatty():
         return WIDTH_MAX
     given = environ.get("COLUMNS", "")
@@ -52,7 +56,7 @@ def wrap(text: str, width: int, indent: str = "") -> str:
 
 
 def fit(text: str, width: int) -> str:
-    """Wraps only the lines that are too long; numbered ones get a hanging indent."""
+    """Wraps the lines that are too long, unless they begin with INDENT. Numbered lines get a hanging indent."""
     lines = []
     for line in text.split("\n"):
         if line.startswith(INDENT) or len(line) <= width:
@@ -65,7 +69,10 @@ def fit(text: str, width: int) -> str:
 
 
 def visible(data: bytes) -> bytes:
-    """Escapes control characters and invalid UTF-8, as in ``\\x1b``: the text may be untrusted."""
+    """Escapes control characters and invalid UTF-8, as in ``\\x1b``, since the text may be untrusted.
+
+    Tabs and line feeds are kept, and CRLF becomes a line feed.
+    """
     text = data.decode("utf-8", "backslashreplace").replace("\r\n", "\n")
     return text.translate(_ESCAPES).encode()
 

@@ -35,7 +35,7 @@ class SavedBackup:
 
 
 class BackupWriter:
-    """A writer that saves snapshots to a storage, verifies them, and keeps the newest ``retain``.
+    """A writer that saves snapshots to a storage, verifies them, and keeps the newest ``retain``, or all for 0.
 
     ``failed_uploads`` counts the uploads that failed verification since the last good backup. ``log`` is called with a
     level and a message.

@@ -1,6 +1,6 @@
 """The schedule and retention of snapshots. No IO.
 
-A snapshot's name holds its time, so a listing of the storage is all the state there is.
+A snapshot's name holds its time, so the schedule follows from a listing of the storage, and needs no state file.
 """
 
 from __future__ import annotations

@@ -115,7 +115,10 @@ def _parse(command: str, words: Sequence[str]) -> argparse.Namespace:
 
 
 def _choose_id(options: argparse.Namespace, *tables: AccountFile) -> str:
-    """Returns the user or group ID from the command line, or else the first ID that is free in all ``tables``."""
+    """Returns the user or group ID from the command line, or else the first ID that is free in all ``tables``.
+
+    The search covers ``SYSTEM_IDS`` with ``--system``, and ``ORDINARY_IDS`` without it.
+    """
     if options.id is not None:
         if not 0 <= options.id < 2**32 - 1:
             raise CommandError(f"the ID {options.id} is not between 0 and {2**32 - 2}")

@@ -1,6 +1,7 @@
 """A stand-in for Alpine's ``apk``, so that Dockerfiles written for Consul's Alpine-based image still build.
 
-It installs and removes nothing. ``apk add`` succeeds if the image already has the programs of all requested packages.
+It installs and removes nothing. ``apk add`` succeeds if the image already has the programs of all requested packages,
+in versions that meet the request.
 """
 
 from __future__ import annotations
@@ -160,8 +161,8 @@ def _version(package: str, root: Path) -> str:
 def _satisfies(version: str, operator: str, wanted: str) -> bool:
     """Returns whether ``version`` meets the apk constraint that ``operator`` and ``wanted`` form.
 
-    Alpine's revision, such as ``-r5``, is ignored. The operator ``~`` accepts every version that begins with
-    ``wanted``.
+    Alpine's revision, such as ``-r5``, is ignored. The operator ``~`` accepts every version that begins with the
+    components of ``wanted``: ``~8.1`` accepts 8.1.2, but not 8.10.
     """
     have, want = (
         [part.zfill(20) for part in re.findall(r"\d+|[a-z]+", text.partition("-r")[0])] for text in (version, wanted)

@@ -1,7 +1,8 @@
 """The Python part of the container's entry point, which ``docker-entrypoint.sh`` runs as its last step.
 
-It completes the container's command, prepares the data and configuration directories, drops root privileges, and runs
-the command.
+It completes the container's command, prepares the data and configuration directories, and runs the command. Root
+privileges are normally dropped first, except for ``docker-network`` and for programs other than ``consul`` and
+``pyconsul``.
 """
 
 from __future__ import annotations
@@ -327,7 +328,7 @@ def write_local_config(text: str, folder: str, *, elsewhere: str) -> list[str]:
 
 
 def _write_secret(path: str, text: str, owner: User | None = None) -> None:
-    """Writes a file with mode 0600, owned by ``owner`` if one is given.
+    """Writes a file, owned by ``owner`` if one is given. A new file gets mode 0600; an existing one keeps its mode.
 
     A symlink is refused, since root may be writing into a folder that the agent's user controls. If the owner cannot be
     set, the file is deleted, because the agent could not read it.

@@ -1,7 +1,9 @@
 """The container image's health check, which finds the container's agent and asks it the same as ``pyconsul ready``.
 
-The check passes if there is no agent that it can ask. Container engines act on the status "unhealthy", which would harm
-containers that work.
+The check fails while the container is starting, and if the agent is not ready or does not respond. It passes if the
+container runs no agent, or if the agent's configuration is unreadable or leaves no way to ask: container engines act on
+the status "unhealthy", which would harm containers that work. In a Docker Swarm task, an agent that is not ready or
+does not respond passes too.
 
 Loading the agent's configuration costs several times as much as the request. So the connection settings, called the
 target, are cached for as long as the agent's process lives, and this module imports little.
