@@ -51,10 +51,10 @@ def test_address():
         listener.bind(("127.0.0.77", 0))
 """
 SENSITIVE_TESTS = (
-    "compat/real_consul/test_consul_release.py::test_only_the_release_is_taken_from_the_path",
+    "compat/real_consul/test_consul_release.py::test_consul_binary_on_path_is_used_only_if_its_version_matches_exactly",
     "tests/process/agents/test_check_script.py::test_only_a_shell_failure_caused_by_crlf_gets_a_line_ending_hint",
     "tests/process/commands/test_signals.py",
-    "tests/unit/cli/test_follow.py::test_it_fails_at_once_without_an_agent_that_streams",
+    "tests/unit/cli/test_follow.py::test_kv_follow_fails_at_once_if_the_agent_is_down_or_has_no_stream_endpoint",
     "tests/unit/cli/test_migrated_settings.py::test_defaults_are_not_printed",
     "tests/unit/client/test_clients.py::test_an_unreachable_host_gives_a_timeout_or_a_refusal",
 )
