@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class PyconsulError(Exception):
-    """The base class of all errors that pyconsul raises on purpose.
+    """The base class of pyconsul's own errors, apart from a few internal ones such as ``StartError``.
 
     ``forwarded`` is True if the error came from another server. The HTTP layer then adds Consul's ``rpc error`` prefix.
     """
@@ -156,7 +156,10 @@ class PeerError(PyconsulError):
 
 
 class DecodeError(PeerError):
-    """Input is malformed and cannot be decoded. Every decoder raises this error and no other."""
+    """Input is malformed and cannot be decoded.
+
+    Decoders of network input raise this error. The parsers of configuration text raise ConfigError instead.
+    """
 
 
 class OverBudgetError(DecodeError):
@@ -235,7 +238,7 @@ class ApplyError(PyconsulError):
 
 
 class StorageError(PyconsulError):
-    """A disk operation failed. The text names the file and the remedy."""
+    """A disk operation, or another request to the operating system, failed. Most texts name the file and a remedy."""
 
 
 class CorruptionError(StorageError):

@@ -94,7 +94,7 @@ def own_tags() -> dict[str, str]:
 def format_of(tags: Mapping[str, str]) -> int | None:
     """Returns the format number that a member advertises in its gossip tags.
 
-    Returns None if there is no such tag, which means ``FORMAT_1`` or ``FORMAT_2``.
+    Returns None if the tag is missing, which means ``FORMAT_1`` or ``FORMAT_2``, or is not a number.
     """
     stated = tags.get(FORMAT_TAG, "")
     return int(stated) if stated.isascii() and stated.isdigit() else None

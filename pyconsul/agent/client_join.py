@@ -24,7 +24,7 @@ random delay. A restart or a migration of the servers is often over by then.
 """
 OUTAGE_SECONDS_PER_MEMBER = 2.0
 """The most random delay that each member of the pool adds between two attempts. On average half of it applies, so a
-pool of any size makes one attempt per second.
+pool of any size makes at most about one attempt per second through each source of addresses.
 """
 
 

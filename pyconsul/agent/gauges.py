@@ -1,4 +1,4 @@
-"""Sets all gauges: of the process, of gossip and, on a server, of Raft and the state."""
+"""Sets the gauges of the process, of gossip and, on a server, of Raft and the state."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ GC_PAUSES_MAX = 256
 class ProcessGauges:
     """The gauges of the agent's process, such as memory and CPU. As a context manager, it measures GC pauses.
 
-    ``started`` is the Unix time at which the process started.
+    ``started`` is the Unix time at which the agent started.
     """
 
     def __init__(self, metrics: Metrics, started: float) -> None:

@@ -35,7 +35,10 @@ def setting_tags(config: RuntimeConfig) -> dict[str, str]:
 
 
 def with_limits_of_servers(config: RuntimeConfig, tags_of_servers: Sequence[Mapping[str, str]]) -> RuntimeConfig:
-    """Returns a client agent's configuration, with each unset size limit raised to the largest that a server has."""
+    """Returns a client agent's configuration, with each unset size limit raised to the largest that a server has.
+
+    No limit is raised beyond ``CHANGE_BYTES_MAX``.
+    """
     sizes = {}
     for name in set(SIZE_LIMITS) - set(config.limits.explicit_sizes):
         advertised = [int(tags[name]) for tags in tags_of_servers if tags.get(name, "").isdecimal()]

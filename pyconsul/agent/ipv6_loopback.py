@@ -1,4 +1,7 @@
-"""Reports a failure to open the extra listener on ``::1`` that accompanies ``0.0.0.0``. The agent runs without it."""
+"""Reports a failure to open the extra listener on ``::1`` that accompanies ``0.0.0.0``. The agent runs without it.
+
+Nothing is reported on a host without IPv6.
+"""
 
 from __future__ import annotations
 

@@ -116,7 +116,8 @@ class RetryJoin:
     Each auto-join entry is a source of addresses, and all plain addresses together are another. Sources are retried
     independently, so that a cloud that does not reply delays no other source.
 
-    ``on_exhausted`` is called when every source has failed ``retry_max`` retries. 0 means no limit.
+    ``on_exhausted`` is called when every source has failed ``retry_max`` retries. 0 means no limit. For the LAN pool,
+    the limit no longer applies once the agent knows another member.
     """
 
     def __init__(

@@ -3,8 +3,8 @@
 1. Parse flags and configuration. An error is one message on stderr, exit code 1.
 2. Print the banner and then the log, on stdout.
 3. Start the agent. An error is a log message, exit code 1.
-4. Run until a signal, a leave over HTTP, or a failure (reference/process.md). After a failure the exit code is
-   ``FAIL_STOP``, and the shutdown has a time limit.
+4. Run until a signal, a leave over HTTP, or a failure (reference/process.md). After a failure the shutdown has a time
+   limit, and the exit code is ``FAIL_STOP``, or 1 if the retries to join are exhausted.
 """
 
 from __future__ import annotations

@@ -225,7 +225,10 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     def _configure_tls(self, config: RuntimeConfig) -> None:
-        """Applies ``tls.internal_rpc`` to new connections. Raises ConfigError."""
+        """Applies ``tls.internal_rpc`` to new connections, and redials if the TLS settings have changed.
+
+        Raises ConfigError.
+        """
 
     @abstractmethod
     def _configured(self, config: RuntimeConfig) -> None:

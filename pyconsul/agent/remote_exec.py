@@ -32,7 +32,7 @@ JOBS_MAX = 16
 """The most jobs that run at once. Further ones are rejected and logged."""
 OUTPUT_PIECE_BYTES = 4096
 OUTPUT_PAUSE_SECONDS = 0.5
-"""A job's output is written to the KV store when it reaches this size, or has paused for this long."""
+"""A job's output is written to the KV store when it reaches ``OUTPUT_PIECE_BYTES``, or has paused for this long."""
 SPEC_TRIES_MAX = 10
 SPEC_RETRY = RetryPolicy(0.2)
 """The delay between attempts to read a job, whose event may arrive before its key has been replicated."""

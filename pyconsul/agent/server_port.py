@@ -86,7 +86,10 @@ class ServerPort:
         listener.protocols.update(protocols(endpoints, listener.time_slices, self.auto_encrypt, self._calls))
 
     def configure_tls(self, config: RuntimeConfig) -> None:
-        """Applies ``tls.internal_rpc`` to new connections. Raises ConfigError, with nothing changed."""
+        """Applies ``tls.internal_rpc`` to new connections, and has peers replace those that it no longer allows.
+
+        Raises ConfigError, with nothing changed.
+        """
         listener = self._server.connections.listener
         configure_incoming_tls(listener, config, self._own_roots)
         self._allow_certificates(config)

@@ -76,7 +76,8 @@ def gossip_config(
 ) -> GossipConfig:
     """Returns the settings of the LAN or the WAN pool. In the WAN pool, a node is called ``<node>.<datacenter>``.
 
-    A stored keyring takes precedence over the configured key. Raises ConfigError or StorageError.
+    A stored keyring takes precedence over the configured key, except with ``-dev`` or ``disable_keyring_file``. Raises
+    ConfigError or StorageError.
     """
     addresses = config.addresses
     serf = data_dir / "serf"

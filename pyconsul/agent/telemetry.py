@@ -1,4 +1,4 @@
-"""The metrics of an agent. At the end of each interval, all gauges are set and the interval is sent to the sinks."""
+"""The metrics of an agent. At the end of each interval, the gauges are set and the interval is sent to the sinks."""
 
 from __future__ import annotations
 
@@ -41,8 +41,9 @@ LATE_SECONDS = 0.005
 class Telemetry:
     """The agent's registry of metrics (``metrics``), and the loop that sends each interval to the sinks.
 
-    ``set_gauges`` sets all gauges but those of the process. ``stalls`` counts how often the event loop was blocked, and
-    is None without a watchdog. ``has_crashed`` says whether the agent's previous run crashed.
+    This class sets the gauges of the process, and calls ``set_gauges`` for the agent's others. ``stalls`` counts how
+    often the event loop was blocked, and is None without a watchdog. ``has_crashed`` says whether the agent's previous
+    run crashed.
     """
 
     def __init__(

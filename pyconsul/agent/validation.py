@@ -37,7 +37,7 @@ NEEDS_FLAG = (
 def check_before_banner(config: RuntimeConfig) -> None:
     """Validates the config entries, services and checks of a configuration. Raises ConfigError.
 
-    An agent prints these errors as one line, before it has printed its banner or started its log.
+    An agent prints such an error on stderr, before it has printed its banner or started its log.
     """
     for _ in bootstrap_entries(config):
         pass

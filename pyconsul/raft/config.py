@@ -16,9 +16,9 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     All times are in ticks; the driver decides how long a tick is. Inconsistent values raise ConfigError.
 
-    - ``election_ticks``: the shortest election timeout. Each timeout is drawn from [election_ticks, 2 *
-      election_ticks).
-    - ``heartbeat_ticks``: the longest time a leader sends nothing to a follower.
+    - ``election_ticks``: the shortest election timeout. A timeout is drawn from [election_ticks, 2 * election_ticks),
+      and lengthened after failed elections. Only the first one after ``Raft.bootstrap`` can be shorter.
+    - ``heartbeat_ticks``: the interval between a leader's regular heartbeats.
     - ``lease_margin_ticks``: how much shorter than the election timeout the leader's lease is, besides one tick of
       rounding. It allows for clocks that run at different speeds.
     - ``max_inflight``, ``max_inflight_bytes``: how many append messages, and how much data in them, one follower may
@@ -26,7 +26,8 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     - ``max_uncommitted_bytes``: how much proposed data may wait for its commit before ``propose`` refuses more.
     - ``max_pending_reads``: how many read requests may wait for their index before more are refused.
     - ``max_committed_entries``: entries in one ``Ready.committed``, so that each step of applying is short.
-    - ``chunk_timeout_ticks``: after this time an unanswered part of a snapshot is sent again.
+    - ``chunk_timeout_ticks``: after this time an unanswered part of a snapshot is sent again, provided that the
+      leader has had contact with the follower meanwhile.
     - ``trailing_entries``, ``trailing_bytes``: how much of the log is kept behind a snapshot, so that slow followers
       rarely need the snapshot.
     """

@@ -1,9 +1,10 @@
-"""The Raft core: all methods that the driver calls.
+"""The Raft core: the methods by which the driver runs it.
 
 The core is a plain state machine. Time enters through ``tick``, messages through ``step``, commands through
 ``propose``, and finished work through ``persisted``, ``applied`` and the snapshot methods. ``ready`` returns everything
 there is to do. Nothing in here waits, reads a clock or touches a disk. The modules ``on_*`` handle one family of
-messages each. Only they and this module change the fields, which are in state.py.
+messages each. The fields, the queries on them and the changes of role are in state.py. Outside this package, only a
+few fields may be set, such as ``unsaved_votes``, ``keeps_leader`` and ``check_remaining``.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ from pyconsul.raft.state import RaftState
 from pyconsul.system.invariant import invariant
 
 TERM_STEP_MAX = 1 << 20
-"""The most by which one message can raise this server's term. It equals ten days of failed elections.
+"""The most by which one message can raise this server's term: roughly ten days' worth of failed elections.
 
 Terms are finite, and one forged message must not exhaust them. A server that is further behind catches up in steps.
 """
@@ -178,7 +179,10 @@ class Raft(RaftState):
         return True
 
     def _reply_to_stale_term(self, message: AnyMessage) -> None:
-        """Replies to a message from a stale term, so that the sender learns the current one."""
+        """Rejects a request from a stale term, so that the sender learns the current one.
+
+        Replies and TimeoutNow from a stale term are ignored.
+        """
         sender = message.sender
         if isinstance(message, AppendRequest | SnapshotChunk):
             self.messages.append(AppendReply(self.id, sender, self.term, False, 0))
@@ -194,8 +198,9 @@ class Raft(RaftState):
     def propose(self, datas: list[bytes]) -> int:
         """Appends commands to the log and returns the index of the first. They are sent after the next ``ready``.
 
-        Raises NotLeaderError; OverloadedError if ``max_uncommitted_bytes`` are waiting or leadership is being
-        transferred.
+        Raises NotLeaderError on any server but the leader. Raises OverloadedError while leadership is being
+        transferred, or if the uncommitted data would exceed ``max_uncommitted_bytes``. If no other data is uncommitted,
+        a proposal of any size is accepted.
         """
         self._check_may_propose()
         invariant(datas, "an empty proposal")
@@ -209,7 +214,7 @@ class Raft(RaftState):
     def propose_noop(self) -> int:
         """Appends an entry without a command, which marks a position in the log. Returns its index.
 
-        Raises like ``propose``.
+        Raises NotLeaderError on any server but the leader, and OverloadedError while leadership is being transferred.
         """
         self._check_may_propose()
         index = self.log.last_index + 1
@@ -251,8 +256,9 @@ class Raft(RaftState):
     def bootstrap(self, configuration: Configuration) -> None:
         """Writes the first entry of a new cluster. Several servers may do this if they use the same configuration.
 
-        Until a leader appears, the voters start their elections one tick apart, in the order of their IDs. Raises
-        CallerError if the configuration has no voter or a duplicate server, or if this server already has a log.
+        Unless a leader appears, the voters start their first elections one tick apart, in the order of their IDs.
+        Raises CallerError if the configuration has no voter or an empty or repeated ID, or if this server already has a
+        log or a term.
         """
         if self.log.last_index or self.term:
             raise CallerError("bootstrap only works on new clusters")
@@ -269,7 +275,7 @@ class Raft(RaftState):
         """Starts to transfer leadership to the voter ``to``, or with None to the most up-to-date voter.
 
         The leader waits up to one election timeout until the target and a quorum have the whole log, and another for
-        the target's election. Raises NotLeaderError, or CallerError if there is no such voter.
+        the target's election. Raises NotLeaderError, or CallerError if the target is no voter or the leader itself.
         """
         if self.role is not LEADER:
             raise NotLeaderError()
@@ -278,7 +284,7 @@ class Raft(RaftState):
     def stand_for_next_term(self) -> None:
         """Makes this leader stand for re-election, because only a new term restores a lease that it has given up.
 
-        This works as a leadership transfer to itself. It raises the same errors as ``propose``.
+        This works as a leadership transfer to itself. It raises the same errors as ``propose_noop``.
         """
         self._check_may_propose()
         self.transfer = Transfer(self.id, self.ticks + self.config.election_ticks)

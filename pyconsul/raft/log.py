@@ -4,8 +4,9 @@ What always holds between the positions:
 
     offset <= applied <= applying <= commit <= last_index
     stable <= handed <= last_index
-    offset <= stable                                             dropped entries are covered by a snapshot on disk
+    offset <= handed
 
+Entries up to ``offset`` were dropped, and are covered by a snapshot on disk. That snapshot can be ahead of ``stable``.
 Entries up to ``handed`` were given to the driver for storing, and those up to ``stable`` are known to be on disk.
 Entries up to ``applying`` were given to the driver for applying.
 
@@ -132,8 +133,9 @@ class Log:
     def find_conflict(self, entries: list[Entry]) -> int:
         """Returns the position in ``entries`` of the first one that this log lacks, or has with another term.
 
-        The entries must follow one that is in the log. Two logs with the same term at an index agree in everything
-        before it, so it is usually enough to compare the last common index.
+        Returns ``len(entries)`` if the log has them all. The entries must follow one that is in the log. Two logs with
+        the same term at an index agree in everything before it, so it is usually enough to compare the last common
+        index.
         """
         start = entries[0].index - self.offset - 1
         common = min(len(entries), len(self.entries) - start)

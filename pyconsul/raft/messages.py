@@ -175,7 +175,10 @@ class ReadIndexRequest(Message, frozen=True, gc=False, tag=9):
 
 
 class ReadIndexReply(Message, frozen=True, gc=False, tag=10):
-    """The response to a ReadIndexRequest. An ``index`` of 0 means that the sender is not the leader, or not ready."""
+    """The response to a ReadIndexRequest.
+
+    An ``index`` of 0 is a refusal: the sender is not the leader of the request's term, or has too many pending reads.
+    """
 
     context: Number
     index: Number

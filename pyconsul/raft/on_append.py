@@ -17,7 +17,11 @@ from pyconsul.raft.state import RaftState
 
 
 def flush(raft: RaftState) -> None:
-    """Sends each follower what it lacks: new entries, or at least the latest commit index and heartbeat round."""
+    """Sends each follower what it lacks: new entries, or at least the latest commit index and heartbeat round.
+
+    First it starts a round for waiting reads. It sends nothing until the leader's log is on disk up to ``hold_until``.
+    After sending, a leader whose removal or demotion is committed steps down.
+    """
     on_read.share_round(raft)
     if raft.hold_until > raft.log.stable:
         return
@@ -53,7 +57,8 @@ def _send(raft: RaftState, peer: Progress, batches: dict[int, tuple[list[Entry],
             _send_append(raft, peer, peer.next - 1, [])
             peer.sent(peer.next - 1, 0, raft.rounds.newest)
         else:
-            # Send only a heartbeat. It names an index at which the logs are known to match, so it is not rejected.
+            # Send only a heartbeat. It names an index at which the logs are known to match, so only a follower that has
+            # lost its disk rejects it.
             _send_append(raft, peer, peer.match if peer.match >= log.offset else 0, [])
 
 
@@ -97,7 +102,10 @@ def on_append_reply(raft: RaftState, message: AppendReply) -> None:
 
 
 def on_append_request(raft: RaftState, message: AppendRequest) -> None:
-    """Appends the leader's entries in place of any conflicting ones, advances the commit index, and replies."""
+    """Appends the leader's entries in place of any conflicting ones, advances the commit index, and replies.
+
+    The request is rejected if the log lacks the entry before them, and this server's snapshot does not cover it.
+    """
     entries = message.entries
     prev_index = message.prev_index
     last = prev_index + len(entries)
@@ -130,9 +138,9 @@ def on_append_request(raft: RaftState, message: AppendRequest) -> None:
                 raft.configurations.append(index, configuration)
                 on_config.members_changed(raft)
     if raft.forgotten == ANYTHING and (message.prev_index or message.entries):
-        # This server started with an empty log, and the leader sends a request that fits an empty log only once it
-        # knows that. So whatever it committed with this server's earlier acknowledgements lies before this commit
-        # index.
+        # This server started with an empty log. Apart from a heartbeat at index 0, the leader sends a request that fits
+        # such a log only once it knows that the log is empty. So this commit index covers whatever the leader committed
+        # with this server's earlier acknowledgements.
         raft.forgotten = message.term, message.commit
     commit = min(message.commit, last)
     commits = commit > log.commit
@@ -149,11 +157,11 @@ def on_append_request(raft: RaftState, message: AppendRequest) -> None:
 
 
 def _reply_now(raft: RaftState, reply: AppendReply) -> None:
-    """Sends a reply that acknowledges no unsaved entry at once, so that a slow disk does not look like a failure.
+    """Sends a reply without waiting for the disk, so that a slow disk does not look like a failure.
 
-    A server with nothing on disk still waits for the sync: if it crashed and forgot that it had acknowledged a leader,
-    it would take itself for new, and vote for another at once. A server also waits if its ``forgotten`` position has
-    just changed.
+    The reply must acknowledge no unsaved entry. A server with nothing on disk still waits for the sync: if it crashed
+    and forgot that it had acknowledged a leader, it would take itself for new, and vote for another at once. A server
+    also waits if its ``forgotten`` position has just changed.
     """
     is_durable = raft.log.stable and raft.forgotten == raft.saved_state.forgotten
     (raft.messages if is_durable else raft.messages_after_sync).append(reply)

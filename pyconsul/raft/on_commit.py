@@ -22,7 +22,7 @@ def advance_commit(raft: RaftState) -> None:
 def committed(raft: RaftState) -> None:
     """Continues a leadership transfer, or the leader's own removal, after the commit index has advanced.
 
-    A leader steps down once its removal is committed (Raft dissertation, section 4.2.2).
+    A leader steps down once its removal or demotion is committed (Raft dissertation, section 4.2.2).
     """
     if not raft.is_voter and raft.configurations.index <= raft.log.commit:
         raft.leaving = True
@@ -31,10 +31,11 @@ def committed(raft: RaftState) -> None:
 
 
 def target_advanced(raft: RaftState, peer: Progress) -> None:
-    """Sends TimeoutNow to the target of a leadership transfer once it has the whole log, so that it wins the election.
+    """Sends TimeoutNow to the target of a leadership transfer once it has the whole log, so that it can be elected.
 
-    The whole log must also be committed: a deposed leader cannot tell clients the outcome of their writes, and a quorum
-    that does not store entries would not store votes either.
+    The target must be in contact, and gets at most one TimeoutNow per tick. The whole log must also be committed: a
+    deposed leader cannot tell clients the outcome of their writes, and a quorum that does not store entries would not
+    store votes either.
     """
     transfer, log = raft.transfer, raft.log
     if transfer is None or transfer.to != peer.id or peer.match != log.last_index or transfer.sent_tick == raft.ticks:

@@ -20,8 +20,8 @@ from pyconsul.raft.state import RaftState
 def may_campaign(raft: RaftState) -> bool:
     """Returns whether this server may start an election.
 
-    A voter may, unless it lost its disk and has not caught up yet. So may a server whose removal is in its log but not
-    known to be committed, because it can be the only one with a log that can win (section 4.2.2).
+    A voter may. So may a former voter whose removal or demotion is in its log but not known to be committed, because it
+    can be the only one with a log that can win (section 4.2.2). Neither may if it lost its disk and has not caught up.
     """
     if raft.is_incomplete:
         return False
@@ -79,7 +79,7 @@ def _may_vote(raft: RaftState, server_id: str) -> bool:
     """Returns whether a server may be made a voter: it is one already, or it is replicating the log.
 
     Any other new voter could stall the cluster until it catches up (section 4.2.1). A server with an empty log cannot
-    even grant votes.
+    even grant votes, except in the election that bootstraps a cluster.
     """
     if server_id in raft.voters or server_id == raft.id:
         return True
@@ -155,6 +155,9 @@ def tick_transfer(raft: RaftState) -> None:
 
 
 def on_timeout_now(raft: RaftState, message: TimeoutNow) -> None:
-    """Starts an election at the leader's request. It has no pre-vote, and others vote although a leader is alive."""
+    """Starts an election at the leader's request. It has no pre-vote, and others vote although a leader is alive.
+
+    The request is ignored unless this server is a follower and a voter, and has caught up after any loss of its disk.
+    """
     if raft.role is RaftRole.FOLLOWER and raft.is_voter and not raft.is_incomplete:
         on_vote.campaign(raft, pre_vote=False, transfer=True)

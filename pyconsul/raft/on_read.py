@@ -1,7 +1,7 @@
 """Confirms leadership for reads, by a heartbeat round or by the leader's lease (Raft dissertation, section 6.4).
 
 A round is a number that every append message carries and every reply repeats. When a majority has replied to round r,
-nobody else can have been the leader when round r began. Heartbeats and pending reads start new rounds.
+no leader of a later term can have existed when round r began. Heartbeats and pending reads start new rounds.
 """
 
 from __future__ import annotations

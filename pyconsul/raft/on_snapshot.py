@@ -37,7 +37,7 @@ def _request_chunk(raft: RaftState, peer: Progress) -> None:
 def tick_chunks(raft: RaftState) -> None:
     """Resends a chunk that was lost, or whose reply was lost, if the follower is still in contact.
 
-    A silent follower gets nothing, so that the driver retains no old snapshot for it.
+    A silent follower gets no chunk, so that the driver retains no old snapshot for it.
     """
     for peer in raft.peers.values():
         overdue = raft.ticks - peer.chunk_tick >= raft.config.chunk_timeout_ticks

@@ -105,9 +105,10 @@ def on_pre_vote_reply(raft: RaftState, message: PreVoteReply) -> None:
 
 
 def on_vote_request(raft: RaftState, message: VoteRequest) -> None:
-    """Gives one vote per term, to a candidate whose log is at least as complete as this one.
+    """Grants or refuses a vote. At most one candidate per term gets it, and only if ``_may_lead`` accepts its log.
 
-    It does not matter whether this server is a voter in its own log: it may be one in the candidate's (section 4.2.2).
+    A server that knows this term's leader casts no new vote. It does not matter whether this server is a voter in its
+    own log: it may be one in the candidate's (section 4.2.2).
     """
     free = raft.vote == message.sender or (raft.vote == "" and raft.leader_id == "")
     granted = free and _may_lead(raft, message)
@@ -120,7 +121,10 @@ def on_vote_request(raft: RaftState, message: VoteRequest) -> None:
 
 
 def on_vote_reply(raft: RaftState, message: VoteReply) -> None:
-    """Counts a vote, also after the election has timed out, as long as the term has not changed and has no leader."""
+    """Counts a vote, also after the election has timed out, as long as the term has not changed and has no leader.
+
+    Votes are ignored once ``CANDIDACY_TIMEOUTS`` election timeouts have passed since the election began.
+    """
     candidacy = raft.candidacy
     if candidacy is None or raft.ticks >= candidacy.deadline:
         return

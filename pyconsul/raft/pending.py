@@ -43,8 +43,8 @@ class Rounds:
 
     __slots__ = ("begun", "confirmed", "confirmed_tick", "newest")
 
-    # How many unconfirmed rounds are remembered. The limit is reached only without check-quorum, when no quorum
-    # replies. Dropping old rounds is harmless.
+    # How many unconfirmed rounds are remembered. The limit is reached only if a leader stays in office although no
+    # quorum replies, for example without check-quorum. Dropping old rounds is harmless.
     LIMIT = 1024
 
     def __init__(self) -> None:

@@ -30,7 +30,8 @@ class Progress:
     - ``lost_round``: acknowledgements up to this round are ignored, because the follower has lost its log since.
     - ``waiting`` (PROBE): a probe, sent in round ``probe_round``, is unanswered.
     - ``inflight`` (REPLICATE): last index and size of each unanswered append. ``inflight_bytes``: their total size.
-    - ``last_contact``: the leader's tick count at its last reply, or when it last received a part of a large message.
+    - ``last_contact``: the leader's tick count when the follower last replied or received a part of a large message.
+      It starts at the creation of this record, and ``Raft.paused_for`` moves it forward.
     - ``acked_round``: the newest round it replied to. ``sent_round``, ``sent_commit``: the newest ones it was sent.
     - ``leave_at``: the tick at which a removed server is forgotten at the latest; 0 for a member.
     - ``snapshot_index``, ``snapshot_offset``, ``chunk_tick`` (SNAPSHOT): which snapshot, the next offset, and when that
@@ -108,8 +109,8 @@ class Progress:
     def rejected(self, hint: int, read_round: int) -> bool:
         """Goes back to probing after the follower has rejected an append.
 
-        The next probe starts at the index ``hint``, but before the current ``next`` and after the entries known to
-        match. A snapshot transfer goes on, unless the follower has lost its disk.
+        The next probe starts at the index ``hint``, but after the entries known to match, and if possible before the
+        current ``next``. A snapshot transfer goes on, unless the follower has lost its disk.
 
         A stale rejection costs one more probe. Returns True if the follower has lost its disk, which shows when it
         rejects in a later round what it had acknowledged. Its earlier replies are then void, and the next request must
@@ -135,7 +136,10 @@ class Progress:
         return False
 
     def unreachable(self) -> None:
-        """Goes back to probing after a broken connection, because the messages in flight are probably lost."""
+        """Goes back to probing after a broken connection, because the messages in flight are probably lost.
+
+        It has no effect in the states PROBE and SNAPSHOT.
+        """
         if self.state is SendState.REPLICATE:
             self._enter(SendState.PROBE)
             self.next = self.match + 1

@@ -2,8 +2,9 @@
 
 What always holds:
 
-    role LEADER       leader_id == id; peers has everyone in the configuration but this server
-    role not LEADER   peers, rounds and pending reads of a leader are empty
+    role LEADER       leader_id == id; peers has everyone in the configuration but this server, and for a while
+                      also removed servers
+    role not LEADER   peers and reads, the leader's pending reads, are empty
     term, vote        the term never decreases; within a term, a vote is never changed
     forgotten         what this server may have acknowledged before it lost its disk; NOTHING once it has caught up
     noop_index        the leader's first own entry: commit_index >= noop_index means an entry of this term is committed
@@ -103,7 +104,7 @@ class RaftState:
         self.unsaved_votes = 0
         """How many saves of a new term or vote wait for the disk. The driver counts them, only for liveness."""
         self.keeps_leader = False
-        """Whether to remember the leader after its heartbeats stop.
+        """Whether a server that may not campaign remembers the leader after the leader's heartbeats stop.
 
         The driver of a leaving server sets this: once removed, the server hears no leader, but still forwards requests.
         """
@@ -180,7 +181,8 @@ class RaftState:
     def is_unconfirmed(self) -> bool:
         """Whether the log ends with the snapshot of a ``peers.json`` recovery that no leader has continued or replaced.
 
-        The leader's log may contradict that snapshot, so not even stale reads may be served from it.
+        The leader's log may contradict that snapshot, so not even stale reads may be served from it. Any other
+        snapshot that ends the log with a configuration entry of an earlier term looks the same, and counts too.
         """
         log = self.log
         return 0 < log.offset == log.last_index == self.configurations.index and log.offset_term < self.term
@@ -199,10 +201,13 @@ class RaftState:
     def has_lease(self) -> bool:
         """Returns whether this leader may answer reads from its state machine, once ``commit_index`` is applied.
 
-        True if a majority confirmed the leader in a round that began less than ``lease_ticks`` ago. None of them helps
-        to elect another leader within its election timeout (Raft dissertation, section 6.4.1). After a pause, the
-        driver must first call ``tick`` for the missed time. After an attempt to transfer leadership there is no lease
-        until the next term, because the target's election does not wait for anybody.
+        There is no lease until an entry of this term is committed. From then on, a sole voter always has one. Any other
+        leader needs ``check_quorum``, and a majority must have confirmed it in a round that began less than
+        ``lease_ticks`` ago. No server of that majority helps to elect another leader within its election timeout (Raft
+        dissertation, section 6.4.1). The election in a leadership transfer does not wait for that timeout, so sending
+        TimeoutNow gives up the lease until the next term.
+
+        After a pause, the driver must first account for the missed time with ``tick`` or ``paused_for``.
         """
         if self.role is not LEADER or self.log.commit < self.noop_index:
             return False
@@ -214,7 +219,10 @@ class RaftState:
         return start is not None and self.ticks - start < self.config.lease_ticks
 
     def is_confirmed(self) -> bool:
-        """Returns whether a quorum confirmed this leader within the lease period, even if the lease was given up."""
+        """Returns whether a quorum confirmed this leader within the lease period, even if the lease was given up.
+
+        The result is False until an entry of this term is committed.
+        """
         if self.role is not LEADER or self.log.commit < self.noop_index:
             return False
         start = self.rounds.confirmed_tick
@@ -239,7 +247,11 @@ class RaftState:
         return reached([own if voter == self.id else value(peers[voter]) for voter in self.voters])
 
     def protects_leader(self) -> bool:
-        """Returns whether this server ignores vote requests because it knows that a leader is alive."""
+        """Returns whether this server ignores requests for votes and pre-votes because a leader may be alive.
+
+        With ``check_quorum``, it does so while it leads, and for one election timeout after a leader's last message or
+        its own restart. Vote requests of a leadership transfer are exempt.
+        """
         if not self.config.check_quorum:
             return False
         return self.role is LEADER or self.contact_elapsed < self.config.election_ticks

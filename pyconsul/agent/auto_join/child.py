@@ -4,7 +4,8 @@ It imports the provider once, since an upgrade may replace the files, and forks 
 and then one at each signal ``AGAIN``. A worker prints a list of addresses or an error text as JSON. This process then
 prints ``END`` and a line with the worker's exit code.
 
-This process and each worker lead their own process groups. A group is killed when its leader ends or the agent is gone.
+This process and each worker lead their own process groups. Each kills its group when the agent is gone, and a
+worker also when its lookup has finished or timed out.
 """
 
 from __future__ import annotations

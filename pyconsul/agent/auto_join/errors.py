@@ -1,4 +1,7 @@
-"""The errors of auto-join lookups. Messages of libraries and programs may hold credentials, and are not passed on."""
+"""The errors of auto-join lookups.
+
+Messages of libraries, programs and servers that may hold credentials are left out or redacted.
+"""
 
 from __future__ import annotations
 
