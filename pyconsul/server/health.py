@@ -168,7 +168,7 @@ class ServerHealth:
     def report(self) -> HealthReport:
         return HealthReport(self.reads, self.storage, int(self.staleness_seconds * 1000))
 
-    # For the server
+    # What ``ConsensusServer`` and the forwarding of requests use
 
     @property
     def staleness_seconds(self) -> float:
