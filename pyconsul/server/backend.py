@@ -227,8 +227,8 @@ class ConsensusApi(Protocol):
         ``by`` is the command's author, for the key history (``model.history.Author`` in msgpack).
 
         ``done`` is called exactly once on the event loop, never before this call returns. It gets the result
-        (state/fsm/commands.py), an ApplyError or a RetryError. The error's ``forwarded`` is True if another server
-        raised it.
+        (state/fsm/commands.py), an ApplyError, a RetryError, or a CallerError, as for a command that cannot be stored.
+        The error's ``forwarded`` is True if another server raised it.
 
         A write with a ``precondition`` is sent at most once, and is never held to wait for a leader. NotAppliedError
         means that the write may be repeated. After RpcError or LeadershipLostError, its outcome is unknown.
@@ -238,7 +238,10 @@ class ConsensusApi(Protocol):
         """Replicates a command like ``submit``, but returns the result or raises the error."""
 
     async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
-        """Tells the leader how large a restore will be, before its first piece. Raises RetryError."""
+        """Tells the leader how large a restore will be, before its first piece. Raises RetryError.
+
+        Nothing is sent if no leader is known, or if the leader's version is too old.
+        """
 
     def renew_now(self, session_id: str) -> Session | None:
         """Renews a session without waiting, and returns it. After None, call ``renew_session``, which may forward."""
@@ -329,7 +332,7 @@ class OperatorApi(Protocol):
     async def transfer_leadership(self, to: str) -> None:
         """Transfers leadership to the server with the ID ``to``, and returns when the transfer is done.
 
-        If ``to`` is empty, the most up-to-date server is chosen.
+        If ``to`` is empty, the most up-to-date voter is chosen, preferring healthy ones.
         """
 
     async def verify(self) -> Verification:
@@ -361,7 +364,10 @@ class AgentApi(Protocol):
         """
 
     async def why_not_ready(self) -> str:
-        """Returns why this agent cannot serve reads and writes now, or "" if it can. Takes less than a second."""
+        """Returns why this agent cannot serve reads and writes now, or "" if it can.
+
+        This usually takes less than a second, but a few seconds at worst.
+        """
 
     def gossip_warnings(self) -> list[str]:
         """Returns the problems of the LAN pool as a whole. Each is a sentence, followed by its remedy."""
@@ -394,8 +400,9 @@ class AgentApi(Protocol):
     async def keyring(
         self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
     ) -> list[KeyringResponse]:
-        """Lists or changes the gossip keys of all members, first in the WAN pool, then in the LAN pool.
+        """Lists or changes the gossip keys of all members, and returns the responses of the WAN and LAN pools.
 
+        The WAN pool's response comes first. With ``local_only``, that pool is left out.
         ``operation`` is list, install, use or remove. ``key`` is in base64. Raises CallerError (500) on a client agent.
         """
 
@@ -462,7 +469,7 @@ class RemoteDatacenters(Protocol):
     async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> LookupResult | None:
         """Returns the result from the query's first failover datacenter that has instances.
 
-        Returns None if the query has no failover.
+        The result has no instances if no datacenter has any. It is None if the query has no known failover datacenter.
         """
 
 

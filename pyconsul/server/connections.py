@@ -22,7 +22,7 @@ from pyconsul.telemetry.names import RPC_REQUEST, RPC_REQUEST_ERROR
 
 
 class Connections:
-    """All connections of one server with other servers.
+    """The Raft and RPC connections of one server with the other servers of its datacenter.
 
     ``rpc`` serves incoming calls, and ``pool`` makes outgoing calls. After ``listen``, ``port`` is the bound port.
     """
@@ -69,7 +69,7 @@ class Connections:
             raise ConfigError(f"Failed to start Consul server: Failed to start RPC layer: {why}") from error
 
     def redial(self) -> None:
-        """Replaces all connections to other servers, without an interruption."""
+        """Replaces the outgoing Raft connections and those of ``pool``, without interrupting calls in progress."""
         if self._transport is not None:
             self._transport.redial()
         self.pool.redial()

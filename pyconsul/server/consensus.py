@@ -1,7 +1,7 @@
 """Reads and writes of the replicated state, at any server: implements ConsensusApi (server/backend.py) with a RaftLoop.
 
-If there is no leader, a request is held and retried until ``rpc_hold_timeout``. A write that may have reached a leader
-is never sent again, because it might be applied twice.
+If there is no leader, a request is held and retried until ``rpc_hold_timeout``. A write is sent again only if it was
+certainly not applied, because otherwise it might be applied twice.
 """
 
 from __future__ import annotations
@@ -336,8 +336,8 @@ class Consensus:
     def propose(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
         """Appends a command to the leader's log, and passes its result to ``done``. ``data`` is the encoded command.
 
-        ``done`` gets NotLeaderError, at once, if this server may not propose the command now. A command that cannot
-        succeed gets its result without being replicated.
+        ``done`` gets NotLeaderError, at once, if this server may not propose the command now. A command that is
+        refused, such as by the quota or a lock-delay, gets its result without being replicated.
         """
         if self.raft.core.role is not LEADER:
             done(NotLeaderError())

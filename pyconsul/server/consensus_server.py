@@ -294,7 +294,7 @@ class ConsensusServer:
         await leaving.until_removed(self.raft, self._clock)
 
     async def stop(self) -> None:
-        """Stops all components. It goes on after a step that raises, so that the data directory is always released."""
+        """Stops all components. Even if a step raises, connections are closed and the data directory is released."""
         async with AsyncExitStack() as last:
             last.push_async_callback(asyncio.get_running_loop().run_in_executor, None, self._storage.close)
             for stop in (self._writer.stop, self.snapshots.stop):

@@ -60,7 +60,10 @@ class DiskLimits:
             self._polling = self._tasks.start(self._poll())
 
     def state_bytes_max(self) -> float:
-        """Returns the size of the largest state that fits a majority of the disks: one full disk stops no write."""
+        """Returns the size of the largest state that fits the disks of a quorum (see ``_quorum``).
+
+        So one small disk sets no limit, as long as the other voters in contact are a majority.
+        """
         limits = sorted((each.state_bytes if each else math.inf for each in self._limits()), reverse=True)
         return limits[self._quorum(len(limits)) - 1]
 

@@ -1,7 +1,7 @@
 """Tracks which data format (formats.py) the Raft peers can read, so that the leader logs nothing newer.
 
-When all servers have the same version, or a command needs nothing new, a write costs only a lookup in
-``FormatGate.plain``.
+When all servers and the state have the newest format, or a command's type needs nothing new, a write costs only a
+lookup in ``FormatGate.plain``.
 """
 
 from __future__ import annotations

@@ -44,10 +44,10 @@ async def transfer_leadership(raft: RaftLoop, to: str | None, clock: Clock, logg
 async def refuse_leadership(
     raft: RaftLoop, successor: Callable[[], str | None], clock: Clock, logger: logging.Logger
 ) -> None:
-    """Passes leadership on whenever this server has it, because no leader removes itself. Runs until it is cancelled.
+    """Passes leadership on whenever this server has it and there is a successor. Runs until it is cancelled.
 
-    Another server that is leaving may hand leadership to this server. ``successor()`` returns the ID of a server that
-    stays and could lead, or None.
+    Another server that is leaving may hand leadership to this server, and a leader that has left does not remove itself
+    from Raft. ``successor()`` returns the ID of a server that stays and could lead, or None.
     """
     while True:
         await asyncio.sleep(raft.tick_seconds)
@@ -56,7 +56,7 @@ async def refuse_leadership(
 
 
 async def step_down(raft: RaftLoop, clock: Clock) -> None:
-    """Steps down without a successor, as soon as the pending writes are done."""
+    """Steps down without a successor, once the pending writes are done, or after ``TRANSFER_SECONDS_MAX``."""
     raft.drain()
     await poll_until(lambda: not raft.is_writing, TRANSFER_SECONDS_MAX, clock, POLL_SECONDS)
     raft.resign()

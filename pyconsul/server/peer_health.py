@@ -116,7 +116,8 @@ class PeerHealth:
     async def refresh(self) -> set[str]:
         """Asks the servers that are in contact for their reports, and returns the IDs of those that have replied.
 
-        A server that replies to Raft but not to this request keeps its last report: silence is no recovery.
+        A server that replies to Raft but not to this request keeps its last report: silence is no recovery. If it had
+        reported no problem and the request has hung, the server counts as behind.
         """
         in_contact = self._in_contact()
         self._reports = {id_: report for id_, report in self._reports.items() if id_ in in_contact}
@@ -145,7 +146,10 @@ class PeerHealth:
         return [peer for peer in self.successors() if not self.kinds_of(peer.id)]
 
     def is_in_service(self, server_id: str) -> bool | None:
-        """Returns whether another server is in service, not in quarantine. None until it has told this leader."""
+        """Returns whether another server is in service, not in quarantine. None until it has told this leader.
+
+        A server that is too old to report its health counts as in service.
+        """
         report = self._reports.get(server_id)
         if report is None or (report.reads is not None and report.reads.reason == LATE):
             return True if self._format_of(server_id) < EXCHANGE_HEALTH.since else None

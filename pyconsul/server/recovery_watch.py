@@ -1,7 +1,8 @@
 """Notices that a recovery with ``peers.json`` has made two clusters out of one.
 
 This server stops if it is superseded: one of its voters leads a cluster that was recovered without it. In any other
-case it only warns. The rules are in lineage.py, and their reasons in docs/design/server-life.md, "After a recovery".
+case it only warns, and also if one of its followers is too old to stop as well. The rules are in lineage.py, and their
+reasons in docs/design/server-life.md, "After a recovery".
 """
 
 from __future__ import annotations

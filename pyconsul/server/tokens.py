@@ -38,7 +38,7 @@ _RESERVED = ("allow", "deny", "manage")
 
 
 def policies_in(datacenter: str, token: Token, source: str, policies: Iterable[Policy]) -> list[Policy] | None:
-    """Returns those of a token's ``policies`` that apply in ``datacenter``, or None for a management token.
+    """Returns those of a token's ``policies`` that apply in ``datacenter``, or None if just global-management does.
 
     The policies are sorted by ID, which decides between rules of equal precedence. ``source`` is the datacenter that
     stores the token. Raises LocalTokenError for a local token of another datacenter.

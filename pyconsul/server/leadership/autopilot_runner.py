@@ -38,7 +38,8 @@ CLEANUP_SECONDS = 10.0
 UNKNOWN_GRACE_SECONDS = 120.0
 """How long a new leader lets a member that gossip does not know keep its node in the catalog, and its vote.
 
-The leader may itself have just started, so gossip may simply not have heard of the member yet.
+The leader may itself have just started, so gossip may simply not have heard of the member yet. A server that has been
+replaced, or has come back as a client agent, can lose its vote sooner.
 """
 
 

@@ -1,6 +1,6 @@
 """Starts the leader's background tasks when this server gains leadership, and cancels them when it loses it.
 
-These duties are session expiry, reconciliation and autopilot, CA rotation, ACL upkeep, replication from the primary
+These duties include session expiry, reconciliation and autopilot, CA rotation, ACL upkeep, replication from the primary
 datacenter, the timeline, key history retention, and the record of backups.
 """
 
@@ -139,7 +139,7 @@ class LeaderDuties:
         logger.info("cluster leadership acquired")
         logger.info("New leader elected", extra=pairs(payload=config.node_name))
         self._expiry.start()
-        consensus.held_requests.wake()  # lock requests were held until now
+        consensus.held_requests.wake()  # Writes such as locks were held until this leader had caught up.
         self._loop = LeaderLoop(
             config, consensus.raft, self._clock, logger, self._membership, consensus.write, self._admission.may_join,
             consensus.format_gate.format_of, self._problems, since,
@@ -156,7 +156,7 @@ class LeaderDuties:
         # leader would otherwise take the cluster for one that an older version has founded.
         self._start("timeline", partial(lead_timeline, consensus, self._formats, logger))
         self._start("leader loop", self._loop.run)
-        if since is None:  # The search is skipped after a restore, whose nodes get the longer UNKNOWN_GRACE_SECONDS.
+        if since is None:  # The search is skipped when the duties restart, because a restore's nodes were not members.
             self._start("search for lost members", self._loop.fail_lost_members)
         self._start("admission of servers", partial(self._admission.lead, self._loop.reconcile_soon))
         if config.ca_config is not None:

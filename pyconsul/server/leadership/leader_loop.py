@@ -129,10 +129,10 @@ class LeaderLoop:
                     await self._wanted.wait()
 
     async def fail_lost_members(self) -> None:
-        """Has the members marked as failed that have not returned since this server's restart (lost_members.py).
+        """Finds the members that have not returned since this server's restart, for ``run`` to mark them as failed.
 
         Run this concurrently with ``run``. The writes are left to ``run``, so that the write for a member's failure
-        cannot overtake the write for its return.
+        cannot overtake the write for its return. The search is in lost_members.py.
         """
         while True:  # a single server may lead before its gossip starts
             if (membership := self._membership()) is not None and membership.pool.running:

@@ -1,7 +1,8 @@
 """Finds the members that have not returned since the leader's restart, so that the leader can mark them failed.
 
 Gossip never declares these members failed, because they are no longer in its member list. Nodes that come from a
-snapshot restore were never members, so they keep the longer ``UNKNOWN_GRACE_SECONDS``. Design: docs/design/gossip.md.
+snapshot restore were never members, so they are not sought. They are deregistered once this server has led for
+``UNKNOWN_GRACE_SECONDS``, counted from its election. Design: docs/design/gossip.md.
 """
 
 from __future__ import annotations

@@ -17,7 +17,10 @@ from pyconsul.state.store import Store
 CASCADING = frozenset({AclDelete, Deregister, Register})
 """The commands that can delete dependent records. Registering a failed check destroys the check's sessions."""
 KEYS_AT_ONCE = 4000
-"""How many sessions and locked keys one log entry may release. Each key takes up to 5 µs."""
+"""How many sessions and locked keys one log entry may release. Each key takes up to 5 µs.
+
+A single session with more keys still ends in one entry.
+"""
 ROWS_AT_ONCE = 250
 """How many services or checks one log entry may delete. A service with its checks takes 30 µs."""
 TOKENS_AT_ONCE = 2000

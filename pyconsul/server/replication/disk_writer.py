@@ -1,6 +1,7 @@
-"""The thread that writes the log, so that the event loop never waits for the disk.
+"""The thread that writes the log, so that the event loop does not wait for those writes and their syncs.
 
-Everything queued during one sync is saved together by the next one (group commit).
+The batches that are queued during one sync are saved together by the next one (group commit), unless a job is queued
+between them.
 """
 
 from __future__ import annotations
@@ -111,7 +112,7 @@ class DiskWriter:
         self._queue.put(job)
 
     def free(self, job: Callable[[], None]) -> None:
-        """Queues a job that frees disk space. Unlike other jobs, it overtakes the batches that wait for space."""
+        """Queues a job that frees or measures disk space. Unlike other jobs, it overtakes batches waiting for space."""
         self._queue.put(CleanupJob(job))
 
     async def finish(self, job: Callable[[], object]) -> None:
@@ -138,7 +139,7 @@ class DiskWriter:
         await finished
 
     async def stop(self) -> None:
-        """Saves the queued batches and stops the thread. Gives up after 5 s if the disk hangs."""
+        """Saves the queued batches and stops the thread. Gives up if the disk is full, or after 5 s if it hangs."""
         self._stopping.set()
         self._queue.put(None)
         await self._loop.run_in_executor(None, self._thread.join, 5.0)

@@ -21,8 +21,8 @@ _encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # The hook reads the d
 class Peers:
     """The link between the Raft core, which names servers by ID, and the transport, which knows only addresses.
 
-    ``known_addresses`` has the address of every server that gossip knows. It lets a new server, whose Raft
-    configuration is still empty, reply to the leader.
+    ``known_addresses`` has the addresses of the servers that gossip knows, unless they have left. It lets a new server,
+    whose Raft configuration is still empty, reply to the leader.
     """
 
     def __init__(self, core: Raft, transport: RaftTransport) -> None:

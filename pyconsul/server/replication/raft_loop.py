@@ -202,7 +202,7 @@ class RaftLoop:
         self.wake()
 
     def stop(self) -> None:
-        """Stops the timer. Pending requests fail with LeadershipLostError. The owner stops the disk writer."""
+        """Stops the timer, and fails the pending writes and reads. The owner stops the disk writer."""
         self._stopped = True
         if self._tick_handle is not None:
             self._tick_handle.cancel()

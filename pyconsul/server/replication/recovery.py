@@ -124,7 +124,7 @@ def _term_after_recovery(term: int, configuration: Configuration) -> int:
 
     Otherwise a new leader's entries could have the same term as different entries on a server that starts later. Raft
     would take them for equal, or elect that server. Servers with the same ``peers.json`` usually get the same term, so
-    that one which starts late deposes no leader. A recovery with another list of servers gets another term.
+    that one which starts late deposes no leader. A recovery with another list of servers very likely gets another term.
     """
     return (term // TERM_GAP + 2) * TERM_GAP + crc32(encode_configuration(configuration)) % TERM_GAP
 

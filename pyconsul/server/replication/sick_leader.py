@@ -57,7 +57,10 @@ PREDECESSOR_TICKS = 100
 """For how long a new leader watches whether its predecessor is slow."""
 
 BACKOFF_SECONDS = 300.0
-"""The minimum time for which the successor of a slow leader keeps leadership, even if it is slow itself."""
+"""The minimum time for which the successor of a slow leader keeps leadership, even if it is slow itself.
+
+This backoff does not apply if the successor's disk is full, or one save takes ``DEAD_DISK_TICKS``.
+"""
 
 
 class SickLeader:

@@ -38,7 +38,8 @@ def is_due_by_entries(
     times the threshold (or a third of the keys) the interval is ignored, because a busy log would grow without limit.
 
     ``stagger``, from 0 to 1, differs between the servers. They apply the same entries at the same time, and without it
-    all of them would take their snapshots together and slow down all writes.
+    all of them would take their snapshots together and slow down all writes. So a snapshot also waits until the applied
+    index crosses the next boundary of a period of entries, and ``stagger`` shifts these boundaries.
     """
     wanted = max(threshold, keys // KEYS_PER_ENTRY)
     most = max(4 * threshold, 2 * keys // KEYS_PER_ENTRY)

@@ -1,4 +1,7 @@
-"""Sends snapshot files to other servers in chunks, and keeps a file from being deleted during its transfer."""
+"""Sends snapshot files to other servers in chunks, and keeps a file from being pruned during its transfer.
+
+``Snapshotter`` may still delete such a file if the disk is nearly full.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ class SnapshotSender:
         self._tasks = tasks
         self._logger = logger
         # For each receiver: the index of its snapshot, and the time of its last request. ``retain`` runs after each
-        # change, so exactly these snapshots are protected from deletion.
+        # change, so exactly these snapshots are protected from pruning.
         self._sending: dict[str, tuple[int, float]] = {}
         self._sent: dict[str, int] = {}  # For each follower: the index of the snapshot whose last chunk it was sent.
 
@@ -90,7 +93,7 @@ class SnapshotSender:
         return found[0], data, found[1]
 
     def retain(self) -> int | None:
-        """Protects snapshots that are being sent from deletion. Returns the index of the oldest.
+        """Protects snapshots that are being sent from pruning. Returns the index of the oldest.
 
         A snapshot is released when its receiver has not requested a chunk for a while.
         """

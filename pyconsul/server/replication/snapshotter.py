@@ -1,7 +1,8 @@
-"""Takes and installs snapshots, and deletes the files they replace, without blocking the event loop or the log.
+"""Takes and installs snapshots, and deletes the files they replace, without blocking the event loop.
 
 A snapshot is a consistent view of the state at one index. It is serialized in small steps between other work, and
-written by a thread. A received snapshot is restored into a new store, which then replaces the old one.
+written by a thread. Log writes go on meanwhile, unless disk space is short. A received snapshot is restored into a new
+store, which then replaces the old one.
 """
 
 from __future__ import annotations

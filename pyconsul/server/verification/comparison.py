@@ -60,6 +60,7 @@ class Comparison:
     - ``compared`` lists the servers that had a counterpart to be compared with.
 
     With ``is_disputed``, no server is outvoted: during a dispute, a majority may consist of copies of one wrong state.
+    ``majority`` is then empty unless all servers agree.
     """
 
     def __init__(self, index: int, replicas: Sequence[Replica], is_disputed: bool = False) -> None:
