@@ -1,7 +1,7 @@
 """Network coordinates, from which the round-trip time between any two members can be estimated.
 
-Each member adjusts its coordinate after every probe. Sources: Vivaldi (Dabek et al. 2004) with the height, adjustment
-and gravity of "Network Coordinates in the Wild" (Ledlie et al. 2007).
+Each member adjusts its coordinate when a probe is acked directly. Sources: Vivaldi (Dabek et al. 2004) with the height,
+adjustment and gravity of "Network Coordinates in the Wild" (Ledlie et al. 2007).
 """
 
 from __future__ import annotations

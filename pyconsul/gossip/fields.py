@@ -15,7 +15,7 @@ from pyconsul.gossip.msgpack_codec import pack, unpack_map
 
 
 class MessageFieldKind(NamedTuple):
-    """How a field is decoded from msgpack, and encoded. Both functions raise DecodeError for a wrong type or range."""
+    """How a field is decoded from msgpack, and encoded. ``load`` raises DecodeError for a wrong type or range."""
 
     load: Callable[[Any], Any]
     dump: Callable[[Any], Any]

@@ -4,7 +4,9 @@ Intents say why a member disappears: one that is dead after a leave intent has l
 intent cancels a leave intent, which is how a member refutes it. Force-leave is a leave intent on behalf of another
 member.
 
-An intent counts if its Lamport time is later than the member's ``status_ltime``. For equal times there are three rules:
+An intent counts if its Lamport time is later than the member's ``status_ltime``, with two exceptions. This agent
+refutes a leave intent about itself unless it is leaving, and ignores a push/pull's join intent about a member that has
+left. For equal times there are three rules:
 
 1. This agent refutes a leave intent about itself. The sender has missed this agent's join intent, so other members may
    receive the leave intent first.

@@ -37,7 +37,7 @@ class Merger:
         """Merges a push/pull, at once if it is small and otherwise in steps. ``join`` says that it is part of a join.
 
         Raises PeerError if versions are incompatible, the merge is vetoed, or too many are pending: then nothing was
-        merged. Raises DecodeError if the user state is invalid.
+        merged. Invalid user state raises DecodeError if the first step finds it, and is only logged in a later step.
         """
         if self._pending and self._pending_nodes + len(remote.nodes) > WAITING_MAX:
             limit_reached("gossip.states", WAITING_MAX, "further joins and state exchanges fail")

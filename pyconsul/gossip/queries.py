@@ -1,6 +1,7 @@
 """Serf queries: sent to all or some members, which respond directly to the sender.
 
-Members respond to queries about reachability, name conflicts and keys. All others are only acked and rebroadcast.
+Members respond to queries about name conflicts and keys. All others, including Serf's test of reachability, are only
+rebroadcast, and acked if the sender asks for that.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ class BroadcastQueue:
         self._finished = finished
         self._size_max = size_max
         self.size = 0
-        # The queue has hundreds of entries at most. At that size a sorted list is fastest, since inserting is cheap.
+        # The queue rarely has more than hundreds of entries. At that size a sorted list is fastest: inserting is cheap.
         self._order: list[_SortKey] = []
         self._by_number: dict[int, _Broadcast] = {}
         self._by_name: dict[str, _Broadcast] = {}

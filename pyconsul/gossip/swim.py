@@ -1,11 +1,12 @@
 """The SWIM membership protocol: the state of each member, and how claims about it are merged. Probing is in probe.py.
 
 A claim says that a member is alive, suspect or dead. It has an incarnation number that only the member itself
-increases. So a member can refute false claims, and old claims never replace newer ones. Source: "SWIM" (Das, Gupta,
+increases. So a member can refute false claims, and old claims do not replace newer ones. Source: "SWIM" (Das, Gupta,
 Motivala 2002).
 
-- An alive claim needs a higher incarnation than the record. It updates address, tags and versions, and ends a
-  suspicion.
+- An alive claim needs a higher incarnation than the record. It updates tags and versions, and ends a suspicion.
+- An alive claim from another address is a name conflict, unless the member has left or has been dead long enough.
+  Then it replaces the record whatever its incarnation, because it may come from a new process.
 - A suspect claim needs at least the same incarnation. It starts a suspicion of an alive member, or confirms that of
   another accuser.
 - A dead claim needs at least the same incarnation. If the member made the claim itself, it has left.

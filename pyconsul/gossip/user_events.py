@@ -1,6 +1,7 @@
-"""User events: small messages to all members, each delivered once per member, ordered by a Lamport clock.
+"""User events: small messages to all members, each with a Lamport time. Duplicates are not delivered.
 
-A member that has missed events gets them with its next push/pull.
+Events are delivered in the order of their arrival. A member that has missed events gets them with a later push/pull, as
+long as the peer still has them in its buffer.
 """
 
 from __future__ import annotations

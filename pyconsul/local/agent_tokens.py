@@ -70,7 +70,8 @@ class AgentTokenStore:
     async def set(self, name: str, secret: str) -> None:
         """Sets one of the agent's tokens, and persists it if persistence is enabled.
 
-        ``name`` is a field of AgentTokens. An empty secret removes the token. Raises StorageError.
+        ``name`` is a field of AgentTokens. An empty secret removes the token, but a configured one returns at the next
+        reload or restart. Raises StorageError.
         """
         self._set[name] = secret
         self._merge()

@@ -82,8 +82,9 @@ class AntiEntropy:
         and any write would bring the node back.
         """
         self.editing = asyncio.Lock()
-        """Held while the local state is changed or compared, which may take several steps. It is never held during a
-        request to the servers, or while waiting for a write to the disk.
+        """Held while services and checks are changed or compared, which may take several steps. It is never held during
+        a request to the servers, or while waiting for a write to the disk. The state's marks of what to sync also
+        change without it.
         """
         self.metrics = Metrics()
         self.status = SyncStatus()

@@ -2,7 +2,8 @@
 
 They run only if ``enable_script_checks`` or ``enable_local_script_checks`` is set. A program has the agent's user,
 environment and working directory, and no input. It runs in its own process group, which is killed as a whole after the
-timeout. A run lasts until its output is closed, and a check never has two runs at a time.
+timeout. A run lasts until its output is closed. A check starts no new run while a killed run of the same command line
+has not ended (``_KilledRun``).
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ class CheckDefinition(msgspec.Struct, frozen=True, kw_only=True):
     - ``status`` is the status before the first result. Empty means critical.
     - ``shows_times`` makes the catalog's record include interval and timeout even if they were not given, as for checks
       that were registered without a service.
-    - ``secret`` is the ACL token that a configuration file gives for this check.
+    - ``secret`` is the ACL token that a configuration file gives for this check, or that Consul has stored with it.
     """
 
     check_id: str = ""
@@ -135,7 +135,7 @@ def check_rules(definition: CheckDefinition) -> None:
 
 
 def cut_output(text: str, limit: int) -> str:
-    """Truncates the output to ``limit`` bytes and says how much was cut."""
+    """Truncates the output to ``limit`` bytes and then appends a note with its full size."""
     data = text.encode("utf-8", "surrogatepass")
     if len(data) <= limit:
         return text

@@ -1,7 +1,8 @@
-"""Leaf certificates of this agent's services. The private keys are created here and never leave the agent.
+"""Leaf certificates of this agent's services. The private keys are created here, and are not sent to the CA.
 
-A certificate is issued on first use. From then on it is renewed before it expires, and after a root rotation.
-If the servers refuse its token, the renewal waits until the certificate is requested again.
+A certificate is issued on first use. From then on it is renewed before it expires, and after a root rotation, until it
+has not been requested for ``UNUSED_SECONDS``. If the servers refuse its token, the renewal waits until the certificate
+is requested again.
 """
 
 from __future__ import annotations

@@ -2,10 +2,11 @@
 
 ``checks/state/`` has the last updates of TTL checks, including checks from configuration files. File names are hashes
 of the IDs, which may contain any characters. A file is replaced atomically, so a crash leaves the old or the new one.
-Only the expiry time of an otherwise unchanged TTL update is written in place. So any failed write can be repeated.
+Only the expiry time of an otherwise unchanged TTL update is written in place. So any failed write can be repeated. If a
+TTL update that is not passing does not fit on the disk, its file is emptied, so that it counts as damaged.
 
 Files that a Consul agent has left are used until pyconsul has its own for the same IDs. They stay untouched to allow a
-rollback, unless their service or check is deregistered.
+rollback, unless their service or check is removed, or a configuration file replaces its definition.
 
 Loading skips damaged files and changes nothing. ``set_aside`` gives them the suffix ``.damaged``, by which later starts
 know what was lost. A damaged check file no longer tells the check's service. So each check also has an empty file in

@@ -2,7 +2,8 @@
 
 A change is applied in memory first. Then it is written to the disk and to the catalog independently, and the request
 waits for both. Only a new service or check goes to the disk first, because a failed write rolls it back. Failed writes
-to the disk and to the catalog are retried. The agent's version always wins over the catalog's.
+to the disk and to the catalog are retried. The agent's version wins over the catalog's, with the exceptions in
+catalog_diff.py.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The agent's services and checks in memory, with a record of what still has to be written to the catalog.
 
 No IO; the time is passed in as monotonic seconds. Changes are remembered in ``dirty_…`` and ``removed_…`` until the
-catalog has their current version. Unlike in the catalog, IDs and names are case-sensitive.
+catalog has their current version, or has refused it. Unlike in the catalog, IDs and names are case-sensitive.
 """
 
 from __future__ import annotations

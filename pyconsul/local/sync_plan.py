@@ -74,7 +74,7 @@ class SyncPlan:
         self.commands: list[Register | Deregister] = []
         self.writes_min = 0
         """How many commands are sent before a new plan may replace this one and let later changes overtake. This
-        minimum keeps the cost of planning linear, and lets no write starve.
+        minimum keeps the cost of planning linear, and lets no write starve. An outdated command ends the plan sooner.
         """
         self._state = state
         self._node = node
@@ -283,7 +283,7 @@ class SyncPlan:
     def _failing(self, service_id: str) -> list[Check]:
         """Returns a service's worst failing check for each ACL token that its checks use.
 
-        The service is never written without these checks, because the catalog may lack them.
+        The plan puts these checks into the service's first write, even unchanged, because the catalog may lack them.
         """
         failing = [check for check in self._state.checks_of(service_id) if check.record.status != PASSING]
         failing.sort(key=lambda check: (severity(check.record), check.record.check_id in self._state.dirty_checks))

@@ -60,7 +60,8 @@ NOT_RUNNING = "gossip is not running"
 class CoreDriver:
     """The adapter that runs a ``GossipCore`` on the event loop, and performs its IO.
 
-    ``on_event`` is called, in order, for every event that is meant for the application.
+    ``on_event`` is called, in order, for every event that is meant for the application. User events are dropped
+    while too many are queued.
     """
 
     def __init__(

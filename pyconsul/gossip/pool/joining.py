@@ -92,8 +92,8 @@ class Joining:
     async def rejoin(self) -> bool:
         """Joins through members known from before the restart. Returns whether one responded.
 
-        Usually the first push/pull lists all others. Those that it does not list are contacted too: after a restart of
-        several members, each may otherwise find only one that knows as little as itself.
+        Usually the first push/pull lists all others. Up to ``MISSING_MAX`` that it does not list are contacted too:
+        after a restart of several members, each may otherwise find only one that knows as little as itself.
         """
         core = self._enter()
         known = list(core.restored_nodes.items())

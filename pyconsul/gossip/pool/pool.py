@@ -48,9 +48,9 @@ NAME_CONFLICT = (
 class GossipPool:
     """One member of a gossip pool.
 
-    ``on_event`` is called on the event loop, in order, for every event that the application should know of. ``log`` is
-    the agent's logger (``agent.server`` or ``agent.client``); messages go to its children ``serf.POOL`` and
-    ``memberlist.POOL``.
+    ``on_event`` is called on the event loop, in order, for every event that the application should know of. User events
+    are dropped while too many are queued. ``log`` is the agent's logger (``agent.server`` or ``agent.client``);
+    messages go to its children ``serf.POOL`` and ``memberlist.POOL``.
     """
 
     def __init__(
@@ -270,7 +270,10 @@ class GossipPool:
         return address.removesuffix(f":{self.config.default_port}")
 
     async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
-        """Joins through each of the addresses. Returns how many worked, and an error message for each of the others."""
+        """Joins through each of the addresses. Returns how many IP addresses worked, and error messages for the rest.
+
+        A host name may have several IP addresses, and each port that is tried may add a message.
+        """
         self._enter()
         joined, errors = await self._joining.join(addresses)
         if joined:
@@ -333,7 +336,11 @@ class GossipPool:
             await self._records.flush()
 
     async def force_leave(self, name: str, prune: bool) -> bool:
-        """Marks a failed member as left. Returns False if there is no such member."""
+        """Broadcasts a leave intent on behalf of a member. Returns False if there is no member of this name.
+
+        A failed member becomes left, and one that still runs refutes the intent. With ``prune``, the member is also
+        reaped, unless it refutes in time.
+        """
         driver = self._enter()
         if name not in driver.core.serf.members:
             return False

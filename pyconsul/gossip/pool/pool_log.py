@@ -1,4 +1,8 @@
-"""The log of one gossip pool. Messages that peers can trigger are rate-limited, and control characters are escaped."""
+"""The log of one gossip pool, which escapes control characters.
+
+The core's lines and the reports of invalid messages are rate-limited, because peers can trigger them. ``write`` has no
+limit.
+"""
 
 from __future__ import annotations
 
