@@ -29,7 +29,7 @@ CONNECT_S = 10.0
 """The upper limit of the connect timeout, for firewalls that drop packets silently. Connecting must time out before the
 whole request does, because a request timeout does not tell whether the request was sent."""
 KEEPALIVE_SECONDS = 15.0
-"""Any connection is closed after this long without a request, before a firewall or load balancer drops it silently."""
+"""An idle connection is closed after this long, before a firewall or load balancer drops it silently."""
 LOOKUP_KEPT_SECONDS = 10.0
 """How long the result of a DNS lookup of the agent's name is cached."""
 

@@ -357,7 +357,10 @@ class Lock:
 
     @property
     def held(self) -> bool:
-        """Whether this object holds the lock. It becomes False as soon as the lock is lost, or may be lost."""
+        """Whether this object holds the lock.
+
+        It becomes False when the client notices the loss of the lock, or has not renewed its session within the TTL.
+        """
         return self._twin.held
 
     @property

@@ -92,7 +92,8 @@ class AsyncLock:
     ) -> None:  # fmt: skip
         """Creates the lock without acquiring it.
 
-        A held lock tolerates ``errors_max`` consecutive errors while it watches its key, but for at most ``ttl_s``.
+        A held lock tolerates ``errors_max`` consecutive errors while it watches its key, as long as its session is
+        renewed within ``ttl_s``. An error response that is not an outage counts as a loss at once.
         """
         self.key = key
         self._requests = requests
@@ -126,7 +127,10 @@ class AsyncLock:
 
     @property
     def held(self) -> bool:
-        """Whether this object holds the lock. It becomes False as soon as the lock is lost, or may be lost."""
+        """Whether this object holds the lock.
+
+        It becomes False when the client notices the loss of the lock, or has not renewed its session within the TTL.
+        """
         return self._holds and self._session.alive
 
     @property
@@ -397,7 +401,8 @@ class AsyncLock:
 class RecipeLock(AsyncLock):
     """The lock behind an election or an ephemeral key.
 
-    Acquiring it waits through any outage. Releasing it is not retried, so that the program can exit quickly.
+    Without a timeout, acquiring it waits through any outage. Releasing it is not retried, so that the program can exit
+    quickly.
     """
 
     def __init__(self, requests: Requests, key: str, value: Value, ttl_s: float, lock_delay_s: float) -> None:

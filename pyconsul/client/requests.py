@@ -214,7 +214,10 @@ class Requests:
         self, operation: Callable[[], Awaitable[T]], may_retry: Callable[[ClientError], bool],
         retry_s: float | None = None,
     ) -> T:  # fmt: skip
-        """Repeats the operation with backoff until it succeeds. After ``retry_s``, its last error is raised."""
+        """Repeats the operation with backoff until it succeeds.
+
+        Its error is raised if ``may_retry`` returns False for it, or after ``retry_s``.
+        """
         began = self.transport.now()
         deadline = min(began + (self.retry_s if retry_s is None else retry_s), self._deadline)
         failures, warned = 0, False

@@ -57,7 +57,8 @@ class AsyncServices:
         """Returns a context manager that keeps a service instance registered during a ``with`` block.
 
         The instance has a TTL check, which gets three heartbeats per TTL in the background. Processes of one host that
-        register the same ID at the same agent share the instance, and the last one to end deregisters it.
+        register the same ID at the same agent share the instance, and the last one to end deregisters it. Sharing needs
+        the same user and temporary directory, and does not work on Windows or across containers.
 
         - ``ttl_s``: the seconds without a heartbeat after which the instance turns critical. Lower values detect a dead
           process sooner, but tolerate only shorter pauses. 0 or less raises ValueError.

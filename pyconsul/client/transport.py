@@ -34,9 +34,9 @@ def now() -> float:
 class Call(NamedTuple):
     """An HTTP request for a transport to send.
 
-    ``path`` is not escaped, and ``timeout_s`` covers the whole response. ``address`` names the agent, or is empty for
-    the transport's default one. ``releases`` marks a step of releasing a lock, which may use the connection that is
-    reserved for renewals.
+    ``path`` is not escaped. ``timeout_s`` limits the whole request in the asynchronous transport, and each socket
+    operation in the blocking one. ``address`` names the agent, or is empty for the transport's default one.
+    ``releases`` marks a step of releasing a lock, which may use the connection that is reserved for renewals.
     """
 
     method: str
@@ -67,7 +67,10 @@ class Helper(Protocol):
     """A background task or thread."""
 
     async def stop(self) -> None:
-        """Cancels the work, whatever it waits for. Does nothing if it has finished."""
+        """Cancels the work, and waits for it to end. Does nothing if it has finished.
+
+        A thread cannot be interrupted while it connects, so the wait for a thread has a time limit.
+        """
 
 
 class Transport(Protocol):

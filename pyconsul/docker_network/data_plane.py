@@ -42,7 +42,7 @@ class DataPlane:
         self.own_addresses: set[str] = set()
         """The VXLAN endpoints that this machine has had since it booted, as far as known."""
         self.key = ""
-        """This host's public WireGuard key, or "" if there are no encrypted networks."""
+        """This host's public WireGuard key. It is "" until the first encrypted network, and outlasts the last one."""
         self.changed = asyncio.Event()
         """An event that is set when this host's record needs to be published again, for example with a new key."""
 

@@ -132,7 +132,7 @@ def changes_to_install(
     Containers send all DNS queries to the plugin, which forwards them to the host's resolver. daemon.json lists
     fallback servers for when the plugin is down; ``own_resolver`` finds a name server on this host that containers can
     reach. If the administrator has configured DNS servers for containers, the plugin refuses unknown names, so that
-    those servers answer.
+    those servers answer. A ``-resolve`` flag in ``command`` overrides this choice between forwarding and refusing.
     """
     daemon = _read(root / DAEMON)
     config = _parse(root / DAEMON, daemon)

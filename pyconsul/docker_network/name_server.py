@@ -6,7 +6,8 @@ network it came from.
 
 A query for an unknown name is either forwarded to the host's resolver or answered with REFUSED. REFUSED makes Docker
 try its next server, which NXDOMAIN would not. It is the answer for containers with only internal networks, for other
-hosts of the LAN, and for all containers if the administrator has chosen servers in daemon.json.
+hosts of the LAN, and for all containers if ``-resolve`` is off. The installer turns that flag off by default if the
+administrator has chosen servers in daemon.json.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Connects containers to an overlay network's bridge with veth pairs.
 
 ``segment`` is the name of the bridge's network namespace. The interface alias of a pair's bridge end lists the
-container's addresses, so that they are known even while Docker does not answer. All functions block, and raise
-LinkError.
+container's addresses, so that they are known even while Docker does not answer. All functions block. They raise
+LinkError, but ``delete_fdb_entry`` also passes on NetlinkError.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The pytest plugin, whose fixtures give each test a Consul, in memory or as a cluster of processes.
 
 While a fixture is in use, ``CONSUL_HTTP_ADDR`` points to its server, so that any client finds it, and the environment
-variables for tokens and TLS are unset.
+variables for tokens and TLS are unset. With ``--consul=env``, ``consul_server`` keeps the user's own variables.
 """
 
 from __future__ import annotations

@@ -471,7 +471,7 @@ def closing_agents(agents: Sequence[AgentProcess]) -> Iterator[None]:
 
 
 def assert_never_blocked(agents: Sequence[AgentProcess]) -> None:
-    """Fails if the log of any agent reports a blocked event loop."""
+    """Fails if the log of any agent reports a long stall of its event loop, as ``is_too_long`` defines it."""
     for agent in agents:
         lines = [line for line in agent.log().splitlines() if BLOCKED in line]
         long = [line for line in lines if is_too_long(blocked_ms(line))]
@@ -502,7 +502,7 @@ def blocked_ms(line: str) -> int:
 def whole_cluster(folder: Path, size: int = 3, extra: Sequence[str] = (), token: str = "") -> Iterator[Cluster]:
     """Runs a started and fully joined cluster during a ``with`` block.
 
-    Unless the block raised, it asserts afterwards that no agent has logged a traceback.
+    Unless the block raised, it asserts afterwards that no log shows a traceback or a long stall of the event loop.
     """
     with Cluster(folder, size, extra, token=token) as cluster:
         cluster.start()

@@ -144,8 +144,8 @@ class Client:
         ``sink`` consumes the body as it arrives, and the returned response has no body.
 
         Agents redirect paths with doubled slashes, so a read follows a redirect to another path of the same agent, as
-        in Consul's client. Raises ClientError for a write that is or would be redirected, and RequestError if no
-        response arrives.
+        in Consul's client. Raises ClientError for a write to such a path, or one that is redirected with status 301,
+        302 or 303. Raises RequestError if no response arrives.
         """
         if method not in SAFE_METHODS:
             require_clean(path)

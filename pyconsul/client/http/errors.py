@@ -1,4 +1,4 @@
-"""The client's exceptions. Their messages are those of Consul's own client."""
+"""The client's exceptions. The messages of RequestError and StatusError have the form of Consul's own client."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ class SettingsError(ClientError):
 class RequestError(ClientError):
     """A request got no response, because of a connection error or a timeout. The message is ``Get "URL": REASON``.
 
-    ``refused`` is true if nothing listens at the address. ``sent`` is true if the request may have reached the agent,
-    so that a write may have been applied.
+    ``refused`` is true if nothing listens at the address. ``AsyncClient`` also sets it if a DNS lookup or a TLS
+    handshake fails. ``sent`` is true if the request may have reached the agent, so that a write may have been applied.
     """
 
     def __init__(self, text: str, refused: bool = False, sent: bool = False) -> None:

@@ -1,4 +1,7 @@
-"""TLS for the client: contexts from the settings, and Go's error messages. Imported only for HTTPS."""
+"""TLS for the client: contexts from the settings, and Go's error messages.
+
+The blocking client imports this module only for HTTPS, or to validate certificate files.
+"""
 
 from __future__ import annotations
 

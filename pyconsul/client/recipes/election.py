@@ -1,8 +1,11 @@
 """Leader election: a lock that is acquired again and again, with a fencing token for each term.
 
-Terms do not overlap, because a leader stops less than one TTL after it sent its last successful renewal. Its session
+Terms normally do not overlap: a leader stops less than one TTL after it sent its last successful renewal. Its session
 cannot expire earlier. The session can be invalidated earlier, as when its agent leaves, but only after that renewal,
 and then a lock-delay of one TTL keeps other candidates out.
+
+Two leaders can still work at once if somebody deletes the key, the lock-delay is cut short (docs/guarantees.md), or the
+work outlasts its term because it is slow to stop or its process is paused. The fencing token guards against that.
 """
 
 from __future__ import annotations

@@ -86,7 +86,7 @@ class Controller:
         self.dynamic: dict[Address, None] = {}
         """The dynamic addresses that this host has or had, in the order of their release. The engine does not say whom
         an address is for, so a container gets the free one that was released last. A restarted container thus gets its
-        own address again.
+        own address again, unless other containers of its network start or stop on this host in between.
         """
         self._options = options
         self._pool = pool
@@ -177,8 +177,9 @@ class Controller:
         """Handles the removal of a network from this host's engine: deletes it from the store, and so from all hosts.
 
         If a container runs in it on any host, the network stays, and is created here again before this call returns.
-        If the store does not answer, it stays too, and the next reconciliation creates it. The containers of a host
-        that is rebooting do not count, but they share the network again when they start.
+        If the store does not answer, it stays too, and the next reconciliation creates it. Containers that were
+        stopped for a reboot do not count, but they share the network again when they start. Those of a host that has
+        crashed count until their addresses are freed.
         """
         self.refusals.pop(vni, None)
         self._states.apply(NetworkEvent.REMOVAL_BEGAN, vni)

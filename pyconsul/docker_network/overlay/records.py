@@ -66,7 +66,10 @@ class ContainerEndpoint(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Endpoints(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One network's endpoints, by address. ``last`` and ``last6`` are the last allocated IPv4 and IPv6 addresses."""
+    """One network's endpoints, by address.
+
+    ``last`` and ``last6`` are the IPv4 and IPv6 addresses after which the search for a free address continues.
+    """
 
     last: str = ""
     by_address: dict[str, ContainerEndpoint] = {}

@@ -47,7 +47,7 @@ class View:
             key.removeprefix(HOSTS): self._read(key, Host) for key in self._entries if key.startswith(HOSTS)
         }
         self.sessions = {name: self._entries[HOSTS + name].session for name in self.hosts}
-        """The session ID of each host, by name. It is "" if the host or its agent is down."""
+        """The session ID of each host, by name. It is "" if the host, its agent or its plugin is down or cut off."""
         by_age = sorted(
             self.hosts, key=lambda name: (bool(self.sessions[name]), self._entries[HOSTS + name].modify_index)
         )
