@@ -100,7 +100,10 @@ def validate_files(
     network: HostNetwork | None = None,
     hostname: Callable[[], str] = socket.gethostname,
 ) -> RuntimeConfig:
-    """Builds a configuration from these files and directories alone. Raises ConfigError if it is invalid."""
+    """Builds a configuration from these files and directories alone. Raises ConfigError if it is invalid.
+
+    Like ``read``, it skips ``check_setup``.
+    """
     return _Builder(from_files(paths, config_format), network or HostNetwork(), hostname).build()
 
 

@@ -40,7 +40,8 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     - ``node_id``: the configured ID, possibly empty; ``pyconsul.agent.node_id`` decides which one is used.
     - ``bootstrap_expect``: 0 if ``bootstrap`` is true.
     - ``session_ttl_min_seconds``: the effective minimum (10 by default).
-    - ``encrypt_key``: as bytes; empty for no encryption.
+    - ``encrypt_key``: the configured gossip key, or empty. A keyring in the data directory takes precedence, so gossip
+      may be encrypted even if this is empty.
     - Definitions of services and checks are dicts with normalized key names.
     """
 

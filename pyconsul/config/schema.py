@@ -414,7 +414,10 @@ def put(tree: Tree, path: str, value: object) -> None:
 
 
 def merge(schema: Schema, below: Tree, above: Tree) -> Tree:
-    """Combines two trees. Scalars of ``above`` win, objects and maps are merged by key, lists are appended."""
+    """Combines two trees. Scalars of ``above`` win, objects and maps are merged by key, lists are appended.
+
+    An object of the kind ``ANY``, such as ``connect.ca_config``, or of the kind ``NAMED`` is replaced as a whole.
+    """
     result = _copied(below)
     _merge_into(schema, result, above)
     return result

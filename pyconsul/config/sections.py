@@ -415,10 +415,11 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     explicit_sizes: tuple[str, ...] = ()
     """The names of the size limits (``SIZE_LIMITS``) that the configuration sets explicitly."""
     http_roomy_conns_per_client: int = 0
-    """How many connections from one address are exempt from the shared limit on buffer memory. 0 exempts all.
+    """How many connections from one address get the normal buffer limits. 0 means all of them.
 
-    This bounds the memory that the high default of ``http_max_conns_per_client`` would allow. If that key is set
-    explicitly, this field is 0, and the key alone bounds the memory.
+    On further connections, even small buffers count against a shared budget. This bounds the memory that the high
+    default of ``http_max_conns_per_client`` would allow. If that key is set explicitly, this field is 0, and the key
+    alone bounds the memory of small buffers.
     """
 
 
@@ -893,7 +894,7 @@ class AutoConfigAuthorization(msgspec.Struct, frozen=True, kw_only=True):
 class ConnectConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of the Connect CA, which issues certificates to services.
 
-    The CA's provider and configuration apply only when a cluster starts for the first time.
+    The CA's provider and configuration apply only to the creation of a cluster's first root certificate.
     """
 
     enabled: bool = setting(

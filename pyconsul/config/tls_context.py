@@ -42,7 +42,8 @@ OLD_VERSIONS_ALLOWED = ":@SECLEVEL=0"
 def incoming_context(part: TlsProtocolConfig) -> ssl.SSLContext:
     """Creates the server-side TLS context for incoming connections. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    # Session tickets are disabled: hardly any client resumes a session, and each ticket costs a tenth of a handshake.
+    # TLS 1.3 session tickets are disabled: hardly any client resumes a session, and each ticket costs a tenth of a
+    # handshake. Sessions of older TLS versions can still be resumed.
     context.num_tickets = 0
     _configure(context, part)
     if part.verify_incoming:

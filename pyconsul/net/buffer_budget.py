@@ -1,7 +1,8 @@
 """A shared budget, in size and time, for the partial messages and unread responses that connections buffer.
 
-Over the budget, the oldest connection is closed. Working servers send or read a whole message within moments, so this
-affects only broken or malicious peers.
+Over the budget, the connection with the oldest buffer is closed. That is usually a broken or malicious peer's, because
+working peers send or read a whole message within moments. The time limit applies only if the budget's owner calls
+``expire``: the server port does, while the HTTP server has its own timeouts.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Generic, TypeVar
 C = TypeVar("C")
 
 BYTES_MAX = 128 * 1024 * 1024
-"""The budget of all connections together: two frames of the largest size."""
+"""The default budget, which a group of connections shares: two frames of the largest size."""
 
 SECONDS_MAX = 30.0
 """A connection that buffers one message for longer, without progress, is closed."""

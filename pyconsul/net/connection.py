@@ -67,7 +67,7 @@ class FrameConnection(OutboundProtocol):
     ``on_frames(connection, payloads)`` and ``on_close(connection, reason)`` are called from the event loop; after
     ``on_close`` neither is called again. If ``on_frames`` raises DecodeError, the connection closes.
 
-    Setting the attribute ``answers`` enables backpressure: reading pauses until the peer has read what was sent. Only
+    Setting the attribute ``answers`` enables backpressure: reading pauses while output piles up (``is_behind``). Only
     the server side may set it, because the connection could deadlock if both sides did.
     """
 
@@ -91,7 +91,7 @@ class FrameConnection(OutboundProtocol):
         self._waiting: list[bytes] = []  # Received payloads that later event loop iterations will dispatch.
         self._dispatch_scheduled = False
         self.time_slices: TimeSlices | None = None
-        """The scheduler of the work done for this peer. It is paused while the write buffer is full."""
+        """The scheduler of the work done for this peer. It is paused while ``is_behind`` is true."""
         self.answers = False
         self.reports_progress = False
         """Whether to call ``on_frames`` with an empty list each time another part of a large frame arrives."""

@@ -1,6 +1,7 @@
 """The format on the server port: one byte for the protocol, then frames with a 4-byte length and a payload. No IO.
 
-The length is big-endian and does not include itself.
+The length is big-endian and does not include itself. Only pyconsul's own protocols use these frames: Consul's, which
+share the port, have their own framing after the first byte.
 """
 
 from __future__ import annotations

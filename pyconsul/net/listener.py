@@ -298,7 +298,7 @@ class Listener:
     no limit. These attributes configure TLS:
 
     - ``tls`` is None if the server has no certificate.
-    - ``only_tls`` refuses plaintext connections.
+    - ``only_tls`` refuses plaintext connections, and peers without a certificate unless they come to request one.
     - ``server_name`` is the name that a peer's certificate must have for the peer to count as a server. If it is empty,
       no name is required.
     """
@@ -326,7 +326,7 @@ class Listener:
         self.protocols: dict[int, Acceptor] = {}
         self.tls: TlsServer | None = None
         self.anonymous_tls: ssl.SSLContext | None = None
-        """The TLS context for agents that connect in order to obtain a certificate.
+        """The TLS context for Consul's agents that connect in order to obtain a certificate (``CERTIFICATE_PROTOCOL``).
 
         It does not ask for a client certificate, because such an agent might present an expired one.
         """
@@ -379,11 +379,12 @@ class Listener:
     def is_server(self, transport: asyncio.Transport) -> bool:
         """Returns whether the peer may act as a server, judging by its TLS certificate.
 
-        Certificates issued to client agents or services never qualify.
+        Certificates that the Connect CA has issued to client agents or services do not qualify. If ``server_name`` is
+        empty, other peers do, including a client agent with a certificate from the configured CA.
         """
         if self.agents_roots and self.only_tls:
             root = root_of(transport)
-            # A resumed TLS session has no verified chain, and so no root. Servers never resume sessions.
+            # A resumed TLS session has no verified chain, and so no root. Servers do not resume when they dial.
             if not root or root in self.agents_roots:
                 return False
         names = certificate_of(transport).get("subjectAltName", ())

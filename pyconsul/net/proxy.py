@@ -17,7 +17,7 @@ PORTS = {"http": 80, "https": 443}
 METADATA_HOSTS = (
     "169.254.169.254", "169.254.170.2", "169.254.170.23", "fd00:ec2::254", "fd00:ec2::23", "metadata.google.internal",
 )  # fmt: skip
-"""The hosts of cloud metadata services, which are never reached through a proxy.
+"""The hosts of cloud metadata services, for which ``proxy_for`` never chooses a proxy.
 
 A proxy would return the metadata of its own machine, including that machine's credentials.
 """

@@ -1,9 +1,11 @@
 """Sends Raft messages between servers, with one outgoing connection to each peer.
 
-Messages that cannot be sent now are dropped, because Raft retransmits. Payloads are opaque here.
+A few messages are queued while a connection is being opened. Others that cannot be sent are dropped, because Raft
+retransmits. Payloads are opaque here.
 
 Under packet loss, TCP doubles its wait with each retransmission, and one connection can be silent for many election
 timeouts. A new one starts without that backoff. So a stalled connection is replaced, but only once a new one is made.
+Stalls are detected only on Linux.
 """
 
 from __future__ import annotations

@@ -112,7 +112,10 @@ class RpcClient:
         return self._number
 
     def forget(self, number: int) -> None:
-        """Cancels a call: ``done`` is not called, and an unsent request is not sent."""
+        """Abandons a call, so that ``done`` is not called.
+
+        A request that still waits for the connection is not sent. Any other may still be executed by the server.
+        """
         self.waiting.pop(number, None)
         self._queued.pop(number, None)
         self._close_if_finished()

@@ -1,4 +1,4 @@
-"""Makes outgoing connections come from ``bind_addr``, or else from the address that the system chooses."""
+"""Makes connections to server ports come from ``bind_addr``, or else from the address that the system chooses."""
 
 from __future__ import annotations
 

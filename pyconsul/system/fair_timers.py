@@ -1,6 +1,7 @@
 """Timers for network timeouts that do not count this agent's own delays, such as a late event loop or a long queue.
 
-A peer is therefore never timed out over bytes that it has sent but that this agent has not read or handled yet.
+However long such a delay is, it uses up at most one step of a timeout, and the work that is already in the timer's
+queue runs before the timer fires. So a busy agent does not blame its peers for its own backlog.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Time slices: limits how long clients, client agents and gossip may keep the event loop busy.
 
-After 5 ms of such work, the rest waits for the next iteration of the loop. In between, the loop handles Raft messages,
-timers, gossip and the disk, so a flood of requests cannot delay heartbeats (docs/decisions/0013-time-slices.md).
+Each source of such work, such as the HTTP API or gossip, gets 5 ms per iteration of the loop, and the rest of its work
+waits for the next. Work that has begun is not interrupted. Between slices, the loop handles Raft messages, timers and
+the disk, so a flood of requests delays heartbeats only briefly (docs/decisions/0013-time-slices.md).
 
 Connections share the time by start-time fair queueing. Each has a virtual clock, which advances by the time that is
 charged for its work. Connections that have used no more than their share are served first, in order of arrival.

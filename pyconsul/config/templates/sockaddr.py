@@ -154,7 +154,8 @@ def _is_forwardable(address: IfAddr) -> bool:
 def _select(wanted: bool, selector: str, value: str, given: IfAddrs) -> IfAddrs:
     """Implements the template filters ``include`` (``wanted`` is True) and ``exclude``.
 
-    Each alternative of ``a|b`` is applied separately and adds its own results, even when excluding.
+    For the selectors ``type``, ``network`` and ``rfc``, each alternative of ``a|b`` is applied separately and adds its
+    own results, even when excluding.
     """
     selector = selector.lower()
     tests = _tests(selector, value)

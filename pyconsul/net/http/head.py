@@ -51,7 +51,8 @@ class InvalidRequest(Exception):
 class HeaderBlock:
     """The parsed HTTP version and headers of a request.
 
-    - ``headers`` maps lower-case names to values. If a header is repeated, the first value counts.
+    - ``headers`` maps lower-case names to values. If a header is repeated, the first value counts. But the values of
+      Connection and Transfer-Encoding are joined, and a second Host or Content-Length is rejected.
     - ``length`` is the Content-Length, or None for a chunked body.
     - ``expects_continue`` is True if the request has ``Expect: 100-continue``.
     - ``from_page`` is True if a browser sent the request.

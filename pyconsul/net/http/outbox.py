@@ -1,7 +1,8 @@
-"""Sends all responses of one event loop iteration together, at its end.
+"""Sends the responses of one event loop iteration together, at its end or when a batch is full.
 
 The clients often run on the same machine. If each response were written at once, its client would wake up, find one
-response, and fall asleep again while the server still works on the next.
+response, and fall asleep again while the server still works on the next. Connections write large responses
+and long runs of pipelined ones without waiting for the outbox.
 """
 
 from __future__ import annotations

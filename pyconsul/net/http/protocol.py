@@ -177,7 +177,10 @@ class HttpProtocol(asyncio.Protocol):
             self._set_reading(False)
 
     def eof_received(self) -> bool:
-        """Handles the client's half-close. Pending requests still get responses, except for blocking queries."""
+        """Handles the client's half-close. Pending requests still get responses, unless ``_is_abandoned`` applies.
+
+        A TLS connection closes at once, so a deferred response is lost there.
+        """
         self._eof = True
         if self._is_plain:
             self._serve()
@@ -265,7 +268,7 @@ class HttpProtocol(asyncio.Protocol):
                 self._began_seconds = self._time_slices.began_seconds
 
     def _serve_now(self) -> None:
-        """Handles requests one after the other, at least one. This is the only place that calls the application."""
+        """Handles requests one after the other, at least one. This is the only caller of ``Application.handle``."""
         self._queued = False
         if self._ended:
             return

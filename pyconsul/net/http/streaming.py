@@ -20,7 +20,10 @@ GZIP_LEVEL = 1
 GZIP_WINDOW = 16 + zlib.MAX_WBITS
 
 compressing = WorkThread("compress")
-"""The single thread that compresses responses for all clients, which leaves the other cores free for Raft."""
+"""The single thread that compresses all streamed responses, which leaves the other cores free for Raft.
+
+Other responses, of up to ``LARGE_BYTES``, are compressed on the event loop.
+"""
 
 
 def in_parts(rows: Iterable[T], size: Callable[[T], int]) -> Iterator[list[T]]:

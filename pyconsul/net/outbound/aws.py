@@ -134,7 +134,7 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
 class _FirstThatWorks:
     """A botocore credential provider that tries ``sources`` in order, and skips those that fail or are incomplete.
 
-    botocore's own chain gives up at the first such source.
+    botocore's own chain gives up at the first such source. This one gives up only if a container's credentials fail.
     """
 
     METHOD = "first-that-works"

@@ -11,7 +11,8 @@ Headers = list[tuple[str, str]]
 class Head(NamedTuple):
     """The status and headers of an HTTP response.
 
-    ``status`` is the code with its reason phrase. ``headers`` maps lower-case names to their values.
+    ``status`` is the code with its reason phrase. ``headers`` maps lower-case names to their values. For HTTP/1, it
+    holds only the few headers that ``http1._KEPT`` lists.
     """
 
     code: int
