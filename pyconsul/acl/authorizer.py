@@ -198,7 +198,8 @@ class Authorizer:
     def readable(self, prefix: bytes, right: str = "key:read") -> list[Range]:
         """Returns the ranges of KV keys under the prefix on which the permission ``right`` is granted.
 
-        The cost is a few steps per rule.
+        The last range may extend beyond the prefix, where it says nothing about the permission, so the caller must clip
+        it. The cost is a few steps per rule.
         """
         rules = self._kinds.get("key")
         boundaries = [prefix] if rules is None else rules.boundaries(prefix)

@@ -106,7 +106,9 @@ class AclTables:
         return found[0] if found else None
 
     def policies_of(self, token: Token) -> list[Policy]:
-        """Returns the token's effective policies, including those of its roles and identities."""
+        """Returns the token's policies, including those of its roles and identities, in whichever datacenter they
+        apply.
+        """
         holders: list[Token | Role] = [token, *_existing(self.roles, token.roles)]
         found: dict[str, Policy] = {}
         for holder in holders:

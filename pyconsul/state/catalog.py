@@ -1,7 +1,7 @@
 """The catalog's tables of nodes, services, checks and coordinates, with lookups and indexes for blocking queries.
 
-Names and IDs are case-insensitive and keep the spelling of the last registration. Which change affects which index:
-docs/reference/http/catalog.md. Writes are in registration.py.
+Names and IDs are case-insensitive and keep the spelling with which their row was last written. Which change affects
+which index: docs/reference/http/catalog.md. Writes are in registration.py.
 """
 
 from __future__ import annotations
@@ -92,7 +92,8 @@ class Catalog:
     Primary keys are in lower case: node, (node, service ID), and (node, check ID).
 
     The index table has ``service/<name>`` exactly while the service has instances, and ``connect/<name>`` while it has
-    Connect instances. Services without instances share ``extinction_index``, so their blocking queries wake together.
+    Connect instances (a snapshot of data format 1 lacks the latter). Services without instances share
+    ``extinction_index``, so their blocking queries wake together.
     """
 
     def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable, entries: ConfigEntries) -> None:

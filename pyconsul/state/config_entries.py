@@ -91,7 +91,7 @@ class ConfigEntries:
         return True
 
     def delete(self, index: int, kind: str, name: str, cas_index: int) -> bool:
-        """Deletes the entry, if there is one."""
+        """Deletes a config entry, if it exists. Returns False if ``cas_index`` does not match, as in ``set``."""
         old = self.get(kind, name)
         if not _matches(old, cas_index):
             return False

@@ -12,7 +12,10 @@ V = TypeVar("V")
 
 
 class FilteredTable(Table[K, V]):
-    """A read-only, filtered view of a table. ``filter_row`` returns a row, possibly redacted, or None to hide it."""
+    """A read-only, filtered view of a table. ``filter_row`` returns a row, possibly redacted, or None to hide it.
+
+    ``keys_with``, ``values_in`` and ``size`` are not filtered, and so reveal hidden rows.
+    """
 
     def __init__(self, table: Table[K, V], filter_row: Callable[[V], V | None]) -> None:
         self.__dict__.update(table.__dict__)

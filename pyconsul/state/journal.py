@@ -1,7 +1,8 @@
-"""An undo log for all tables: rolls back a command that fails halfway.
+"""An undo log that rolls back a registration or a transaction that fails halfway.
 
-While ``record`` is true, each table adds ``(undo, key, old)`` before it changes a row. ``rollback`` calls them in
-reverse order. Commands for a single key cannot fail after their first change, so they run without the journal.
+While ``record`` is true, a table adds ``(undo, key, old)`` before it changes a row. ``rollback`` calls them in reverse
+order. The journal covers keys, tombstones, the index table and every ``Table``, but not, for example, autopilot, the CA
+or the timeline. Other commands run without it, such as those for a single key, which cannot fail after a first change.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ Undo = Callable[[Any, Any], None]
 
 
 class Journal:
-    """The undo log. All tables of a store share it. Transactions cannot be nested."""
+    """The undo log that the tables of a store share. Transactions cannot be nested."""
 
     __slots__ = ("_entries", "record")
 

@@ -1,7 +1,7 @@
 """Writes to the catalog: registering, deregistering, and the single steps used by transactions.
 
-All functions change the tables directly and may raise ApplyError halfway. The caller must use a journal to undo that.
-Rules: docs/reference/http/catalog.md.
+The methods change the tables directly. ``register`` may raise ApplyError halfway, so its caller must use the journal
+to undo that. Rules: docs/reference/http/catalog.md.
 """
 
 from __future__ import annotations

@@ -67,13 +67,13 @@ class Store:
     """The replicated state of one server: all tables, and the watches on them.
 
     Readers use tables such as ``kv``, ``sessions`` and ``catalog``, and wait for changes with ``watches``. Only the
-    state machine uses ``registration``, ``locks`` and the writing methods of the tables.
+    state machine uses ``registration`` and the writing methods of ``locks`` and of the tables.
 
     - ``effects``: side effects for the server to handle.
     - ``applied_index``: the last log entry that was applied.
     - ``shift``: the offset from log indexes to state indexes, after a snapshot with larger indexes was restored.
     - ``format``: the current data format (formats.py). It determines the semantics of log entries.
-    - ``epoch``: a new object whenever a snapshot has replaced the whole state.
+    - ``epoch``: a new object whenever a snapshot has replaced the whole state, or after ``invalidate_reads`` (fsm).
     - ``first_index``: the state index at which that happened. Smaller indexes may belong to another state.
     - ``timeline``: the replicated ID that tells apart indexes that are reused after a restore or recovery.
     - ``viewer``: the authorizer of an ACL-filtered view, for cache keys; None if unfiltered.
@@ -145,7 +145,9 @@ class Store:
 
     @property
     def size(self) -> int:
-        """The size of all keys and tables in bytes, without tombstones and histories, which deletes enlarge."""
+        """The size in bytes of the keys and of every ``Table``. Tombstones and histories are left out, because deletes
+        enlarge them.
+        """
         return self.kv.size + sum(table.size for table in self._tables)
 
     @property
@@ -181,7 +183,10 @@ class Store:
         )
 
     def atomically(self, change: Callable[[], T]) -> T:
-        """Calls ``change`` and returns its result. If it raises an exception, all its writes are rolled back."""
+        """Calls ``change`` and returns its result. If it raises an exception, its writes are rolled back.
+
+        Writes to the parts that do not use the journal, such as ``autopilot`` and ``ca``, are not (journal.py).
+        """
         journal, effects, notes = self.journal, len(self.effects), len(self.history.notes)
         journal.begin()
         try:

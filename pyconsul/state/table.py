@@ -1,4 +1,4 @@
-"""A sorted table of immutable rows with secondary indexes. Used for everything but keys, which have kv.py."""
+"""A sorted table of immutable rows with secondary indexes. Used for most records, but not for keys (kv.py)."""
 
 from __future__ import annotations
 

@@ -69,8 +69,8 @@ class SnapshotFound(msgspec.Struct, frozen=True, tag="snapshot"):
 class ProblemFound(msgspec.Struct, frozen=True, tag="problem"):
     """The item of a log dump that reports damage in a file.
 
-    With ``torn``, the damage is a torn write, which the next start truncates. Otherwise it is corruption, which
-    prevents the next start.
+    With ``torn``, the damage is a torn write, which the next start truncates. Otherwise it is corruption. In the log,
+    it prevents the next start. In a snapshot, it does so only if the server cannot do without that snapshot.
     """
 
     path: Path

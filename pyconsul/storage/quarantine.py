@@ -1,7 +1,8 @@
 """The files that a server keeps when its replicated state has diverged from that of other servers.
 
 They are a marker that the server is quarantined, the record of a dispute (a divergence without a majority), and copies
-of the diverged state. All methods block and may raise StorageError, but such an error never stops the server.
+of the diverged state. All methods block and may raise StorageError. Such an error can prevent a start, but does not
+stop a running server.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Everything below ``<data-dir>/raft``: the log, the vote, the snapshots, and the lock against a second process.
+"""The Raft state in ``<data-dir>/raft``: the log, the vote, the snapshots, and the lock against a second process.
 
 All methods block and must be called from one thread (for snapshot writers, see snapshots.py). docs/design/storage.md
 describes what a crash can do to the files, and how they are recovered.
@@ -126,7 +126,8 @@ class RaftStorage:
     def compact(self, index: int) -> None:
         """Deletes segments all of whose entries are at ``index`` or before it. A snapshot there or later must exist.
 
-        It needs no free space, so a nearly full disk recovers as long as a snapshot still fits. Raises StorageError.
+        The segment being written is kept. Compaction needs no free space, so a nearly full disk recovers as long as a
+        snapshot still fits. Raises StorageError.
         """
         for _ in self.compact_in_steps(index):
             pass

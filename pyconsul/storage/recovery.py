@@ -22,6 +22,8 @@ Before anything but temporary files is changed, this module and raft_storage.py 
 - The log begins at index 1, or no later than directly after the newest snapshot, and reaches as far as ``log-end``.
 - The log or the snapshot reaches the commit index of the hard state.
 - There is a log if there are snapshots. Otherwise the server would have forgotten its vote.
+
+The file ``accept-loss`` (log_end.py) waives the last of these checks, and the one against ``log-end``.
 """
 
 from __future__ import annotations

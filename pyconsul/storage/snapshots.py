@@ -35,7 +35,7 @@ RECEIVED = "received"
 
 
 class SnapshotWriter:
-    """Writes a snapshot under a temporary name. Call ``commit`` or ``abort``; a failed write aborts it."""
+    """Writes a snapshot under a temporary name. Call ``commit`` or ``abort``; a DiskFullError aborts it too."""
 
     def __init__(self, store: SnapshotStore, files: Files, guard: Guard, root: Path, meta: SnapshotMeta) -> None:
         """Creates the temporary file and writes the header. Raises DiskFullError or StorageError on failure."""
@@ -280,7 +280,7 @@ class SnapshotStore:
             self._remove(incoming.path)
 
     def retain(self, temporary: Path, meta: SnapshotMeta) -> None:
-        """Verifies a synced file and makes it one of the snapshots; removes those beyond the newest two.
+        """Verifies a synced file and makes it one of the snapshots; removes unpinned ones beyond the newest two.
 
         Raises SnapshotDamage (the file is left where it is), DiskFullError, StorageError.
         """

@@ -1,6 +1,6 @@
 """The write-ahead log: entries, terms and votes in a sequence of segments (docs/design/storage.md, "The log").
 
-Every save writes one batch and syncs once. Memory is updated only after the sync, so a failed save changes nothing.
+Each ``append`` writes one batch and syncs it. Memory is updated only after the sync, so a failed write changes nothing.
 """
 
 from __future__ import annotations

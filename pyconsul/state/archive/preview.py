@@ -24,7 +24,10 @@ from pyconsul.state.archive.state_reader import StateReader
 
 
 def restore_warnings(file: IO[bytes]) -> list[str]:
-    """Returns the warnings that restoring the archive into pyconsul would give. Raises DecodeError if it would fail."""
+    """Returns the warnings about the archive's records that a restore into pyconsul would give.
+
+    Raises DecodeError if the archive is damaged or a record is refused. Whatever depends on the cluster is not checked.
+    """
     reader = StateReader()
     for piece in state_in(file, ArchiveReader()):
         deque(reader.feed(piece), 0)

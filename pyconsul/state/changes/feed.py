@@ -4,8 +4,8 @@ A topic is, for example, a service, and its items are the service's instances. T
 After the whole log entry, each marked item is read and compared with its last published value, so a change costs the
 same in a topic of any size.
 
-Renames, changes of a node and transactions thus need no special handling. Only changes of a gateway with many services
-are read later, topic by topic (``ChangeFeed.refresh``). See docs/design/change-feed.md.
+Renames, changes of a node and transactions thus need no special handling. Only changes of a gateway with a wildcard or
+many services are read later, topic by topic (``ChangeFeed.refresh``). See docs/design/change-feed.md.
 """
 
 from __future__ import annotations
@@ -187,7 +187,7 @@ class ItemTopic(Topic):
             self._snapshot = [Event(self.index, part) for part in iter(lambda: list(islice(items, BATCH_ITEMS)), [])]
         return self._snapshot
 
-    # Methods that only the feed calls
+    # Methods that only the feed and ``Watches`` call
 
     def added_or_removed(self) -> list[Any]:
         """Returns the keys of the items that were added to or removed from the store since the topic read them."""

@@ -30,8 +30,9 @@ def from_newer_version(index: int) -> StorageError:
 
 
 class StateMachine:
-    """The Raft FSM, which applies commands to a store. Nothing else writes to the store.
+    """The Raft FSM, which applies commands to a store.
 
+    A server's other code changes the state only in a ``peers.json`` recovery, and to spill or discard history pages.
     The leader applies the command object that it proposed, so a write is encoded once, and not decoded there.
     """
 

@@ -4,7 +4,8 @@
 
 Numbers are big-endian. No msgpack value begins with 0xC1, so entries without a header begin with their command. The
 time is the leader's. Headers are written while the history is on, and ``HistoryKeep`` turns it on only when all
-servers support them. From format 5 on, writes to the catalog always have one, for the status history.
+servers support them. From format 5 on, writes to the catalog have one too, for the status history. The entries into
+which a large delete is split (server/replication/cascading_deletes.py) have none.
 """
 
 from __future__ import annotations

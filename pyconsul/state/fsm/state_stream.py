@@ -1,12 +1,15 @@
-"""Encodes and decodes the state in Raft snapshots. The same state gives the same bytes on every server.
+"""Encodes and decodes the state in Raft snapshots.
+
+The same state gives the same bytes on every server, except for the key history, whose pages each server compresses,
+purges and may lose independently.
 
 The stream is a magic number, followed by frames: length of the payload (4 bytes, big-endian), kind (1 byte), payload
 (msgpack). The first frame is a header with the version and the number of rows of each kind, and the last one marks the
 end. Between them are the rows of ``Store.parts``, about 48 KiB per frame. The storage layer adds checksums.
 
-The version is the data format (formats.py) of the state: the oldest format that can express all of its contents.
-Formats 1 and 2 are both written as version 1. A header of format 2 is recognized by listing kinds of rows that format 1
-did not know, even if there are no such rows.
+The version is ``Store.format``, the data format (formats.py) that the log has reached, even if no row needs that
+format. Formats 1 and 2 are both written as version 1. A header of format 2 is recognized by listing kinds of rows that
+format 1 did not know, even if there are no such rows.
 """
 
 from __future__ import annotations
@@ -39,7 +42,10 @@ _ARRAY = 0xDD
 
 
 class _Head(msgspec.Struct, array_like=True):
-    """The header frame of a snapshot. ``rows`` maps each kind of row to the number of such rows that follow."""
+    """The header frame of a snapshot. ``rows`` maps each kind of row to the number of such rows that follow.
+
+    The number for the key history leaves out its pages and gaps.
+    """
 
     version: int
     index: int

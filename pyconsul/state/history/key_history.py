@@ -1,6 +1,6 @@
 """The key history: earlier values of keys, retained compactly for a while. Design: docs/design/history.md.
 
-The newest change of each key is *open*: rapid changes are coalesced into it, so that locks and heartbeats take no
+The newest change of each key is *open*: rapid changes are coalesced into it, so that locks and heartbeats take little
 space. A change that is followed by another one is closed, and goes into a page with others.
 """
 
@@ -71,8 +71,9 @@ Note = tuple[KVEntry | None, KVEntry | None] | TreeDelete
 class History:
     """The record of earlier values of KV keys, which is kept while ``on`` is true.
 
-    The history is complete after the Raft index ``since``, except for the ``gaps``. ``now`` is the time in the last
-    audit header. ``notes`` collects the KV writes of the command that is being applied.
+    The history covers the changes after the Raft index ``since``, except for the ``gaps`` and for what ``forget`` has
+    purged, which leaves no gap. ``now`` is the time in the last audit header. ``notes`` collects the KV writes of the
+    command that is being applied.
     """
 
     row_type = HistoryRow

@@ -67,7 +67,8 @@ def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
 def _without_last_bulk(pages: list[HistorySegment], bytes_max: int) -> list[HistorySegment]:
     """Returns the pages except those of the newest bulk command, which takes an eighth to half of ``bytes_max``.
 
-    That command is spared from trimming: it is no routine churn, and may have deleted a folder by mistake.
+    That command is no routine churn, and may have deleted a folder by mistake, so it does not count when the range to
+    drop is chosen. Its changes are still dropped if the range that the other pages give covers them.
     """
     sizes: Counter[int] = Counter()
     for page in pages:

@@ -1,6 +1,7 @@
 """Segments of the key history: compressed pages, which can be spilled to disk, and changes that await compression.
 
-Segments are immutable, so that readers in other threads and snapshots can hold them.
+The changes in a segment are immutable, so that readers in other threads and snapshots can hold it. A page may still be
+spilled or marked as damaged.
 """
 
 from __future__ import annotations

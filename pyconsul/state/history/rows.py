@@ -46,7 +46,7 @@ class HistoryView:
         self._stores_gaps = stores_gaps
 
     def __len__(self) -> int:
-        """Returns the number of rows without the pages, whose number is not known until all are built."""
+        """Returns the number of rows without the pages and gaps, whose number is known only after iterating."""
         return len(self._rows)
 
     def __iter__(self) -> Iterator[HistoryRow | None]:
