@@ -47,7 +47,8 @@ class Sink(msgspec.Struct, frozen=True):
                 host, port = with_default_port(local, STATSD_PORT)
                 await (_send_stream if self.by_tcp else _send_datagrams)(host, port, lines)
         except (OSError, TimeoutError, UnicodeError, PeerError) as error:
-            logger.warning("Failed to send metrics", extra=pairs(address=self.address, error=error or "i/o timeout"))
+            cause = str(error) or "i/o timeout"
+            logger.warning("Failed to send metrics", extra=pairs(address=self.address, error=cause))
 
 
 def sinks_of(config: TelemetryConfig) -> list[Sink]:

@@ -229,5 +229,5 @@ class CheckRunner:
         try:
             status, output = await probe.run(definition, definition.timeout_ns / SECOND or probe.timeout_seconds)
         except Exception as error:
-            status, output = CRITICAL, f"cannot run this check: {error or type(error).__name__}"
+            status, output = CRITICAL, f"cannot run this check: {str(error) or type(error).__name__}"
         return status, valid_text(output)  # The output may quote any bytes that the target has sent.

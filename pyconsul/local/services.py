@@ -416,7 +416,7 @@ class LocalServices:
             async with asyncio.timeout(timeout_seconds):
                 catalog = await self.catalog_about(node)
         except (PyconsulError, TimeoutError) as error:
-            return CRITICAL, f"Failure checking aliased node or service: {error or 'no answer in time'}"
+            return CRITICAL, f"Failure checking aliased node or service: {str(error) or 'no answer in time'}"
         if catalog.node(node) is None:
             return CRITICAL, f"Node {node} could not be found"
         found = catalog.service(node, alias.alias_service) is not None

@@ -188,7 +188,7 @@ async def _begin(
     except (OSError, TimeoutError) as error:
         connection.close()
         router.move_on(server)
-        raise RpcError(f"snapshot of datacenter {datacenter}: {error or 'no answer'}", sent=True) from error
+        raise RpcError(f"snapshot of datacenter {datacenter}: {str(error) or 'no answer'}", sent=True) from error
     except BaseException:
         connection.close()
         raise

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul.agent import sinks
 from pyconsul.agent.telemetry import Telemetry, naming_of
 from pyconsul.config.sections import TelemetryConfig
 from pyconsul.system.clock import SystemClock
@@ -102,6 +103,13 @@ async def test_an_unreachable_sink_is_logged(caplog: pytest.LogCaptureFixture) -
     await server.wait_closed()
     await end_interval(config(statsite_address=f"{host}:{port}"))
     assert [record.message for record in caplog.records] == ["Failed to send metrics"]
+
+
+async def test_a_sink_that_times_out_is_logged_with_that_cause(caplog, monkeypatch) -> None:
+    monkeypatch.setattr(sinks, "SEND_SECONDS_MAX", 0)
+    monkeypatch.setattr(sinks, "_send_stream", lambda *_: asyncio.Event().wait())
+    await end_interval(config(statsite_address="127.0.0.1"))
+    assert [record.pairs["error"] for record in caplog.records] == ["i/o timeout"]
 
 
 def test_the_hostname_is_added_only_for_external_sinks() -> None:

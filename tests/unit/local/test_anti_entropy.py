@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from unittest.mock import AsyncMock
 
+import asyncio
+
 import msgspec
 import pytest
 
@@ -74,6 +76,9 @@ async def test_an_alias_of_another_node_asks_the_catalog() -> None:
     replicated.leader = False
     status, output = await here.run_alias(alias("n", "", alias_node="there"), 60.0)
     assert status == CRITICAL and output.startswith("Failure checking aliased node or service: ")
+    here.catalog_about = lambda node: asyncio.Event().wait()
+    timed_out = (CRITICAL, "Failure checking aliased node or service: no answer in time")
+    assert await here.run_alias(alias("n", "", alias_node="there"), 0.0) == timed_out
 
 
 async def test_an_identical_registration_writes_nothing() -> None:

@@ -148,7 +148,8 @@ class Soon:
 
 
 @pytest.mark.virtual_time
-async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize(("text", "cause"), [("what is this?", "what is this?"), ("", "ValueError")])
+async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog, text, cause) -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 
     async def report(check_id: str, status: str, output: str, is_early: bool) -> None:
@@ -156,12 +157,12 @@ async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pyt
         raise ZeroDivisionError
 
     async def broken(definition: CheckDefinition, timeout_s: float) -> tuple[str, str]:
-        raise ValueError("what is this?")
+        raise ValueError(text)
 
     runner = CheckRunner(report, Soon(), logging.getLogger("agent"), {"tcp": Probe(broken)})  # type: ignore[arg-type]
     runner.follow("t", CheckDefinition(check_id="t", tcp="a:1", interval_ns=1))
     for _ in range(2):
-        assert await asyncio.wait_for(results.get(), 20) == ("t", CRITICAL, "cannot run this check: what is this?")
+        assert await asyncio.wait_for(results.get(), 20) == ("t", CRITICAL, f"cannot run this check: {cause}")
     await runner.close()
     assert caplog.records[0].message == "failed to take the result of a check"
 
