@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from unittest.mock import AsyncMock
-
 import asyncio
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
