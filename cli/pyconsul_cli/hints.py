@@ -98,7 +98,11 @@ def _of_error(context: Context, error: CommandError, words: Sequence[str]) -> st
 
 
 def _of_response(context: Context) -> str:
-    """Returns a hint if the command's last response was empty, or suggests that the user meant something else."""
+    """Returns a hint that is based on the command's last response, otherwise "".
+
+    The hint says that ACLs may be the reason for an empty result. For a ``kv`` command, it can also explain a missing
+    key or history, or name the command that the user probably meant.
+    """
     client = context.last_client
     if client is None or client.latest is None:
         return ""

@@ -25,7 +25,9 @@ def is_of_an_agent(file: Path) -> bool:
     return "consul" not in file.parts[:-1] or file.name in OF_CLIENTS
 
 
-def test_the_list_of_rpc_methods_matches_consuls_source(consul_source: Path) -> None:
+def test_methods_txt_lists_exactly_the_rpc_methods_that_a_client_agent_calls_in_consuls_source(
+    consul_source: Path,
+) -> None:
     agent = consul_source / "agent"
     files = [file for file in agent.rglob("*.go") if is_of_an_agent(file.relative_to(agent))]
     called = {method for file in files for method in METHOD.findall(file.read_text())}

@@ -100,9 +100,11 @@ class ClientAgent(MemberAgent):
         return self._remote_tokens
 
     async def _may_write(self, secret: str, service: str) -> bool:
+        """Returns whether a health check's ACL token may write the service, so that both can be synced in one write."""
         try:
             return (await resolve_token(self._remote_tokens, secret)).allows("service:write", service)
-        except PyconsulError:  # The check's own write uses this token too, and reports the error.
+        except PyconsulError:
+            # The health check is then synced in a separate write with this token, and that write reports the error.
             return False
 
     def _secret_for(self, command: Command[Any] | None) -> str:
@@ -253,7 +255,9 @@ class ClientAgent(MemberAgent):
         for member in event.members:
             info = server_of(member) if member.status == FAILED else None
             if info is not None and info.rpc_address not in self.servers.addresses():
-                self.rpc.pool.drop(info.rpc_address)  # Pending calls to the failed server move to another one.
+                # Closing the connections ends the wait for the failed server. Pending calls that are safe to retry move
+                # to another server, and the others fail.
+                self.rpc.pool.drop(info.rpc_address)
 
     def _update_servers(self) -> None:
         found = (server_of(member) for member in self.lan.members(SERVER_ROLE) if member.status == ALIVE)

@@ -160,8 +160,11 @@ def _reply_now(raft: RaftState, reply: AppendReply) -> None:
     """Sends a reply without waiting for the disk, so that a slow disk does not look like a failure.
 
     The reply must acknowledge no unsaved entry. A server with nothing on disk still waits for the sync: if it crashed
-    and forgot that it had acknowledged a leader, it would take itself for new, and vote for another at once. A server
-    also waits if its ``forgotten`` position has just changed.
+    and forgot that it had acknowledged a leader, it would take itself for new, and vote for another at once.
+
+    The reply also waits while a change of ``forgotten`` is unsaved. That is the log position up to which this server
+    may have acknowledged entries before it lost its disk. It limits whom the server votes for, so like the term and the
+    vote, it must be on disk before the leader relies on the reply.
     """
     is_durable = raft.log.stable and raft.forgotten == raft.saved_state.forgotten
     (raft.messages if is_durable else raft.messages_after_sync).append(reply)

@@ -45,7 +45,9 @@ def test_uniformly_slow_servers_cause_no_needless_election_failed_request_or_los
     ("seed", "event"),
     [(STALLS_OF_SLOW_IDLE_DISKS, "none"), (MOST_STOLEN, "full disk"), (LONGEST_LINKS, FAILED_TRANSFER)],
 )
-def test_slow_servers_transfer_leadership_exactly_when_needed_and_without_lasting_harm(seed: int, event: str) -> None:
+def test_uniformly_slow_servers_keep_their_leader_in_disk_stalls_and_recover_from_a_full_disk_or_failed_transfer(
+    seed: int, event: str
+) -> None:
     run_seed(seed, event)
 
 

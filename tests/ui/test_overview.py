@@ -186,7 +186,7 @@ def test_long_tags_are_readable_and_the_pages_accessible(site: BrowserTab, agent
                 assert violations(page, OF_COLOURS if "dark" in look else RULES) == [], (path, look)
 
 
-def test_hundreds_of_identical_check_failures_share_one_line_and_update_incrementally(
+def test_hundreds_of_identical_check_failures_share_one_line_and_an_update_fetches_only_the_changed_rows(
     site: BrowserTab, agent: AgentProcess
 ) -> None:
     register(agent, "host")

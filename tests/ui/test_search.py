@@ -17,7 +17,7 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = pytest.mark.slow
 
 
-def test_the_search_has_the_focus_wherever_it_is_opened(site: BrowserTab) -> None:
+def test_the_global_search_field_gets_the_focus_when_opened_by_shortcut_or_button(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/")  # which has a search field of its own
     field = page.get_by_role("searchbox", name="Search all keys")
     for open_it in (

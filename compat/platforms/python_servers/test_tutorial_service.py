@@ -163,7 +163,9 @@ def test_the_service_survives_a_reload_and_the_death_of_a_worker(agent, server):
 
 
 @pytest.mark.slow
-def test_the_service_survives_a_full_reload_of_uwsgi_and_a_stop_while_all_workers_are_busy(agent):
+def test_the_service_survives_a_full_uwsgi_reload_and_if_stopped_while_busy_finishes_its_requests_and_deregisters(
+    agent,
+):
     command, log = install(agent), agent.folder / "shop.log"
     (agent.folder / "wsgi.py").write_text(FILES["wsgi.py"] + BUSY)
 

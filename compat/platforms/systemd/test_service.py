@@ -74,7 +74,7 @@ def test_os_service_check_passes_from_inside_the_units_sandbox(host: Host) -> No
 
 
 @pytest.mark.parametrize("number", ["SIGKILL", "SIGSTOP"], ids=["killed", "stuck"])
-def test_the_service_restarts_with_its_data_after_a_signal(host: Host, number: str) -> None:
+def test_systemd_restarts_a_killed_or_frozen_agent_with_its_data(host: Host, number: str) -> None:
     process = host.property("MainPID")
     host.run(f"systemctl kill --kill-who=main --signal={number} pyconsul")
     wait_for("it is there again", lambda: host.property("MainPID") not in ("0", process))

@@ -118,7 +118,7 @@ def test_a_server_that_was_removed_while_it_was_away_comes_back(block: AddressBl
             wait_for("it is back", lambda: peers() == 4, 60)
 
 
-def test_an_invalid_key_or_an_address_in_use_raises_config_error(block: AddressBlock, tmp_path: Path) -> None:
+def test_an_unknown_config_key_or_an_address_in_use_raises_config_error(block: AddressBlock, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no_such_key"):
         pyconsul.Server(tmp_path, config={"no_such_key": 1})
     with (

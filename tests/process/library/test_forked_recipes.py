@@ -290,7 +290,9 @@ assert not client.services.find("shop")
 
 
 @pytest.mark.parametrize("fork", ["os.fork", "fork_in_c"])
-def test_a_surviving_process_reregisters_the_service_of_a_dead_process_whose_child_lives(program, fork):
+def test_a_process_restores_its_own_registration_of_a_shared_service_when_the_other_process_dies_leaving_a_child(
+    program, fork
+):
     program(f"""
 reader, writer = os.pipe()
 

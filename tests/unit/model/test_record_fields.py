@@ -15,7 +15,7 @@ from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE
 
 
-def test_a_check_definition_has_no_field_that_requests_cannot_set() -> None:
+def test_requests_can_set_every_field_of_a_check_definition_except_shows_times_and_secret() -> None:
     attributes = {field.attribute for field in AGENT_CHECK}
     assert set(CheckDefinition.__struct_fields__) - attributes == {"shows_times", "secret"}
 

@@ -91,7 +91,7 @@ def test_stale_append_rejection_does_not_lower_the_match_index() -> None:
     assert bench.raft.progress()["b"].state is SendState.REPLICATE
 
 
-def test_a_stale_snapshot_acknowledgement_from_before_a_disk_loss_is_detected() -> None:
+def test_a_leader_misled_by_a_snapshot_reply_from_before_a_disk_loss_resends_the_log_at_the_next_rejection() -> None:
     bench = emptied()
     bench.raft.step(SnapshotReply("b", "a", 2, 3, 0, True))
     assert bench.raft.progress()["b"].match == 3
