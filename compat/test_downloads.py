@@ -15,7 +15,7 @@ def no_delays(monkeypatch):
     monkeypatch.setattr(downloads, "RETRY_DELAYS_SECONDS", (0, 0))
 
 
-def test_a_download_is_tried_three_times_and_a_build_once():
+def test_failing_download_is_tried_up_to_three_times_but_a_failing_build_only_once():
     jobs = {
         "flaky": Mock(side_effect=[SkipTest(), SkipTest(), None]),
         "gone": Mock(side_effect=SkipTest()),
@@ -25,7 +25,7 @@ def test_a_download_is_tried_three_times_and_a_build_once():
     assert [job.call_count for job in jobs.values()] == [3, 3, 1]
 
 
-def test_a_failed_download_leaves_nothing_for_the_next_run(tmp_path, monkeypatch):
+def test_failed_download_leaves_no_partial_files_in_the_cache(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     with pytest.raises(SkipTest, match="cannot be fetched here: refused"):
         fetching.cached("peer", [], lambda folder: fetching.download(folder, "sh", "-c", ">half; echo refused; false"))
@@ -36,7 +36,7 @@ def test_a_failed_download_leaves_nothing_for_the_next_run(tmp_path, monkeypatch
 
 
 @pytest.mark.slow
-def test_a_syntax_error_in_a_go_program_is_an_error_even_after_a_good_build(tmp_path, monkeypatch):
+def test_go_syntax_error_raises_build_error_even_if_an_earlier_build_is_cached(tmp_path, monkeypatch):
     monkeypatch.setenv("GOCACHE", fetching.download(tmp_path, fetching.tool("go"), "env", "GOCACHE").strip())
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     (tmp_path / "go.mod").write_text("module example\n")
@@ -47,7 +47,7 @@ def test_a_syntax_error_in_a_go_program_is_an_error_even_after_a_good_build(tmp_
         fetching.go_program("example", tmp_path, "build", *fetching.QUICK_BUILD)
 
 
-def test_ci_fetches_every_download():
+def test_every_download_function_is_in_the_job_lists_that_ci_prefetches():
     """One that it lacked would go unnoticed on a machine whose cache has it."""
     jobs = [*downloads.GO_BUILDS.values(), *downloads.OTHERS.values(), *downloads.ONLY_FOR_THE_FULL_SUITE.values()]
     functions = filter(inspect.isfunction, vars(downloads).values())

@@ -161,6 +161,6 @@ def test_web_ui_benchmark_reports_a_row_for_each_page(bench):
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_no_request_blocks_the_loop_of_a_large_server(bench):
+def test_no_request_blocks_the_event_loop_too_long_on_a_server_with_much_data(bench):
     """The benchmark fails if a step is too long."""
     assert "the server starts again and leads" in bench("longest-steps")

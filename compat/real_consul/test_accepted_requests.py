@@ -168,14 +168,14 @@ def test_every_request_body_field_that_consul_decodes_is_decoded_without_error(p
     assert not wrong, "\n".join(wrong)
 
 
-def test_unusual_http_is_accepted(pair):
+def test_unusually_formed_http_requests_get_200_from_both_consul_and_pyconsul(pair):
     for request, agent in product(UNUSUAL_HTTP, pair):
         with socket.create_connection((agent.address, 8500), 30) as client, client.makefile("rb") as response:
             client.sendall(request.encode())
             assert response.readline().endswith(b" 200 OK\r\n"), (agent.name, request)
 
 
-def test_unusual_values_are_stored_as_in_consul(pair):
+def test_byte_array_values_rare_check_types_and_ipv4_mapped_addresses_are_stored_as_in_consul(pair):
     def stored(agent):
         checks = [{"Name": kind, "Definition": {kind: "a:1", "Interval": "1s"}} for kind in ("UDP", "OSService")]
         for path, body in (

@@ -245,7 +245,7 @@ async def test_every_rpc_argument_field_that_consul_uses_is_read_or_listed_as_ig
 
 
 @pytest.mark.storage
-async def test_each_field_of_a_snapshot_request_is_read(
+async def test_snapshot_rpc_handler_reads_every_field_of_consuls_snapshot_request(
     consul_source: Path, endpoints: NotingEndpoints, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seen = set[str]()

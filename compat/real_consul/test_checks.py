@@ -91,7 +91,7 @@ def compare(
         pytest.fail("\n".join(differences(*sides)), pytrace=False)
 
 
-def test_checks_of_unusual_servers_and_urls_match_consuls(consul: str, tmp_path: Path) -> None:
+def test_health_checks_of_unusual_servers_and_urls_behave_as_in_consul(consul: str, tmp_path: Path) -> None:
     def environment(servers: Servers) -> list[str]:
         proxy = f"name:p%40ss@127.0.0.1:{servers.http_proxy}"
         return [f"HTTP_PROXY=http://{proxy}", f"https_proxy={proxy}", "no_proxy=.example, 0.0.0.0/8"]

@@ -81,7 +81,7 @@ def test_consul_client_agent_can_use_catalog_kv_snapshots_and_acls_of_our_server
     assert set(agent.members()) == set(server.members()) == {"host1", server.name}
 
 
-def test_a_consul_agent_can_have_more_subscriptions_than_one_connection_holds(
+def test_consul_agent_gets_updates_with_more_subscriptions_than_the_grpc_stream_limit(
     server: AgentProcess, agent: AgentProcess
 ) -> None:
     def instances(name: str) -> Any:

@@ -61,7 +61,7 @@ def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
     return said
 
 
-def test_consuls_cli_prints_the_same_against_both_servers(
+def test_consuls_cli_prints_the_same_output_against_pyconsul_as_against_consul(
     pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str
 ) -> None:
     for agent in pair:  # rtt needs a coordinate, which an agent sends by itself only after 15 to 30 s

@@ -75,7 +75,7 @@ def expect(host: MeshHost, port: int, result: str | int, name: str = "any") -> N
     wait_for(f"{name} on port {port} gives {result}", lambda: host.get(port, name) == result, DEADLINE_SECONDS)
 
 
-def test_sidecars_follow_intentions_and_resolvers(hosts: list[MeshHost]) -> None:
+def test_envoy_sidecars_enforce_intentions_and_follow_service_resolver_redirects(hosts: list[MeshHost]) -> None:
     host = hosts[0]
     for name in ("api", "api-v2"):
         intention(host, "web", name)
@@ -102,7 +102,7 @@ def test_terminating_gateway_proxies_requests_only_while_its_config_entry_exists
     expect(host, port, "legacy")
 
 
-def test_an_ingress_wildcard_publishes_only_services_with_its_protocol(hosts: list[MeshHost]) -> None:
+def test_wildcard_ingress_listener_exposes_only_services_with_the_listeners_protocol(hosts: list[MeshHost]) -> None:
     host, wildcard, named = hosts[0], new_port(), new_port()
     write(host, "service-defaults", "shop", Protocol="http")
     for name in ("admin", "shop"):

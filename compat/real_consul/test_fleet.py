@@ -163,7 +163,9 @@ def test_consul_agents_keep_working_through_certificate_expiry_and_ca_root_rotat
         wait_for_log(agent, "client certificate has expired")
 
 
-def test_after_a_migration_certificates_have_higher_indexes_than_consuls(start: Callable[..., AgentProcess]) -> None:
+def test_leaf_certificate_issued_after_migration_has_a_higher_index_than_those_consul_issued(
+    start: Callable[..., AgentProcess],
+) -> None:
     """Or its agents would keep those of Consul's servers. A number in the CA's configuration is a float there."""
     old, new = start(real=True), start()
     config = {"Provider": "consul", "Config": {"PrivateKeyBits": 256, "LeafCertTTL": "1h"}}

@@ -83,7 +83,7 @@ def calls_of(agent: AgentProcess) -> int:
     return int(sum(counts))
 
 
-def test_an_idle_agent_makes_no_more_calls_than_with_consul(
+def test_idle_consul_agent_makes_no_more_rpcs_to_our_server_than_to_a_consul_server(
     consul: str, start: Callable[..., AgentProcess], tmp_path: Path
 ) -> None:
     with ExitStack() as stack:

@@ -70,7 +70,7 @@ def test_migrate_loses_no_concurrent_writes_even_when_killed_and_restarted(
         assert lived == {key: value for writer in writers for key, value in writer.last.items()}
 
 
-def test_keys_and_snapshots_move_from_an_old_version_and_back(
+def test_migrate_copies_keys_and_snapshots_from_an_old_consul_and_a_snapshot_back(
     start: Callable[..., AgentProcess], old_consul: Old
 ) -> None:
     old, new = start("-hcl=connect { enabled = true }", real=old_consul), start()

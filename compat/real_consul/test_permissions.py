@@ -92,7 +92,7 @@ def compare(ours: dict[Cell, Answer], reference: dict[Cell, Answer]) -> None:
 
 
 @pytest.mark.parametrize("routes_max", SIZES)
-def test_no_token_gets_more_access_than_in_consul_by_any_route(
+def test_no_token_gets_more_access_than_in_consul_through_any_agent_or_datacenter(
     start: Callable[..., AgentProcess], consul: str, tmp_path: Path, routes_max: int
 ) -> None:
     matrix = cells(routes_max)

@@ -31,7 +31,7 @@ DIFFERENT = {
 """docs/reference/limits.md, "Differences from Consul"."""
 
 
-def test_each_rpc_method_has_the_limit_that_it_has_in_consul(consul_source: Path) -> None:
+def test_rpc_methods_have_consuls_rate_limit_category_except_for_five_known_differences(consul_source: Path) -> None:
     table = (consul_source / "agent/rpc/middleware/rate_limit_mappings.go").read_text()
     theirs = dict(re.findall(r'"(\S+)": +{Type: rate.OperationType(\w+)', table))
     served = [method for method, rows in METHODS.by_method.items() if isinstance(rows[0], RpcBinding)]

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to
 
 
 @pytest.mark.access_control
-def test_top_attributes_a_consul_agents_rpcs_and_subscriptions_to_node_and_token(start, consul, tmp_path):
+def test_top_command_attributes_a_consul_agents_rpcs_and_subscriptions_to_node_and_token(start, consul, tmp_path):
     server = start()
     accessor = call_api(server, "GET", "/v1/acl/token/self")["AccessorID"]
     with ExitStack() as stack, ThreadPoolExecutor(1) as pool:

@@ -4,7 +4,7 @@ from compat.replay.replaying import AGENT, AGENT_FILES, files
 from compat.replay.write_compatibility import NOT_PLAYED, pages
 
 
-def test_the_compatibility_page_and_the_list_of_exceptions_are_current() -> None:
+def test_committed_compatibility_and_exceptions_pages_equal_their_generated_text() -> None:
     for path, text in pages().items():
         assert path.read_text("utf-8") == text, "run python -m compat.replay.write_compatibility"
 

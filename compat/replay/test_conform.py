@@ -73,7 +73,7 @@ def test_unordered_list_match_binds_index_placeholders_from_the_matching_order()
     assert judge.indexes == {"i1": 8, "i2": 9}
 
 
-def test_variables_are_substituted_and_captured() -> None:
+def test_matcher_expands_variables_and_masks_ids_times_and_indexes_with_placeholders() -> None:
     judge = matcher(about="${uuid1} ${http0}", blur=["k[0-9]+"])
     judge.vars["sid"] = ID
     judge.answered["first"] = "12"
@@ -84,7 +84,7 @@ def test_variables_are_substituted_and_captured() -> None:
     judge.match("${sid} and ${b64:sid}", f"{ID} and MGYxZTJkM2MtNGI1YS02OTc4LTg3OTYtYTViNGMzZDJlMWYw", "body")
 
 
-def test_paths_select_filter_and_count_parts_of_a_body() -> None:
+def test_look_up_selects_filters_and_counts_parts_of_a_json_body_by_path() -> None:
     body = {"Servers": [{"ID": "a", "Leader": True}, {"ID": "b", "Leader": False}]}
     assert look_up(body, ["Servers", {"Leader": False}, 0, "ID"]) == "b"
     assert look_up(body, ["Servers", "*", "ID"]) == ["a", "b"]
@@ -101,7 +101,7 @@ def test_recorded_indexes_are_replaced_by_placeholders_numbered_in_order() -> No
     assert scenario["steps"][0] == {"expect": {"headers": {"I": {"$index": "i2"}}, "body": [{"$index": "i1"}]}}
 
 
-def test_variable_parts_of_texts_are_masked() -> None:
+def test_soften_replaces_regex_groups_in_strings_with_the_any_placeholder() -> None:
     assert soften({"a": ["took 12 ms", "took"]}, re.compile(r"took (\d+) ms")) == {"a": ["took <any> ms", "took"]}
 
 
@@ -127,7 +127,9 @@ def answer(**changed: Any) -> Response:
         ({"seconds": [2, 3]}, answer(), "took 1.00 s, want 2 to 3"),
     ],
 )
-def test_responses_are_checked_against_expectations(expect: dict[str, Any], got: Response, why: str) -> None:
+def test_response_check_reports_a_wrong_status_header_body_connection_state_or_duration(
+    expect: dict[str, Any], got: Response, why: str
+) -> None:
     with closing(Run({"name": "x", "steps": []}, ["http://127.0.0.1:1"])) as run:
         if not why:
             run.check({"expect": {"status": 200, **expect}}, got)
@@ -147,7 +149,7 @@ def test_scenario_is_retried_after_a_late_response_but_not_after_an_early_respon
     assert (play(["http://127.0.0.1:1"], {"name": "x", "steps": [step]}) == "") is holds
 
 
-def test_values_are_captured_from_body_and_headers() -> None:
+def test_capture_stores_body_and_header_values_in_variables_and_fails_on_a_missing_path() -> None:
     with closing(Run({"name": "x", "steps": []}, ["http://127.0.0.1:1"])) as run:
         got = answer(headers={"X-A": "h"}, body=json.dumps([{"ID": "00000000-0000-0001-0000-000000000003"}]).encode())
         run.capture({"capture": {"index": "body.0.ID|uuid_index", "up": "header.X-A|upper", "id": [0, "ID"]}}, got)

@@ -24,7 +24,9 @@ def play_all(name: str, agent: AgentProcess, server: AgentProcess) -> None:
 
 
 @pytest.mark.parametrize("name", [pytest.param("acl", marks=pytest.mark.access_control), "options", "recursor"])
-def test_dns_recordings_match_on_specially_configured_servers(name: str, tmp_path: Path) -> None:
+def test_dns_responses_with_acls_custom_options_or_a_recursor_match_consuls_recordings(
+    name: str, tmp_path: Path
+) -> None:
     config = {key: value for key, value in AGENTS[name].items() if key != "node_name"}
     with outside_server() if name == "recursor" else nullcontext() as recursor:
         if recursor is not None:
@@ -35,7 +37,7 @@ def test_dns_recordings_match_on_specially_configured_servers(name: str, tmp_pat
             play_all(name, cluster.agents[0], cluster.agents[0])
 
 
-def test_dns_recordings_match_on_a_server_and_a_client_agent(tmp_path: Path) -> None:
+def test_dns_responses_of_a_server_and_a_client_agent_match_consuls_recordings(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster:
         server = cluster.agents[0]
         play_all("default", server, server)

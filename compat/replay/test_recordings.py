@@ -125,7 +125,7 @@ def plain() -> Iterator[Results]:
 
 
 @pytest.mark.parametrize("file", PLAIN)
-def test_recordings_match_on_a_server_in_memory(plain: Results, file: str) -> None:
+def test_responses_of_an_in_memory_server_match_consuls_recordings(plain: Results, file: str) -> None:
     judge(plain, file)
 
 
@@ -174,7 +174,7 @@ def https_server(folder: Path) -> Iterator[str]:
     [pytest.param(OVER_TLS, marks=pytest.mark.gate), pytest.param(MORE_OVER_TLS, marks=pytest.mark.slow)],
     ids=["some", "more"],
 )
-def test_recordings_match_over_tls(tmp_path: Path, names: list[str]) -> None:
+def test_responses_over_tls_match_consuls_recordings(tmp_path: Path, names: list[str]) -> None:
     with https_server(tmp_path) as url:
         judge(play_all(names, [url], {"plain"}))
 
@@ -197,23 +197,23 @@ def test_health_checks_run_by_the_agent_match_consuls_recordings() -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("file", sorted(SLOW))
-def test_recordings_of_ttls_and_lock_delays_match(file: str) -> None:
+def test_ttl_expiry_and_lock_delays_match_consuls_recordings(file: str) -> None:
     judge(play_here([file], agent_config(), set()), file)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_recordings_of_delayed_coordinate_updates_match() -> None:
+def test_delayed_coordinate_updates_match_consuls_recordings() -> None:
     judge(play_here(["coordinate-slow"], agent_config(ui_config={"enabled": True}), set()), "coordinate-slow")
 
 
 @pytest.mark.consensus
 @pytest.mark.slow
-def test_recordings_match_without_a_leader() -> None:
+def test_responses_without_a_leader_match_consuls_recordings() -> None:
     judge(play_here(["no-leader"], agent_config(), {"no-leader"}, leader=False), "no-leader")
 
 
-def test_the_player_reports_a_wrong_response() -> None:
+def test_replaying_a_scenario_reports_an_unexpected_status_code() -> None:
     """The judge itself: an answer that differs must not pass."""
     wrong = {"name": "wrong", "steps": [{"method": "GET", "path": "/v1/kv/x", "expect": {"status": 200}}]}
     with running_local_server() as address:

@@ -64,14 +64,14 @@ def wait_for_tokens(agent: AgentProcess) -> None:
 
 
 @pytest.mark.parametrize("setup", ["allow", "keylist"])
-def test_recordings_match_with_a_management_token(tmp_path: Path, setup: str) -> None:
+def test_responses_with_default_allow_or_key_list_policy_match_consuls_recordings(tmp_path: Path, setup: str) -> None:
     with recorded_agent(tmp_path, setup) as agent:
         wait_for_tokens(agent)
         replay(agent, setup)
 
 
 @pytest.mark.parametrize("setup", ["bootstrap", "bootstrap-secret", "disabled"])
-def test_recordings_match_without_a_management_token(tmp_path: Path, setup: str) -> None:
+def test_responses_for_acl_bootstrap_and_disabled_acls_match_consuls_recordings(tmp_path: Path, setup: str) -> None:
     with recorded_agent(tmp_path, setup) as agent:
         replay(agent, setup)
 

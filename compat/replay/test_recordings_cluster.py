@@ -59,23 +59,23 @@ def check(names: list[str], nodes: list[str], tags: set[str]) -> None:
     judge(results)
 
 
-def test_fast_recordings_match_on_one_server(shared_server: Cluster) -> None:
+def test_one_server_responds_as_consul_did_in_the_quick_recorded_scenarios(shared_server: Cluster) -> None:
     check([*FAST, *OWN_SERVICES], urls(shared_server), {"plain"})
 
 
-def test_fast_recordings_match_on_three_servers(shared_servers: Cluster) -> None:
+def test_three_servers_respond_as_consul_did_in_the_quick_recorded_scenarios(shared_servers: Cluster) -> None:
     check(OF_THREE, urls(shared_servers), {"plain"})
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_all_recordings_match_on_one_server(shared_server: Cluster) -> None:
+def test_one_server_responds_as_consul_did_in_the_full_set_of_recorded_scenarios(shared_server: Cluster) -> None:
     check([*WHOLE, *AGENT_FILES], urls(shared_server), {"plain"})
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_all_recordings_match_on_three_servers(shared_servers: Cluster) -> None:
+def test_three_servers_respond_as_consul_did_in_the_full_set_of_recorded_scenarios(shared_servers: Cluster) -> None:
     check([*WHOLE, *AGENT_FILES, "agent-cluster", "catalog-cluster"], urls(shared_servers), {"plain"})
 
 

@@ -54,7 +54,7 @@ def named(cluster: Cluster, names: Sequence[str]) -> None:
         agent.arguments[agent.arguments.index("-node") + 1] = agent.name = name
 
 
-def test_operator_recordings_match_on_one_server(tmp_path: Path) -> None:
+def test_operator_endpoints_on_one_server_match_consuls_recordings(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         named(cluster, ["op-single"])
         cluster.start()
@@ -74,7 +74,7 @@ def test_operator_recordings_match_on_one_server(tmp_path: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
-def test_snapshot_recordings_match() -> None:
+def test_snapshot_endpoints_match_consuls_recordings() -> None:
     """Over a store in memory: a leader registers its own servers at once after a restore, which raises indexes that are
     compared here."""
     with running_in_thread() as site:
@@ -99,7 +99,7 @@ def test_keyring_endpoints_with_gossip_encryption_match_consuls_recordings(tmp_p
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_operator_recordings_match_on_three_servers(tmp_path: Path) -> None:
+def test_operator_endpoints_on_three_servers_match_consuls_recordings(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3, failover=True) as cluster:
         named(cluster, ["op-1", "op-2", "op-3"])
         cluster.start()

@@ -43,7 +43,7 @@ def test_table_flags_a_consul_agent_that_waits_longer_than_with_consul_servers()
     assert figures(ours, "consul", result("consul", "consul", 2.0))[0] == "**8.0**"
 
 
-def test_table_does_not_flag_an_unfinished_outage_if_consuls_is_also_unfinished():
+def test_table_does_not_flag_an_unfinished_outage_if_the_outage_with_consul_is_unfinished_too():
     ours = result("pyconsul", "consul", 24.0, ended=False)
     assert figures(ours, "consul", result("consul", "consul", 21.0, ended=False))[0] == ">24.0"
     assert figures(ours, "consul", result("consul", "consul", 21.0))[0] == "**>24.0**"

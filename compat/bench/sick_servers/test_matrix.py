@@ -16,7 +16,7 @@ BOUND_S = 8.0
 @pytest.mark.parametrize(
     "row", ["cut-off/follower", pytest.param("hung-disk/follower", marks=pytest.mark.storage), "catching-up/follower"]
 )
-def test_clients_of_an_agent_are_served_again_soon_after_its_server_gets_sick(row, tmp_path):
+def test_agent_serves_requests_again_soon_after_its_server_is_cut_off_stalls_or_lags(row, tmp_path):
     if reason := reason_against():
         pytest.skip(reason)
     result = measure(Plan(row, "pyconsul", ["pyconsul"], {"pyconsul": PYCONSUL}, str(tmp_path), FAULT_S))

@@ -35,7 +35,7 @@ DNS_PORT = 5353
 
 
 @needs("haproxy", "haproxy")
-def test_haproxy_follows_the_instances_of_a_service(
+def test_haproxy_adds_and_removes_backends_as_service_instances_register_and_deregister(
     agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path
 ) -> None:
     first, second = start_instance("web1"), start_instance("web2")
@@ -63,7 +63,7 @@ def test_haproxy_follows_the_instances_of_a_service(
 
 
 @needs("haproxy", "haproxy")
-def test_haproxy_uses_all_of_120_instances(agent, tmp_path):
+def test_haproxy_discovers_all_120_instances_of_a_service_from_one_srv_response(agent, tmp_path):
     addresses = {f"{agent.address.rpartition('.')[0]}.{100 + number}" for number in range(120)}
     for address in addresses:
         service = {"ID": address, "Service": "web", "Address": address, "Port": PORT}
@@ -91,7 +91,7 @@ def test_haproxy_uses_all_of_120_instances(agent, tmp_path):
 
 
 @needs("dnsmasq", "dnsmasq-base")
-def test_dnsmasq_forwards_questions_about_services(
+def test_dnsmasq_resolves_a_service_name_by_forwarding_the_query_to_the_agent(
     agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path
 ) -> None:
     host = start_instance("web1").partition(":")[0]

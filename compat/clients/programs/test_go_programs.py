@@ -15,7 +15,9 @@ from tests.kit.processes import AgentProcess, running, wait_for
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
-def test_prometheus_finds_services(agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path) -> None:
+def test_prometheus_service_discovery_tracks_registered_and_deregistered_instances(
+    agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path
+) -> None:
     """Debian's Prometheus is built without the catalog, so this asks Prometheus's own package about it."""
     config = tmp_path / "prometheus.yml"
     config.write_text(example("prometheus", "yaml", {"127.0.0.1:8500": f"{agent.address}:8500"}))

@@ -75,7 +75,9 @@ def sql(host: str, statement: str) -> str:
     return done.stdout.strip()
 
 
-def test_patroni_fails_over_to_another_host(three_servers: Cluster, folder: Path) -> None:
+def test_patroni_promotes_the_replica_when_the_primary_and_one_server_are_killed(
+    three_servers: Cluster, folder: Path
+) -> None:
     agents = three_servers.agents
     hosts = {f"db{number}": three_servers.agents[number].address for number in (1, 2)}
     # Patroni's web server would ask the machine's resolver for the name of its address.

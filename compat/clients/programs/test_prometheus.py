@@ -85,7 +85,9 @@ def agent(tmp_path: Path) -> Iterator[AgentProcess]:
         yield cluster.agents[0]
 
 
-def test_the_queries_of_dashboards_return_data(agent: AgentProcess, tmp_path: Path) -> None:
+def test_promql_queries_of_consul_dashboards_return_data_from_the_agents_metrics(
+    agent: AgentProcess, tmp_path: Path
+) -> None:
     agent.request("PUT", "/v1/session/create", b'{"TTL": "1h"}')
     agent.request("PUT", "/v1/config", b'{"Kind": "service-defaults", "Name": "web"}')
     agent.request("GET", "/v1/connect/ca/roots")
@@ -109,7 +111,7 @@ def test_the_queries_of_dashboards_return_data(agent: AgentProcess, tmp_path: Pa
         assert ask(address, "up == 1")
 
 
-def test_the_exposition_format_is_valid(agent: AgentProcess) -> None:
+def test_promtool_parses_the_agents_prometheus_metrics(agent: AgentProcess) -> None:
     agent.kv_put("a", b"1")
     text = agent.request("GET", "/v1/agent/metrics?format=prometheus").body
     found = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, check=False)

@@ -67,7 +67,7 @@ def catalog(request, tmp_path_factory):
 
 
 @pytest.mark.parametrize("resolver", RESOLVERS)
-def test_a_strict_resolver_accepts_every_answer(catalog, resolver):
+def test_strict_resolvers_accept_every_dns_response_for_a_catalog_with_unusual_instances(catalog, resolver):
     server, expected, is_whole = catalog
     lines = subprocess.check_output([*RESOLVERS[resolver](), server, *expected], text=True).splitlines()
     for (question, wanted), found in zip(expected.items(), map(json.loads, lines), strict=True):

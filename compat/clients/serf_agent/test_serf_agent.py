@@ -194,7 +194,7 @@ async def test_serf_joins_our_pool_and_messages_pass_both_ways(caplog: pytest.Lo
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pair", ["plain", "encrypted"], indirect=True)
-async def test_our_member_joins_serf_and_leaves(pair: Pair) -> None:
+async def test_serf_agent_sees_our_member_alive_after_it_joins_and_left_after_it_leaves(pair: Pair) -> None:
     assert await pair.pool.join([pair.agent.where]) == (1, [])
     await eventually(pair.both_alive, "both list both as alive")
     await pair.pool.leave()

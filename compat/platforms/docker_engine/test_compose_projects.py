@@ -184,7 +184,7 @@ def test_changed_network_settings_apply_only_after_containers_on_all_hosts_stop(
     assert settings_of(creator, "shop_front")[1:] == ["yes", "yes", "auto"]
 
 
-def test_dns_name_lost_by_compose_up_is_reported_by_status_and_restored_by_down_and_up(hosts):
+def test_dns_name_lost_in_compose_up_is_reported_by_plugin_status_and_restored_by_a_redeploy(hosts):
     """Only on the host where Compose has created the network does it try to replace it."""
     project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
     changed = SHARED | {"front": DRIVERS | {"labels": {"team": "shop"}}}

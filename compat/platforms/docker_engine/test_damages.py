@@ -24,7 +24,7 @@ def start(engine: Engine) -> None:
 
 
 @pytest.mark.slow
-def test_an_engine_starts_again_once_a_half_deleted_network_is_gone(engines: list[Engine]) -> None:
+def test_dockerd_crashes_on_a_half_deleted_network_and_starts_after_docker_check_fix(engines: list[Engine]) -> None:
     running, other = engines[:2]
     start(running)
     for key, value in store.saved_networks("half-deleted").items():

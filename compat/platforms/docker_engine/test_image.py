@@ -148,7 +148,9 @@ def test_default_container_on_the_host_network_listens_only_on_loopback(engine: 
         ("-v config:/consul/config:ro -e CONSUL_UID=77 -e CONSUL_GID=78", "77"),
     ],
 )
-def test_consul_local_config_takes_effect(engine: Engine, options: str, uid: str) -> None:
+def test_consul_local_config_variable_is_applied_with_various_users_capabilities_and_mounts(
+    engine: Engine, options: str, uid: str
+) -> None:
     consul = started(engine, f"{options} -e {DENY} pyconsul agent -dev")
     assert consul.put_status() == "403"
     assert consul.sh("stat -c %a /consul/config/* /dev/shm/* 2>/dev/null || true") == "600"
@@ -169,12 +171,14 @@ def test_agent_warns_when_consul_local_config_is_set_but_not_loaded(engine: Engi
         ("--cap-drop ALL -e CONSUL_UID=77 pyconsul agent -dev", "Start it with --user 77:1000"),
     ],
 )
-def test_the_entry_point_refuses_unsupported_setups(engine: Engine, arguments: str, told: str) -> None:
+def test_entry_point_exits_1_on_unwritable_config_unknown_interface_or_impossible_uid_switch(
+    engine: Engine, arguments: str, told: str
+) -> None:
     done = engine.try_docker("run", "--rm", *shlex.split(arguments))
     assert done.returncode == 1 and told in done.stderr
 
 
-def test_a_server_keeps_its_data_in_a_folder_of_the_host(engine: Engine, tmp_path: Path) -> None:
+def test_server_data_in_a_bind_mount_survives_replacing_the_container(engine: Engine, tmp_path: Path) -> None:
     options = f"--read-only -v {tmp_path}:/consul/data -e CONSUL_BIND_INTERFACE=eth0 -e CONSUL_CLIENT_INTERFACE=eth0"
     first = started(engine, f"{options} pyconsul {SERVER} -node=one -http-port=8555")
     first.sh("export CONSUL_HTTP_ADDR=$(hostname -i):8555; consul kv put a 1; consul snapshot save /dev/shm/a.snap")
@@ -211,7 +215,7 @@ def test_older_images_data_volume_is_reused_with_data_dir_set_by_flag_or_config_
         new.stop()
 
 
-def test_the_health_check_finds_an_agent_with_https_only_or_a_socket(engine: Engine) -> None:
+def test_docker_healthcheck_passes_if_the_agent_listens_only_on_https_or_a_unix_socket(engine: Engine) -> None:
     tls = (
         'ports { http = -1, https = 8501 } tls { https { verify_incoming = true, ca_file = "/tmp/consul-agent-ca.pem", '
         'cert_file = "/tmp/dc1-server-consul-0.pem", key_file = "/tmp/dc1-server-consul-0-key.pem" } }'
@@ -255,7 +259,7 @@ def test_the_entry_point_leaves_the_environment_as_it_is(engine: Engine, variabl
     assert sorted(through.splitlines()) == sorted(direct.splitlines())
 
 
-def test_the_health_check_reads_the_configuration_once_for_each_agent(engine: Engine) -> None:
+def test_docker_healthcheck_caches_the_agents_address_and_rereads_the_config_if_it_is_wrong(engine: Engine) -> None:
     consul = started(engine, "pyconsul agent -dev")
     consul.sh("echo nonsense >/consul/config/a.hcl")
     traced = consul.sh("/usr/lib/pyconsul/bin/python -IS -X importtime /usr/local/bin/docker-healthcheck 2>&1")
@@ -264,7 +268,7 @@ def test_the_health_check_reads_the_configuration_once_for_each_agent(engine: En
     assert consul.health() == "Ready"
 
 
-def test_a_script_check_can_ping_on_the_hosts_network(engine: Engine) -> None:
+def test_script_check_can_run_ping_in_a_container_on_the_host_network(engine: Engine) -> None:
     check = 'check { name = "a", args = ["ping", "-c1", "127.0.0.1"], interval = "1s" }'
     consul = started(engine, f"--network host pyconsul agent -dev -enable-local-script-checks -hcl '{check}'")
     assert consul.sh("cat /proc/sys/net/ipv4/ping_group_range").split() == ["1", "0"]
@@ -273,7 +277,7 @@ def test_a_script_check_can_ping_on_the_hosts_network(engine: Engine) -> None:
 
 
 @pytest.mark.parametrize("options", ["--cap-drop ALL", "--security-opt no-new-privileges"])
-def test_ping_needs_no_capability_on_a_bridge(engine: Engine, options: str) -> None:
+def test_ping_works_without_capabilities_in_a_container_on_a_bridge_network(engine: Engine, options: str) -> None:
     engine.docker(*f"run --rm --user consul {options} pyconsul ping -c1 127.0.0.1".split())
 
 
@@ -383,7 +387,7 @@ def test_consul_data_volume_is_refused_and_the_printed_steps_migrate_its_data(en
     wait_for("its service is healthy", lambda: "web" in new.sh(f"curl -s -H 'X-Consul-Token: {token}' {PASSING}"))
 
 
-def test_the_image_is_small_and_reveals_nothing_of_the_build_host(image: Path) -> None:
+def test_image_is_at_most_60_mb_and_its_files_have_no_timestamps_or_owner_names(image: Path) -> None:
     assert image.stat().st_size <= 60_000_000
     with tarfile.open(image) as archive:
         for name in json.load(archive.extractfile("manifest.json"))[0]["Layers"]:

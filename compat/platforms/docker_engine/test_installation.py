@@ -37,7 +37,7 @@ def install(root: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, env={"PATH": path}, capture_output=True, text=True, check=False)
 
 
-def test_dockerd_accepts_the_written_daemon_json(root: Path) -> None:
+def test_dockerd_accepts_the_daemon_json_that_docker_network_install_writes(root: Path) -> None:
     assert install(root).returncode == 0
     assert json.loads((root / DAEMON).read_text())["dns"] == ["169.254.53.53", "192.0.2.1"]
     checked = subprocess.run(["dockerd", "--validate", f"--config-file={root / DAEMON}"], check=False)
@@ -55,7 +55,7 @@ def test_install_fails_and_keeps_daemon_json_if_dockerd_rejects_the_configuratio
     assert (root / DAEMON).read_text() == chosen
 
 
-def test_validation_is_ignored_if_dockerd_rejects_every_configuration(
+def test_install_succeeds_if_dockerd_validate_rejects_even_the_unchanged_configuration(
     root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Some need the flags of their service for that."""

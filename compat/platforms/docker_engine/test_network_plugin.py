@@ -227,7 +227,9 @@ def lose_the_majority(hosts: list[PluginHost]) -> None:
 
 
 @pytest.mark.parametrize("hosts", ["ordinary"], indirect=True)
-def test_three_hosts_share_networks(hosts: list[PluginHost]) -> None:
+def test_three_hosts_share_plugin_networks_through_restarts_and_loss_of_quorum_leader_or_host(
+    hosts: list[PluginHost],
+) -> None:
     """With the engine of Debian 12."""
     share_a_network(hosts)
     use_other_names(hosts)
@@ -243,7 +245,7 @@ def test_three_hosts_share_networks(hosts: list[PluginHost]) -> None:
 
 @pytest.mark.gate
 @pytest.mark.parametrize("hosts", ["current"], indirect=True)
-def test_the_plugin_works_with_a_current_engine(hosts: list[PluginHost]) -> None:
+def test_hosts_share_plugin_networks_and_dns_names_on_a_current_docker_engine(hosts: list[PluginHost]) -> None:
     share_a_network(hosts)
     use_other_names(hosts)
     use_the_name_server_of_the_host(hosts)

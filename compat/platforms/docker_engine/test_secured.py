@@ -81,7 +81,9 @@ def engines(tmp_path: Path) -> Iterator[list[Engine]]:
         yield made
 
 
-def test_engines_share_networks_over_tls(real_links: RealLinks, engines: list[Engine], tmp_path: Path) -> None:
+def test_docker_engines_share_cluster_store_and_plugin_networks_through_a_tls_secured_cluster(
+    real_links: RealLinks, engines: list[Engine], tmp_path: Path
+) -> None:
     send_large_values(engines, real_links)
     register(engines[:2], tmp_path / "image.tar")
     share_a_network(engines[:2])

@@ -13,7 +13,7 @@ from tests.kit.processes import wait_for
 pytestmark = pytest.mark.soak
 
 
-def test_servers_of_a_swarm_service_find_each_other_by_its_name(image: Path, tmp_path: Path) -> None:
+def test_servers_in_a_swarm_service_form_a_cluster_by_joining_the_service_name(image: Path, tmp_path: Path) -> None:
     """Swarm resolves it to healthy containers only, and no server is ready alone."""
     with engine_with(image, tmp_path, package.fetched_engine("current")) as swarm:
         swarm.docker("swarm", "init", f"--advertise-addr={swarm.host.address}")

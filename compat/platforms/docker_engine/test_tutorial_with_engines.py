@@ -63,7 +63,9 @@ def tidy_up(engines: list[Engine]) -> None:
     assert store.read_networks(engines[0].host) == store.saved_networks("empty")
 
 
-def test_three_hosts_share_their_networks(engines: list[Engine], tmp_path: Path) -> None:
+def test_three_docker_hosts_share_a_network_through_the_loss_of_the_leader_and_a_host(
+    engines: list[Engine], tmp_path: Path
+) -> None:
     register(engines, tmp_path / "image.tar")
     share_a_network(engines)
     lose_the_leader(engines)
@@ -71,8 +73,8 @@ def test_three_hosts_share_their_networks(engines: list[Engine], tmp_path: Path)
 
 
 @pytest.mark.slow
-def test_three_hosts_share_their_networks_over_real_links(
+def test_three_docker_hosts_share_a_network_over_links_with_realistic_mtu_and_latency(
     real_links: RealLinks, engines: list[Engine], tmp_path: Path
 ) -> None:
     send_large_values(engines, real_links)
-    test_three_hosts_share_their_networks(engines, tmp_path)
+    test_three_docker_hosts_share_a_network_through_the_loss_of_the_leader_and_a_host(engines, tmp_path)

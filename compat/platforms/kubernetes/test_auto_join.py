@@ -104,7 +104,7 @@ def find(path: str = "", **pairs: str) -> list[str]:
     return k8s.addresses({"kubeconfig": path, "namespace": NAMESPACE, "label_selector": "app=consul", **pairs})
 
 
-def test_pods_are_listed_in_pages_with_each_kind_of_credentials(
+def test_pod_discovery_finds_pods_across_result_pages_with_each_kind_of_kubeconfig_credentials(
     files: dict[str, str], net: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(k8s, "PAGE_PODS", 2)
@@ -140,7 +140,7 @@ def test_pod_discovery_rejects_an_api_server_with_a_wrong_hostname_or_untrusted_
         find(str(path))
 
 
-def test_consul_discovers_the_same_pods(consul: str, files: dict[str, str], tmp_path: Path) -> None:
+def test_auto_join_discovers_the_same_pods_as_consul(consul: str, files: dict[str, str], tmp_path: Path) -> None:
     entries = [
         f"provider=k8s namespace={NAMESPACE} kubeconfig={files[kind]} {more}"
         for kind, more in {

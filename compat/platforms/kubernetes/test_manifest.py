@@ -35,7 +35,7 @@ WITHOUT_QUOTA = re.sub(r".*limits \{ quota_bytes.*\n", "", MANIFEST.read_text())
 
 
 @pytest.mark.slow
-def test_the_manifest_is_valid_and_its_pods_are_restricted(kubernetes: ApiServer) -> None:
+def test_api_server_accepts_the_manifest_under_the_restricted_pod_security_standard(kubernetes: ApiServer) -> None:
     kubernetes.create("/api/v1/namespaces", {"metadata": {"name": "manifest", "labels": RESTRICTED}})
     for each in yaml.safe_load_all(MANIFEST.read_text()):
         api = "api" if each["apiVersion"] == "v1" else "apis"
@@ -117,7 +117,7 @@ def writing(node: Node) -> Iterator[Writes]:
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-def test_the_manifest_runs_on_a_real_node(node: Node) -> None:
+def test_cluster_from_the_manifest_keeps_its_data_through_rollout_eviction_and_pod_deletion(node: Node) -> None:
     node.run("kubectl", "label", "namespace", "default", *map("=".join, RESTRICTED.items()))
     node.run("kubectl", "apply", f"--filename={MANIFEST}")
     wait_until_ready(node, 3)

@@ -158,12 +158,12 @@ def is_running(process):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("server", SERVERS)
-def test_the_service_survives_a_reload_and_the_death_of_a_worker(agent, server):
+def test_tutorial_service_stays_healthy_through_a_reload_and_a_killed_worker(agent, server):
     survive(agent, SERVERS[server], rounds=2, kills_leaders=False)
 
 
 @pytest.mark.slow
-def test_the_service_survives_a_full_uwsgi_reload_and_if_stopped_while_busy_finishes_its_requests_and_deregisters(
+def test_uwsgi_service_survives_a_full_reload_and_on_sigterm_finishes_requests_and_deregisters(
     agent,
 ):
     command, log = install(agent), agent.folder / "shop.log"

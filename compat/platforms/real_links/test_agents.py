@@ -200,7 +200,7 @@ def test_client_agent_forwards_large_requests_streams_and_snapshots(
         save_and_restore(links, transport, agent)
 
 
-def test_a_stream_reaches_the_python_client_through_a_client_agent(
+def test_large_kv_change_events_reach_the_python_client_through_a_client_agent(
     links: RealLinks, transport: Transport, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with whole_cluster(tmp_path, 1, transport.agent_flags()) as cluster:

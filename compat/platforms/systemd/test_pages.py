@@ -57,7 +57,7 @@ def copy_and_start(admin: Host, printed: str, *hosts: Host) -> None:
         host.run(start)
 
 
-def test_three_servers_pass_validate_and_survive_a_reboot() -> None:
+def test_three_servers_set_up_as_documented_have_valid_configs_and_keep_data_after_a_reboot() -> None:
     """One has the package, and two the one file."""
     with booted_hosts(*THREE) as hosts:
         for host in hosts:
@@ -78,7 +78,7 @@ def test_three_servers_pass_validate_and_survive_a_reboot() -> None:
         hosts[0].wait_for("pyconsul watch -type=checks -state=passing | grep -c 'Name.*\"unit\"' | grep -x 3")
 
 
-def test_a_secured_cluster_survives_a_reboot_and_new_certificates() -> None:
+def test_secured_cluster_keeps_serving_its_data_after_certificate_renewal_and_a_reboot() -> None:
     """The first host is set up by the page's lines, and the others by the printed ones. The folder is kept secret."""
     modes = "stat -c '%a %U %n' / /etc /etc/systemd /etc/systemd/system /etc/profile.d"
     with booted_hosts(*THREE) as hosts:

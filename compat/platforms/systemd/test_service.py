@@ -62,7 +62,7 @@ def test_booted_test_host_cannot_write_the_real_machines_kernel_settings(booted:
     assert booted.attempt("test -w /proc/sys/kernel/core_pattern").returncode == 1
 
 
-def test_the_service_works_within_its_sandbox(host: Host) -> None:
+def test_sandboxed_agent_runs_checks_binds_port_53_and_has_a_private_data_dir(host: Host) -> None:
     host.wait_for(f"pyconsul {PASSING} | grep '\"writes\"'")
     wait_for_log(lambda: host.run("journalctl --unit=pyconsul"), "Started DNS server: address=127.0.0.1:53")
     assert host.run("stat --format=%a /var/lib/private/pyconsul") == "700"
@@ -81,14 +81,14 @@ def test_systemd_restarts_a_killed_or_frozen_agent_with_its_data(host: Host, num
     host.wait_for_data()
 
 
-def test_the_service_reloads_its_configuration(host: Host) -> None:
+def test_systemctl_reload_applies_new_configuration_without_a_kill_binary(host: Host) -> None:
     """Small systems have no program ``kill``."""
     host.write("/etc/pyconsul.d/web.hcl", 'service { name = "web" }')
     host.run("rm -f /usr/bin/kill; systemctl reload pyconsul")
     host.wait_for("pyconsul catalog services | grep -x web")
 
 
-def test_the_service_of_the_network_plugin_gets_its_flags_unchanged(host: Host, tmp_path: Path) -> None:
+def test_network_plugin_unit_passes_arguments_with_special_characters_unchanged(host: Host, tmp_path: Path) -> None:
     """Whatever is in them."""
     words = ["", "it's 100%", 'say "x"', "$HOME ${HOME}", "a\\b\nc", ";", "%n", "ü", "a b"]
     python = ["/usr/lib/pyconsul/bin/python", "-I", "-S", "-c", "import json, sys; print(json.dumps(sys.argv[1:]))"]
@@ -104,7 +104,7 @@ def test_the_service_of_the_network_plugin_gets_its_flags_unchanged(host: Host, 
     assert json.loads(said.splitlines()[0]) == [*words, "-resolve=true"]
 
 
-def test_the_service_is_not_restarted_after_a_leave(host: Host) -> None:
+def test_systemd_does_not_restart_the_agent_after_the_leave_command(host: Host) -> None:
     host.run("pyconsul leave")
     wait_for("it has ended", lambda: host.property("SubState") == "dead")
     assert host.property("Result") == "success"
@@ -120,7 +120,7 @@ def test_package_update_restarts_the_service_unless_policy_rc_d_forbids_it(host:
     assert host.property("MainPID") not in ("0", process)
 
 
-def test_as_consul_package_replaces_consuls_package_and_keeps_its_config_and_user(booted: Host) -> None:
+def test_drop_in_deb_replaces_the_consul_package_and_keeps_its_config_and_user(booted: Host) -> None:
     """With its configuration, its variables and its user."""
     booted.run(f"""{CONSULS_PACKAGE}
         echo 'server = true  bootstrap = true  bind_addr = "127.0.0.1"  node_name = "kept"' >>/etc/consul.d/consul.hcl

@@ -38,7 +38,7 @@ def wait_until_serving(host: Host, version: str) -> None:
 
 @pytest.mark.parametrize("has_a_disk", [False, True], ids=["no disk", "mounted disk"])
 @pytest.mark.parametrize("suite", downloads.BOOTED_SUITES)
-def test_the_package_is_upgraded_and_rolled_back_with_its_data(suite: str, has_a_disk: bool) -> None:
+def test_package_upgrade_and_rollback_keep_the_data_and_the_node_identity(suite: str, has_a_disk: bool) -> None:
     """A private file was given to the dynamic user, and ``data_dir`` names a directory that is not in use."""
     with booted_hosts(suite) as [host]:
         if has_a_disk:
@@ -96,7 +96,7 @@ def test_single_file_install_keeps_its_data_when_the_system_user_is_added_later(
         assert host.run(IDENTITY) == identity
 
 
-def test_an_update_restarts_the_plugin_and_a_purge_keeps_the_data() -> None:
+def test_package_update_restarts_a_running_network_plugin_and_a_purge_keeps_the_data() -> None:
     """Docker is installed, but does not run."""
     page = Procedure("tutorial/install.md", "The Debian package", Path())
     with booted_hosts("bookworm") as [host]:

@@ -21,7 +21,7 @@ def test_result_worse_than_a_baseline_beyond_tolerance_is_rerun_with_that_baseli
 
 
 @pytest.mark.parametrize("ours", [[result(failed=2, pause=6.9, lock=22.9)], [BAD, GOOD, GOOD]])
-def test_verdict_is_not_worse_for_small_differences_or_one_bad_run_of_three(ours):
+def test_verdict_is_not_worse_than_baseline_for_small_differences_or_one_bad_run_of_three(ours):
     runs = {OURS: ours, RELEASE: [GOOD], CONSUL: [GOOD]}
     assert (verdict(runs), to_repeat(runs)) == ("not worse", [])
 

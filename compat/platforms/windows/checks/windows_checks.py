@@ -120,7 +120,7 @@ def test_all_public_names_can_be_imported():
     assert all(getattr(pyconsul, name) for name in pyconsul.__all__)
 
 
-def test_the_blocking_client_and_its_recipes(consul_server):
+def test_blocking_client_runs_views_ephemeral_keys_locks_semaphores_and_elections(consul_server):
     client, terms = consul_server.client, []
     client.kv["app/a"] = BINARY
     with client.kv_view("app/") as view, client.service_view("shop") as shops:
@@ -141,7 +141,7 @@ def test_the_blocking_client_and_its_recipes(consul_server):
     assert terms == [True]
 
 
-def test_the_asynchronous_client_and_its_recipes(consul_server):
+def test_async_client_runs_views_ephemeral_keys_locks_and_elections(consul_server):
     async def use():
         async with pyconsul.AsyncClient() as client, client.kv_view("app/") as view, client.lock("lock") as lock:
             async with client.ephemeral_key("app/b", BINARY), client.services.registered("shop", port=80):
@@ -164,7 +164,7 @@ def test_the_asynchronous_client_and_its_recipes(consul_server):
     assert "shop" not in consul_server.client.request("GET", "/v1/agent/services").json()
 
 
-def test_ctrl_c_ends_a_wait_of_a_recipe(consul_server):
+def test_ctrl_c_interrupts_waiting_on_a_service_registration(consul_server):
     with consul_server.client.services.registered("shop", port=80) as registration:
         waits = threading.Event()
         with ctrl_c_when(lambda: waits.is_set() and is_in("wait")), pytest.raises(KeyboardInterrupt):
@@ -172,7 +172,7 @@ def test_ctrl_c_ends_a_wait_of_a_recipe(consul_server):
             registration.wait()
 
 
-def test_the_fixture_moves_its_clock_and_injects_faults(consul_server):
+def test_consul_server_fixture_advances_its_clock_and_injects_faults(consul_server):
     client = consul_server.client
     client.request("PUT", "/v1/session/create", body={"TTL": "10s"})
     consul_server.advance(60)
@@ -182,7 +182,7 @@ def test_the_fixture_moves_its_clock_and_injects_faults(consul_server):
         assert client.kv.get("a") is None
 
 
-def test_the_fixture_serves_all_reads_without_an_unexpected_error(consul_server, caplog):
+def test_consul_server_fixture_answers_get_requests_without_logging_an_exception(consul_server, caplog):
     endless = ("/v1/agent/monitor", "/v1/agent/metrics/stream", "/v1/operator/top")
     for path in (route.path.decode() for route in ROUTES):
         if path.startswith("/v1/") and "{" not in path and path not in endless:
@@ -193,7 +193,7 @@ def test_the_fixture_serves_all_reads_without_an_unexpected_error(consul_server,
 
 
 @pytest.mark.slow  # the imitation has no proactor loop
-def test_the_fixture_survives_a_connection_that_cannot_be_shut_down(consul_server, monkeypatch, caplog):
+def test_consul_server_fixture_keeps_serving_after_a_socket_shutdown_fails(consul_server, monkeypatch, caplog):
     """Windows fails ``shutdown`` if the peer has reset the connection. Wine does not, so the error is injected."""
     failed = []
 
@@ -210,7 +210,7 @@ def test_the_fixture_survives_a_connection_that_cannot_be_shut_down(consul_serve
 
 
 @pytest.mark.slow
-def test_the_fixture_holds_more_connections_than_the_512_of_a_selector_loop(consul_server):
+def test_consul_server_fixture_holds_more_than_the_512_connections_of_a_selector_loop(consul_server):
     with ExitStack() as held:
         for _ in range(600):
             connection = socket.create_connection(consul_server.address.split(":"), DEADLINE_SECONDS)
@@ -218,7 +218,7 @@ def test_the_fixture_holds_more_connections_than_the_512_of_a_selector_loop(cons
             assert connection.recv(1000).startswith(b"HTTP/1.1 200")
 
 
-def test_the_fixture_runs_health_checks(consul_server, stopped_agent):
+def test_consul_server_fixture_runs_http_and_tcp_health_checks(consul_server, stopped_agent):
     client = consul_server.client
     checks = {"http": f"{consul_server.url}/v1/status/leader", "tcp": consul_server.address}
     for name, target in checks.items():
@@ -234,14 +234,14 @@ def test_the_fixture_runs_health_checks(consul_server, stopped_agent):
     assert "connection refused" in found["service:down"]["Output"]
 
 
-def test_a_read_times_out():
+def test_client_raises_a_timeout_error_if_the_server_never_responds():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         client = pyconsul.Client(f"127.0.0.1:{silent.getsockname()[1]}", timeout_s=0.3, retry_s=0)
         with pytest.raises(pyconsul.RequestError, match="i/o timeout"):
             client.kv.get("a")
 
 
-def test_a_stopped_agent_refuses_the_connection(stopped_agent):
+def test_clients_and_cli_report_connection_refused_if_the_agent_is_stopped(stopped_agent):
     async def read():
         async with pyconsul.AsyncClient(stopped_agent, retry_s=0) as client:
             await client.kv.get("a")
@@ -253,7 +253,7 @@ def test_a_stopped_agent_refuses_the_connection(stopped_agent):
     assert "connect: connection refused" in run(f"members -http-addr={stopped_agent}", code=1)
 
 
-def test_a_client_certificate_is_presented(agent, monkeypatch):
+def test_clients_and_cli_present_the_tls_client_certificate_from_the_environment(agent, monkeypatch):
     folder = Path(os.environ["AGENT_TLS"])
     monkeypatch.setenv("CONSUL_HTTP_ADDR", f"https://{os.environ['AGENT_HOST']}:8501")
     monkeypatch.setenv("CONSUL_TLS_SERVER_NAME", "localhost")
@@ -272,7 +272,7 @@ def test_a_client_certificate_is_presented(agent, monkeypatch):
         assert client.request("GET", "/v1/kv/secret", [("index", "1000000"), ("wait", "500ms")]).status == 200
 
 
-def test_what_needs_unix_says_so_in_one_sentence():
+def test_unix_only_features_fail_with_a_short_message_that_they_need_linux():
     with pytest.raises(RuntimeError, match=r"^pyconsul\.Server needs Linux or macOS"):
         pyconsul.Server("data")
     with pytest.raises(RuntimeError, match="need Linux"), pyconsul.testing.cluster():
@@ -292,7 +292,7 @@ def test_all_commands_have_help():
         assert name in run(name, "-h")
 
 
-def test_the_standard_streams_are_binary(consul_server):
+def test_kv_put_and_get_pass_binary_data_unchanged_through_stdin_and_stdout(consul_server):
     subprocess.run([*PYCONSUL, "kv", "put", "größe", "-"], input=BINARY, capture_output=True, check=True)
     assert consul_server.client.kv["größe"] == BINARY
     done = subprocess.run([*PYCONSUL, "kv", "get", "größe"], input=b"", capture_output=True, check=True)
@@ -308,13 +308,13 @@ def test_a_closed_pipe_ends_a_command_quietly(consul_server):
         assert (process.stderr.read(), process.wait()) == (b"", 141)
 
 
-def test_tls_creates_certificates():
+def test_tls_command_creates_a_ca_and_a_client_certificate():
     run("tls ca create")
     run("tls cert create -client")
     assert Path("dc1-client-consul-0.pem").read_bytes().startswith(b"-----BEGIN CERTIFICATE-----\n")
 
 
-def test_lock_runs_its_command(consul_server):
+def test_lock_command_runs_its_child_and_reports_child_failures(consul_server):
     assert run("lock job echo one && echo two").split() == ["one", "two"]
     assert "exit status 3" in run("lock -child-exit-code job exit 3", code=2)
     assert "executable file not found" in run("lock -shell=false job no-such-program")
@@ -322,7 +322,7 @@ def test_lock_runs_its_command(consul_server):
     assert run("lock -n=2 -shell=false jobs", sys.executable, "-c", code).strip() == "true"
 
 
-def test_lock_ends_the_child_of_its_shell_when_the_lock_is_lost(consul_server):
+def test_lock_command_kills_the_child_of_its_shell_when_the_lock_is_lost(consul_server):
     client = consul_server.client
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         listener.settimeout(DEADLINE_SECONDS)
@@ -337,7 +337,7 @@ def test_lock_ends_the_child_of_its_shell_when_the_lock_is_lost(consul_server):
 
 
 @pytest.mark.slow
-def test_ctrl_c_ends_lock_and_a_command_that_ignores_it(consul_server):
+def test_ctrl_c_ends_the_lock_command_and_kills_a_child_that_ignores_ctrl_c(consul_server):
     child = script("import threading; open('started', 'w').close(); threading.Event().wait()")
     with ctrl_c_when(Path("started").exists):
         assert "Shutdown triggered, killing child" in run("lock -verbose job", child)
@@ -345,7 +345,7 @@ def test_ctrl_c_ends_lock_and_a_command_that_ignores_it(consul_server):
 
 
 @pytest.mark.slow
-def test_ctrl_c_ends_watch_and_a_handler_that_ignores_it(consul_server):
+def test_ctrl_c_ends_the_watch_command_even_if_its_handler_ignores_ctrl_c(consul_server):
     child = script("import threading; open('started', 'w').close(); threading.Event().wait()")
     with ctrl_c_when(Path("started").exists):
         run("watch -type=nodes", child)
@@ -376,7 +376,7 @@ def test_ctrl_c_ends_monitor(agent):
         run("monitor -log-level=err")
 
 
-def test_migrate_follows_changes_until_enter(agent):
+def test_migrate_copies_kv_changes_until_the_enter_key_is_pressed(agent):
     with pyconsul.testing.server() as source, ThreadPoolExecutor() as pool:
         reading, writing = os.pipe()
         with os.fdopen(reading, "rb") as stdin, os.fdopen(writing, "wb", buffering=0) as keyboard:
@@ -422,7 +422,7 @@ SUCCEEDING = """
 LASTING = ("debug", "leave", "monitor", "kv follow", "snapshot agent", "top", "logout")
 
 
-def test_commands_talk_to_an_agent(agent):
+def test_common_cli_commands_exit_0_against_a_real_agent(agent):
     for name, text in FILES.items():
         Path(name).write_bytes(text.encode())
     # For a moment after a restore, as in the check before this one, autopilot has no state.
@@ -432,7 +432,7 @@ def test_commands_talk_to_an_agent(agent):
 
 
 @pytest.mark.slow
-def test_commands_that_take_a_while(agent):
+def test_exec_top_doctor_migrate_and_debug_commands_produce_their_output(agent):
     assert "hello" in run("exec echo hello")
     assert "Servers" in run("top -duration=1s -format=json")
     assert "No problems found" in run("doctor")
@@ -445,5 +445,5 @@ def test_commands_that_take_a_while(agent):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(COMMANDS.keys() - {*LASTING, *NEED_MORE}))
-def test_no_command_raises_without_arguments(agent, name):
+def test_commands_run_without_arguments_raise_no_exception(agent, name):
     run(name, code=None)
