@@ -141,7 +141,7 @@ def test_the_mesh_rule_applies_regardless_of_the_config_entry_name() -> None:
         ('service_prefix "" { policy = "deny" }', True, False, False),
     ],
 )
-def test_wildcard_intentions_are_readable_if_any_is_and_writable_only_if_all_are(
+def test_the_wildcard_intention_is_readable_if_any_intention_is_and_writable_only_if_all_are(
     rules: str, default: bool, reads: bool, writes: bool
 ) -> None:
     judged = [may(rules, f"intention:{access}", "*", default=default) for access in ("read", "write")]

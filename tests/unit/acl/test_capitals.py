@@ -46,7 +46,9 @@ def policy(text, name="p"):
         (['acl = "Write"'], True, "acl:read", False),
     ],
 )
-def test_servers_and_client_agents_agree_on_levels_with_capital_letters(texts, default, question, allowed):
+def test_servers_and_client_agents_give_a_capitalized_access_level_the_same_permissions(
+    texts, default, question, allowed
+):
     for ordered in (texts, texts[::-1]):
         server = Authorizer([rule for text in ordered for rule in rules_of(policy(text))], default=default)
         client = Authorizer(server.rules, default=default)
@@ -58,7 +60,7 @@ def test_a_stored_deny_rule_survives_reparsing_of_the_policy_text():
     assert not Authorizer(rules_of(stored), default=True).allows("operator:read")
 
 
-async def test_policies_with_capital_levels_are_logged(caplog):
+async def test_each_stored_policy_with_a_capitalized_access_level_is_named_in_a_warning(caplog):
     consensus = LocalConsensus(SystemClock(), "n", "", "")
     texts = {
         "named": 'key "a" { policy = "Deny" }',

@@ -32,7 +32,7 @@ def catalog_authorizers() -> list[tuple[Authorizer, tuple[bool, ...]]]:
     return found
 
 
-def test_a_token_reads_the_catalog_exactly_if_it_may_read_every_node_and_every_service() -> None:
+def test_reads_catalog_is_true_exactly_if_the_token_may_read_every_node_and_every_service() -> None:
     for authorizer, reads in catalog_authorizers():
         assert authorizer.reads_catalog == all(reads), authorizer.rules
         assert (authorizer.catalog_scope() is True) == all(reads), authorizer.rules

@@ -27,7 +27,7 @@ def test_the_documented_acl_rules_parse() -> None:
     assert len(parse_rules(rules("Rules"))) == 5
 
 
-async def test_the_documented_docker_policy_allows_the_requests_of_an_engine() -> None:
+async def test_the_documented_docker_policy_allows_the_requests_of_a_docker_engine() -> None:
     agent = await MemoryAgent().with_acls(token="")
     await agent.ask("PUT", "/v1/acl/policy", {"Name": "docker", "Rules": rules("Docker hosts")}, token=MANAGEMENT)
     token = (await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "docker"}]}, token=MANAGEMENT))["SecretID"]

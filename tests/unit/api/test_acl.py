@@ -85,7 +85,7 @@ async def test_a_role_keeps_its_policy_when_the_policy_is_renamed() -> None:
 
 
 @pytest.mark.parametrize("secret", ["no-uuid", "é", "\udcff", "' or 1=1", MANAGEMENT + "0", "x" * 100_000])
-async def test_an_unknown_secret_gives_acl_not_found(secret: str) -> None:
+async def test_a_request_with_an_unknown_token_gets_403_acl_not_found(secret: str) -> None:
     agent = await guarded()
     assert await agent.ask("GET", "/v1/kv/a", status=403, token=secret) == "ACL not found"
 
@@ -126,7 +126,7 @@ async def test_bootstrap_returns_a_working_token_and_is_refused_the_second_time(
     assert refused.startswith("Permission denied: ACL bootstrap no longer allowed (reset index: ")
 
 
-async def test_an_empty_field_of_an_update_counts_as_absent() -> None:
+async def test_an_empty_id_or_secret_id_in_a_token_or_policy_update_counts_as_absent() -> None:
     """Terraform and others send all fields."""
     agent = await guarded()
     made = await agent.ask("PUT", "/v1/acl/token", {"Description": "old"}, token=MANAGEMENT)

@@ -116,7 +116,9 @@ async def test_intention_write_any_needs_intention_write_on_some_service(
         assert (await agent.ask("POST", "/v1/internal/acl/authorize", asked, token=secret))[0]["Allow"] == expected
 
 
-async def test_identities_permit_their_own_service_and_node_in_their_datacenters(agent: MemoryAgent) -> None:
+async def test_service_and_node_identities_grant_write_only_on_their_own_names_and_datacenters(
+    agent: MemoryAgent,
+) -> None:
     web, db = {"ServiceName": "web"}, {"ServiceName": "db", "Datacenters": ["dc2"]}
     here, remote = {"NodeName": "n1", "Datacenter": "dc1"}, {"NodeName": "n2", "Datacenter": "dc2"}
     identities = {"ServiceIdentities": [web, db, web], "NodeIdentities": [here, remote, here]}

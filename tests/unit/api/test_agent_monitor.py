@@ -87,7 +87,7 @@ async def test_monitor_streams_log_lines_as_they_are_written(site: MonitoredAgen
     writer.close()
 
 
-async def test_a_monitor_may_be_more_verbose_than_the_log(site: MonitoredAgent) -> None:
+async def test_a_debug_monitor_enables_debug_logging_only_while_it_is_connected(site: MonitoredAgent) -> None:
     _, reader, writer = await site.ask("/v1/agent/monitor?loglevel=debug&logjson=true")
     assert site.logger.isEnabledFor(logging.DEBUG)
     site.logger.debug("small")
@@ -147,7 +147,7 @@ async def test_an_unknown_log_level_is_refused(site: MonitoredAgent) -> None:
 
 
 @pytest.mark.linux
-async def test_agent_host_reports_facts_of_the_machine(site: MonitoredAgent) -> None:
+async def test_agent_host_reports_memory_cpu_disk_and_host_information(site: MonitoredAgent) -> None:
     found = await site.json("/v1/agent/host")
     assert found["Memory"]["total"] > found["Memory"]["free"] > 0
     assert len(found["CPU"]) >= 1

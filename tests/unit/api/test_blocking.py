@@ -100,7 +100,7 @@ async def test_a_tree_delete_wakes_blocking_lists_of_enclosing_prefixes_only() -
     assert len(agent.store.watches) == 0
 
 
-async def test_an_old_index_does_not_wait() -> None:
+async def test_a_blocking_query_with_an_outdated_or_zero_index_returns_at_once() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a", b"1"))
     assert Pending(agent, f"/v1/kv/a?index={agent.store.applied_index - 1}&wait=10m").done
@@ -141,7 +141,7 @@ async def test_a_snapshot_restore_wakes_a_blocking_query_with_the_restored_index
     assert pending.answer_index == early and len(agent.store.watches) == 0
 
 
-async def test_many_readers_of_one_key_wake_together() -> None:
+async def test_one_write_wakes_all_blocking_queries_on_its_key_and_frees_their_watches() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a", b"1"))
     readers = [Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}") for _ in range(1000)]
@@ -268,13 +268,15 @@ async def test_the_event_list_blocks_only_while_its_index_equals_the_requested_i
     ("settings", "wait"),
     [(agent_config(max_query_time="1ms"), "&wait=5m"), (agent_config(default_query_time="1ms"), "")],
 )
-async def test_the_configuration_limits_how_long_a_read_waits(settings: RuntimeConfig, wait: str) -> None:
+async def test_a_blocking_query_times_out_after_the_configured_default_or_maximum_query_time(
+    settings: RuntimeConfig, wait: str
+) -> None:
     agent = MemoryAgent(settings)
     pending = Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}{wait}")
     await until(lambda: pending.done)
 
 
-async def test_shutdown_also_ends_a_query_that_blocks_later() -> None:
+async def test_a_query_that_starts_blocking_after_shutdown_has_begun_is_answered_at_once() -> None:
     class Pending(Deferred):
         def hurry(self) -> None:
             self.resolve(Response(204))

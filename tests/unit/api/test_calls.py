@@ -45,7 +45,7 @@ async def test_a_directly_invoked_read_with_an_index_blocks_until_a_change() -> 
     assert json.loads((await response_of(waiting)).body)[0]["Value"] == "MQ=="
 
 
-async def test_an_invalid_call_gives_an_error_response() -> None:
+async def test_a_direct_call_with_an_unknown_datacenter_or_no_service_name_gets_an_error_response() -> None:
     agent = MemoryAgent()
     answer = await response_of(
         endpoint("GET", "/v1/health/service/{service}").invoke(agent.caller, b"web", datacenter="dc9")

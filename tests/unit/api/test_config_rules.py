@@ -22,7 +22,7 @@ REFUSED = json.loads((Path(__file__).parent / "data/refused_entries.json").read_
 
 
 @pytest.mark.parametrize(("entry", "text"), REFUSED, ids=[f"{entry['Kind']}: {text[:60]}" for entry, text in REFUSED])
-def test_wrong_entries_are_refused_as_consul_does_it(entry: Fields, text: str) -> None:
+def test_invalid_config_entries_are_refused_with_consuls_error_text(entry: Fields, text: str) -> None:
     with pytest.raises(CallerError) as caught:
         entry_of(entry)
     assert (caught.value.status, str(caught.value)) == (500, text)
@@ -97,11 +97,11 @@ def test_wrong_entries_are_refused_as_consul_does_it(entry: Fields, text: str) -
         ),
     ],
 )
-def test_entries_are_stored_as_consul_does_it(kind: str, given: Fields, stored: Fields) -> None:
+def test_config_entries_are_normalized_as_in_consul(kind: str, given: Fields, stored: Fields) -> None:
     assert entry_of({"Kind": kind, "Name": "web", **given}).fields == stored
 
 
-def test_a_certificate_must_fit_its_key() -> None:
+def test_an_inline_certificate_with_a_mismatched_weak_or_malformed_key_pair_is_refused() -> None:
     def said(certificate: str, key: str) -> str:
         entry = {"Kind": "inline-certificate", "Name": "web", "Certificate": certificate, "PrivateKey": key}
         try:
@@ -236,7 +236,9 @@ NO_FILTERS = {"Headers": None, "URLRewrite": None}
         ),
     ],
 )  # fmt: skip
-async def test_answers_have_consuls_empty_fields(kind: str, name: str, given: Fields, shown: Fields) -> None:
+async def test_a_config_entry_is_returned_with_the_same_empty_fields_and_field_order_as_in_consul(
+    kind: str, name: str, given: Fields, shown: Fields
+) -> None:
     agent = MemoryAgent()
     await agent.ask("PUT", "/v1/config", {"Kind": kind, "Name": name, **given})
     found = await agent.ask("GET", f"/v1/config/{kind}/{name}")

@@ -41,6 +41,6 @@ def test_a_changed_field_changes_the_content_hash(changes: dict[str, Any]) -> No
     assert content_hash(FOO | changes) != content_hash(FOO)
 
 
-def test_the_content_hash_ignores_map_order_and_location() -> None:
+def test_the_content_hash_ignores_map_order_and_the_datacenter() -> None:
     first, second = {"Meta": {"a": "1", "b": "2"}}, {"Meta": {"b": "2", "a": "1"}, "Datacenter": "dc2"}
     assert content_hash(FOO | first) == content_hash(FOO | second)

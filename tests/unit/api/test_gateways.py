@@ -85,13 +85,13 @@ async def test_a_terminating_gateway_wildcard_links_only_plain_services_and_dest
     ]
 
 
-async def test_a_service_that_only_has_the_name_of_a_gateway_gets_no_traffic() -> None:
+async def test_a_plain_service_named_like_a_gateway_is_not_returned_by_connect_queries() -> None:
     agent = mesh()
     register(agent, "egress")
     assert await agent.ask("GET", "/v1/health/connect/legacy") == []
 
 
-async def test_a_listed_service_replaces_the_wildcard_only_on_its_own_port() -> None:
+async def test_a_service_listed_on_an_ingress_listener_overrides_the_wildcard_only_on_that_port() -> None:
     agent = mesh()
     listed = {80: ANY, 81: [{"Name": "web", "Hosts": ["a"]}, *ANY]}
     write(
@@ -168,7 +168,7 @@ async def test_a_service_skipped_by_an_ingress_wildcard_for_its_protocol_is_logg
 
 @pytest.mark.storage
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))
-async def test_a_snapshot_of_each_format_gives_the_same_links_and_index(number: int) -> None:
+async def test_a_snapshot_in_any_data_format_restores_the_gateway_links_and_the_connect_index(number: int) -> None:
     agent, opened = mesh(number), StateMachine(Store())
     opened.restore(agent.backend.consensus.machine.snapshot())
     catalog = opened.store.catalog
@@ -177,7 +177,9 @@ async def test_a_snapshot_of_each_format_gives_the_same_links_and_index(number: 
 
 
 @pytest.mark.parametrize("listed", [None, 7, "web", [7], [{}], [{"Name": [], "Services": 7}], {"Name": "web"}])
-async def test_a_malformed_entry_of_an_early_version_is_applied_and_links_nothing(listed: Any) -> None:
+async def test_a_malformed_gateway_config_entry_from_an_early_version_is_applied_and_links_no_service(
+    listed: Any,
+) -> None:
     agent = mesh()
     for kind, name in ((INGRESS, "edge"), (TERMINATING, "egress")):
         write(agent, kind, name, Services=listed, Listeners=listed)
@@ -185,7 +187,7 @@ async def test_a_malformed_entry_of_an_early_version_is_applied_and_links_nothin
         assert agent.store.catalog.gateways.of_service(kind, "web") == []
 
 
-async def test_the_cost_of_a_registration_does_not_grow_with_the_services_of_a_wildcard() -> None:
+async def test_the_cost_of_a_registration_does_not_grow_with_the_services_linked_by_a_gateway_wildcard() -> None:
     agent = mesh()
     few = steps_of(lambda: register(agent, "first"))
     for number in range(300):
@@ -213,12 +215,14 @@ async def test_internal_service_dump_includes_the_gateway_services(more: int) ->
         ("ServiceGateways", "gateway name"),
     ],
 )
-async def test_a_call_without_a_name_is_refused_as_by_consul(method: str, missing: str) -> None:
+async def test_an_internal_rpc_without_a_service_name_gets_consuls_must_provide_error(
+    method: str, missing: str
+) -> None:
     assert (await mesh().call(f"Internal.{method}", ServiceName="")).error == f"Must provide {missing}"
 
 
 @pytest.mark.access_control
-async def test_the_topology_has_the_connections_of_sidecars_that_the_token_may_not_read() -> None:
+async def test_the_topology_shows_readable_upstreams_and_downstreams_even_if_their_sidecar_is_unreadable() -> None:
     agent = await mesh().with_acls()
     proxy = {"DestinationServiceName": "web", "Upstreams": [{"DestinationName": name} for name in ("db", "legacy")]}
     register(agent, "web-proxy", kind="connect-proxy", proxy=proxy)

@@ -85,7 +85,9 @@ async def test_raw_values_are_served_as_sandboxed_plain_text() -> None:
         ("/v1/kv/a/", 404, b""),
     ],
 )
-async def test_paths_are_cleaned_by_redirect(target: str, status: int, location: bytes) -> None:
+async def test_a_non_canonical_path_is_redirected_to_its_cleaned_form(
+    target: str, status: int, location: bytes
+) -> None:
     agent = MemoryAgent()
     answer = await agent.fetch("GET", target)
     assert answer.status == status
@@ -113,7 +115,7 @@ async def test_a_key_may_contain_characters_newer_than_pythons_unicode_database(
     assert (await MemoryAgent().fetch("PUT", path)).status == 200
 
 
-async def test_error_precedence_is_path_query_blocked_endpoint_method_source_address() -> None:
+async def test_request_errors_rank_unknown_path_bad_query_blocked_endpoint_wrong_method_denied_source() -> None:
     agent = MemoryAgent(
         agent_config(http_config={"block_endpoints": ["/v1/event"], "allow_write_http_from": ["10.0.0.0/8"]})
     )
@@ -163,7 +165,7 @@ async def test_invalid_numbers_and_conflicting_parameters_of_writes_are_refused(
 
 
 @pytest.mark.parametrize(("seconds_each", "status", "tried"), [(0.000001, 200, 201), (0.01, 400, 5)])
-async def test_a_filter_is_given_up_when_it_takes_too_long(
+async def test_a_filter_expression_that_exceeds_its_cpu_time_limit_fails_the_request(
     seconds_each: float, status: int, tried: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     agent = MemoryAgent()
@@ -220,7 +222,7 @@ async def test_responses_are_compressed_and_indented_on_request() -> None:
         assert b"Content-Encoding" not in await agent.wire("GET", "/v1/kv/a", headers={"Accept-Encoding": refused})
 
 
-async def test_head_has_no_body_and_says_how_long_it_would_be() -> None:
+async def test_a_head_response_has_a_content_length_but_no_body() -> None:
     data = await MemoryAgent().wire("HEAD", "/v1/kv/a")
     assert data.startswith(b"HTTP/1.1 405 ")
     assert b"Content-Length: 23\r\n" in data and data.endswith(b"\r\n\r\n")
@@ -232,13 +234,13 @@ async def test_configured_headers_cannot_inject_header_lines() -> None:
     assert b"X-Ab: 1  Set-Cookie: x\r\n" in data
 
 
-async def test_a_reload_takes_new_settings() -> None:
+async def test_a_reload_applies_a_new_block_endpoints_setting() -> None:
     agent = MemoryAgent()
     agent.app.configure(agent_config(http_config={"block_endpoints": ["/v1/kv"]}))
     assert (await agent.fetch("GET", "/v1/kv/a")).status == 403
 
 
-async def test_the_body_of_session_create_is_validated() -> None:
+async def test_session_create_refuses_an_invalid_body_with_an_error_naming_the_problem() -> None:
     agent = MemoryAgent()
     for body, status, text in (
         (b'{"TTL":"5s"}', 500, b"Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"),
@@ -261,7 +263,7 @@ async def test_the_body_of_session_create_is_validated() -> None:
     agent.backend.consensus.close()
 
 
-async def test_a_forwarded_error_has_the_rpc_prefix() -> None:
+async def test_the_error_of_a_write_forwarded_to_the_leader_starts_with_rpc_error_making_call() -> None:
     agent = MemoryAgent()
     agent.api.consensus = Failing(ApplyError("invalid session"), forwarded=True)
     answer = await agent.fetch("PUT", "/v1/kv/a")
@@ -328,7 +330,7 @@ class Failing(LocalConsensus):
         return NoLeaderError()
 
 
-async def test_a_deferred_read_returns_its_value_and_the_last_contact() -> None:
+async def test_a_read_that_waits_for_consensus_returns_its_value_and_the_last_contact_header() -> None:
     agent = MemoryAgent()
 
     class Later(LocalConsensus):
@@ -463,7 +465,7 @@ async def test_a_long_member_list_is_built_in_batches_that_yield_to_the_loop(mon
     assert names == [f"m{number}" for number in built if number != 1]
 
 
-async def test_agent_and_operator_endpoints_reach_the_backend() -> None:
+async def test_agent_membership_reload_and_raft_configuration_endpoints_return_the_backends_results() -> None:
     agent = MemoryAgent()
     members = json.loads((await agent.fetch("GET", "/v1/agent/members")).body)
     assert [(member["Name"], member["Status"]) for member in members] == [("local", 1)]
@@ -496,7 +498,7 @@ async def test_the_root_redirects_to_the_web_ui_only_if_it_is_enabled() -> None:
     assert (await agent.fetch("GET", "/ui")).headers["Location"] == "/ui/"
 
 
-async def test_requests_above_the_rate_are_turned_away() -> None:
+async def test_requests_above_rpc_rate_get_429_except_on_agent_endpoints() -> None:
     agent = MemoryAgent()
     clock = SetClock()
     agent.api.clock = clock
@@ -518,7 +520,7 @@ async def test_requests_above_the_rate_are_turned_away() -> None:
     assert (await agent.fetch("GET", "/v1/kv/a")).status == 200
 
 
-async def test_a_cached_query_string_gives_the_same_response() -> None:
+async def test_a_repeated_query_string_gives_the_same_response_as_on_its_first_use() -> None:
     agent = MemoryAgent()
     for key in ("a", "a/b"):
         await agent.fetch("PUT", f"/v1/kv/{key}", b"1")

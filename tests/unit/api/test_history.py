@@ -249,7 +249,9 @@ async def test_the_warnings_header_lists_19_omitted_keys_and_counts_the_rest() -
     assert response.status == 404 and warnings.count("too large") == 19 and "and 6 more" in warnings
 
 
-async def test_a_client_with_many_searches_does_not_hold_up_another(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_history_searches_take_turns_between_clients_and_too_many_from_one_client_get_429(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(history_queue, "WAITING_MAX", 3)
     queue, served = history_queue.HistoryQueue(), []
 
@@ -263,7 +265,7 @@ async def test_a_client_with_many_searches_does_not_hold_up_another(monkeypatch:
     await search("a")
 
 
-async def test_long_responses_are_streamed_whole() -> None:
+async def test_long_history_and_undo_responses_are_streamed_with_all_changes() -> None:
     agent = MemoryAgent()
     for text in (b"a", b"b"):
         for number in range(40):

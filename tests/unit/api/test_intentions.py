@@ -19,7 +19,9 @@ async def agent() -> MemoryAgent:
     return MemoryAgent()
 
 
-async def test_the_rule_with_the_highest_precedence_counts(agent: MemoryAgent) -> None:
+async def test_the_matching_intention_with_the_highest_precedence_decides_an_intention_check(
+    agent: MemoryAgent,
+) -> None:
     async def allowed(source: str, destination: str) -> bool:
         found = await agent.ask("GET", f"{INTENTIONS}/check?source={source}&destination=default/{destination}")
         verdict: bool = found["Allowed"]
@@ -130,7 +132,7 @@ async def test_intentions_decide_whether_a_connection_is_authorized(agent: Memor
     assert (await agent.ask("GET", f"{INTENTIONS}/check?source=web&destination=cache")) == {"Allowed": False}
 
 
-async def test_missing_fields_of_a_source_get_defaults(agent: MemoryAgent) -> None:
+async def test_an_intention_source_without_type_or_precedence_gets_the_defaults(agent: MemoryAgent) -> None:
     sources = [{"Name": "*", "Action": "deny", "Type": "", "Precedence": 0}, {"Name": "web", "Action": "allow"}]
     await agent.ask("PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources})
     found = await agent.ask("GET", "/v1/config/service-intentions/db")

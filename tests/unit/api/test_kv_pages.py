@@ -128,7 +128,7 @@ async def test_a_page_starts_after_the_cursor_and_sets_next_after_only_if_more_f
 
 
 @pytest.mark.parametrize("size", ["", "0", "-1", "1.5", "ten", str(2**64)])
-async def test_an_invalid_size_is_refused(agent: MemoryAgent, size: str) -> None:
+async def test_an_invalid_page_size_gives_400(agent: MemoryAgent, size: str) -> None:
     response = await get(agent, f"p/?recurse&page-size={size}")
     assert response.status == 400
     assert response.body.decode().startswith(f'Invalid page-size "{size}": give a number')
@@ -145,7 +145,7 @@ async def test_single_key_reads_and_lists_without_page_size_ignore_paging_parame
 
 
 @pytest.mark.access_control
-async def test_a_token_gets_full_pages_and_no_name_that_it_may_not_read(agent: MemoryAgent) -> None:
+async def test_acl_filtered_pages_are_full_and_reveal_no_unreadable_key(agent: MemoryAgent) -> None:
     secret = (await agent.create_token('key "p/a" { policy = "read" } key_prefix "p/d/" { policy = "read" }'))[
         "SecretID"
     ]
@@ -190,7 +190,7 @@ async def test_a_page_built_incrementally_is_unaffected_by_a_concurrent_delete(
     assert json.loads(response.body) == expected and header(response, "Next-After").startswith("p/089/")
 
 
-async def test_large_values_are_streamed(agent: MemoryAgent) -> None:
+async def test_a_page_of_large_values_is_streamed_and_unaffected_by_a_later_delete(agent: MemoryAgent) -> None:
     load(agent, [b"1", b"2", b"3", b"4"], bytes(400_000))
     response = await response_of(begin(agent, "?recurse&page-size=3"))
     agent.apply(KVDeleteTree(b""))

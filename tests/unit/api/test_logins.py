@@ -146,7 +146,7 @@ async def test_a_jwt_signed_by_another_key_is_refused(issuer: Issuer) -> None:
     assert "compact JWS format must have three parts" in await login(agent, "nonsense", 500)
 
 
-async def test_a_claim_that_is_no_valid_service_name_is_not_bound(issuer: Issuer) -> None:
+async def test_login_fails_if_a_claim_yields_an_invalid_service_name(issuer: Issuer) -> None:
     agent = await trusting(issuer)
     await rule(agent)
     assert 'gives the service name "not good-web", which is invalid' in await login(
@@ -254,7 +254,7 @@ async def test_a_validation_key_may_be_a_pem_certificate_with_leading_text(issue
     assert (await login(agent, jwt.encode(claims, key, algorithm="ES256")))["ServiceIdentities"]
 
 
-async def test_an_unreachable_provider_is_an_error(issuer: Issuer) -> None:
+async def test_login_gives_500_if_the_oidc_provider_is_unreachable(issuer: Issuer) -> None:
     agent = await trusting(issuer, Config={"OIDCDiscoveryURL": "http://127.0.0.1:1"})
     assert "cannot ask http://127.0.0.1:1/.well-known/openid-configuration: " in await login(agent, issuer.token(), 500)
 
@@ -403,7 +403,7 @@ async def test_an_auth_method_config_that_consul_cannot_decode_is_refused(
 
 
 @pytest.mark.parametrize(("algorithms", "status"), [(None, 200), ("ES256", 200), ("RS256", 403)])
-async def test_a_keys_algorithm_is_accepted_unless_jwt_supported_algs_excludes_it(
+async def test_a_jwt_is_accepted_if_its_algorithm_fits_the_key_and_jwt_supported_algs_permits_it(
     issuer: Issuer, algorithms: str | None, status: int
 ) -> None:
     key = new_key("ec", 256)
@@ -444,7 +444,7 @@ async def test_a_keys_algorithm_is_accepted_unless_jwt_supported_algs_excludes_i
         ({"Selector": '"groups" not in list or "banned" not in list.groups'}, True, False),
     ],
 )
-async def test_a_missing_claim_grants_nothing(
+async def test_a_binding_rule_that_depends_on_a_missing_claim_grants_nothing(
     issuer: Issuer, fields: dict[str, str], granted: bool, warned: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     if "matches" in fields.get("Selector", ""):

@@ -52,7 +52,7 @@ def test_every_path_parameter_has_a_name() -> None:
         assert bool(route.argument) == route.path.endswith(b"/"), route.path
 
 
-def test_every_parameter_and_schema_is_used_and_known() -> None:
+def test_the_defined_parameters_and_schemas_are_exactly_those_that_endpoints_refer_to() -> None:
     used = {name for endpoint in ENDPOINTS.values() for name in endpoint.parameters - endpoint.own_parameters.keys()}
     assert used == set(PARAMETERS)
     text = json.dumps(description(GROUPS))

@@ -360,7 +360,7 @@ async def transfer(cluster, to):
 
 
 @pytest.mark.parametrize("verb", ["put", "create", "renew"])
-async def test_a_write_that_the_former_leader_has_not_appended_goes_to_the_next_one(cluster, verb):
+async def test_a_write_that_the_former_leader_has_not_appended_is_applied_once_by_the_new_leader(cluster, verb):
     """Also if the former one reads it at last, and leads again by then: it is carried out once."""
     requests = {
         "put": PUT,

@@ -75,7 +75,7 @@ async def waiting_for_more(agent: MemoryAgent, target: str, token: str) -> async
     return waiting
 
 
-async def test_a_waiting_read_ends_when_its_token_is_gone() -> None:
+async def test_a_blocking_query_gets_403_after_its_token_is_deleted() -> None:
     agent, tokens, _ = await guarded_agent()
     waiting = await waiting_for_more(agent, "/v1/kv/docker/a", "reading")
     tokens.revoke("reading")
@@ -96,7 +96,9 @@ async def test_a_blocking_query_gets_403_when_its_service_is_renamed_to_a_forbid
 
 
 @pytest.mark.parametrize(("before", "after"), [("deny", "read"), ("read", "deny")])
-async def test_a_waiting_read_shows_what_its_token_may_see_now(before: str, after: str) -> None:
+async def test_a_blocking_query_is_filtered_by_the_permissions_that_its_token_has_when_it_returns(
+    before: str, after: str
+) -> None:
     rules = 'node_prefix "" {{ policy = "{0}" }} service_prefix "" {{ policy = "{0}" }}'
     agent, tokens, _ = await guarded_agent(some=rules.format(before))
     waiting = await waiting_for_more(agent, "/v1/health/service/web", "some")
@@ -182,7 +184,7 @@ async def test_listing_keys_needs_list_permission_with_enable_key_list_policy() 
     assert await agent.ask("GET", "/v1/kv/docker/?keys", token="lists") == ["docker/a"]
 
 
-async def test_a_registration_replaces_only_what_the_token_may_write() -> None:
+async def test_a_registration_cannot_replace_a_check_or_node_that_its_token_may_not_write() -> None:
     agent, _, _ = await guarded_agent(some='service "web" { policy = "write" } node "new" { policy = "write" }')
     node_id = "11111111-2222-3333-4444-555555555555"
     old = {"Node": "old", "ID": node_id, "Address": "10.0.0.2"}
@@ -245,7 +247,7 @@ async def test_a_client_agent_protects_service_and_check_ids_case_insensitively(
     assert "'node:write'" in await agent.ask("PUT", "/v1/agent/service/register", node, 403, "some")
 
 
-async def test_a_transaction_names_each_operation_that_is_refused() -> None:
+async def test_a_transaction_reports_the_index_of_each_operation_that_acls_deny() -> None:
     agent, _, _ = await guarded_agent(some='key "docker/a" { policy = "write" }')
     ops = [{"KV": {"Verb": "set", "Key": f"docker/{name}", "Value": ""}} for name in "abc"]
     answer = await agent.ask("PUT", "/v1/txn", ops, 409, "some")
@@ -256,7 +258,7 @@ async def test_a_transaction_names_each_operation_that_is_refused() -> None:
     assert (answer["Results"], answer["ResultsFilteredByACLs"]) == ([], False)
 
 
-async def test_cross_site_rules_apply_if_the_anonymous_token_has_permissions() -> None:
+async def test_cross_site_browser_requests_get_403_only_if_the_anonymous_token_has_permissions() -> None:
     browser = {b"host": b"elsewhere.example:8500", b"accept-language": b"en"}
     for rules, status in (('node_prefix "" { policy = "read" }', 403), ("", 200)):
         agent = MemoryAgent()

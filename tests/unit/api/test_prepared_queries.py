@@ -61,7 +61,7 @@ async def test_a_query_selects_by_reserved_node_metadata_negated_tags_and_peer()
     assert await found(agent, "of%20a%20peer/execute") == []
 
 
-async def test_names_may_have_slashes() -> None:
+async def test_a_prepared_query_with_a_slash_in_its_name_can_be_executed() -> None:
     agent = MemoryAgent()
     await registered(agent)
     await created(agent, "a/execute")

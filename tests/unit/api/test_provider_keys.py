@@ -77,7 +77,7 @@ def endpoint(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) ->
     return endpoint
 
 
-async def test_known_keys_outlast_an_outage_with_few_warnings(
+async def test_cached_keys_still_verify_logins_in_a_provider_outage_and_warnings_are_throttled(
     endpoint: KeyEndpoint, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert await endpoint.login(OLD) == 200
@@ -115,7 +115,7 @@ async def test_a_login_with_a_new_key_succeeds_while_discovery_hangs(endpoint: K
 
 
 @with_discovery
-async def test_the_former_address_of_moved_keys_is_not_used_when_discovery_goes_down(endpoint: KeyEndpoint) -> None:
+async def test_an_outdated_jwks_url_is_not_used_again_when_discovery_goes_down(endpoint: KeyEndpoint) -> None:
     assert await endpoint.login(OLD) == 200
     endpoint.keys_url, endpoint.keys = "https://keys.example", [NEW.jwk]
     endpoint.discovery, endpoint.is_down = {"jwks_uri": endpoint.keys_url}, True
@@ -175,7 +175,7 @@ async def test_a_withdrawn_key_is_rejected_within_five_minutes(
 
 
 @pytest.mark.parametrize("key_id", ["1", None])
-async def test_a_replaced_key_works_at_once_also_during_the_fetch_for_a_bad_token(
+async def test_a_new_signing_key_is_accepted_at_once_even_during_a_jwks_fetch_for_a_bad_token(
     endpoint: KeyEndpoint, key_id: str | None
 ) -> None:
     await endpoint.login(OLD, key_id)

@@ -155,7 +155,7 @@ async def test_a_sidecar_defaults_to_the_local_port_or_socket_of_its_service(
     assert {name: value for name, value in proxy.items() if name.startswith("Local")} == found
 
 
-async def test_empty_fields_of_a_proxy_are_shown_as_consul_does() -> None:
+async def test_empty_proxy_fields_are_omitted_or_defaulted_in_responses_as_in_consul() -> None:
     agent = MemoryAgent()
     given = {
         "DestinationServiceName": "web",

@@ -91,14 +91,14 @@ async def test_a_rate_limited_write_gets_503_at_the_leader_and_429_at_a_follower
     assert await agent.ask("PUT", "/v1/kv/a", status=429) == ELSEWHERE
 
 
-async def test_a_transaction_without_writes_is_one_read() -> None:
+async def test_a_read_only_transaction_counts_as_one_read_against_the_rate_limit() -> None:
     agent = MemoryAgent(limited("permissive", read_rate=0, write_rate=0))
     for verb in ("set", "get"):
         await agent.ask("PUT", "/v1/txn", [{"KV": {"Verb": each, "Key": "a"}} for each in (verb, "get")])
     assert exceeded(agent) == {("global/write", "permissive"): 1, ("global/read", "permissive"): 1}
 
 
-async def test_a_blocking_query_counts_only_when_it_begins() -> None:
+async def test_a_blocking_query_counts_against_the_rate_limit_only_when_it_begins() -> None:
     agent = MemoryAgent(limited(read_rate=1))
     blocked = agent.begin("GET", f"/v1/kv/a?raw&index={index_of(await agent.fetch('GET', '/v1/kv/a'))}")
     assert await served_reads(agent) == 8
@@ -175,7 +175,7 @@ async def test_a_subscription_above_the_limit_gets_resource_exhausted() -> None:
     assert raised.value.code == RESOURCE_EXHAUSTED
 
 
-async def test_a_follower_retries_at_a_limited_leader_with_a_growing_delay(tmp_path: Path) -> None:
+async def test_a_follower_retries_with_backoff_when_the_leader_is_rate_limited(tmp_path: Path) -> None:
     attempts = []
 
     def refuse(handler: Any, connection: Any, argument: Any, reply: Any) -> None:

@@ -9,7 +9,7 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC
 
 
-def test_batched_requests_are_all_counted_for_their_endpoints() -> None:
+def test_request_metrics_recorded_in_a_batch_have_the_count_and_duration_of_each_endpoint() -> None:
     endpoints = {route.template: route.endpoints[b"GET"] for route in ROUTES if b"GET" in route.endpoints}
     nodes, key = endpoints["/v1/catalog/nodes"], endpoints["/v1/kv/{key}"]
     metrics = Metrics()

@@ -94,7 +94,7 @@ def test_an_exposed_path_with_an_invalid_path_port_or_protocol_is_an_error(
     assert errors_of(proxy(Expose={"Paths": paths})) == errors
 
 
-def test_all_errors_of_a_proxy_are_told_in_order() -> None:
+def test_all_validation_errors_of_a_proxy_are_reported_in_order() -> None:
     service = replace(
         proxy(
             DestinationServiceName=" ",
@@ -133,7 +133,7 @@ def test_a_gateway_with_a_sidecar_proxy_fields_or_a_missing_required_port_is_inv
 
 
 @given(st.sets(st.text(min_size=1).filter(lambda name: name != "*"), min_size=1, max_size=5))
-def test_upstreams_that_differ_are_fine_and_each_further_copy_is_an_error(names: set[str]) -> None:
+def test_distinct_upstreams_are_valid_and_each_duplicate_gives_one_error(names: set[str]) -> None:
     upstreams = [DB | {"DestinationName": name, "LocalBindPort": port} for port, name in enumerate(names, 1)]
     assert errors_of(proxy(Upstreams=upstreams)) == []
     assert kind_errors(proxy(Upstreams=upstreams * 2)).startswith(f"{len(names)} error")

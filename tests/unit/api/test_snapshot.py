@@ -61,7 +61,9 @@ async def test_a_restore_warns_if_it_changes_autopilots_min_quorum() -> None:
 
 
 @pytest.mark.linux
-async def test_large_files_are_not_closed_by_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_temporary_files_of_a_save_or_restore_are_closed_off_the_event_loop_thread(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Freeing their space on the disk takes long."""
     closed_by: list[int] = []
 
@@ -102,7 +104,7 @@ async def test_a_save_that_is_cancelled_while_its_temporary_file_is_made_closes_
     assert await asyncio.to_thread(closed.wait, 30)
 
 
-async def test_later_changes_have_larger_indexes_than_the_archive() -> None:
+async def test_writes_after_a_restore_get_higher_indexes_than_those_in_the_archive() -> None:
     api = MemoryAgent()
     assert (await api.respond("PUT", "/v1/snapshot", (ARCHIVES / "kv.snap").read_bytes())).status == 200
     await api.ask("PUT", "/v1/kv/new", 1)
@@ -115,7 +117,7 @@ async def test_later_changes_have_larger_indexes_than_the_archive() -> None:
     assert newer["CreateIndex"] > entry["CreateIndex"]
 
 
-async def test_a_backup_during_a_restore_has_the_state_before_it() -> None:
+async def test_a_snapshot_saved_during_a_restore_has_the_state_from_before_the_restore() -> None:
     api, other = MemoryAgent(), MemoryAgent()
     await api.ask("PUT", "/v1/kv/a", 1)
     api.backend.consensus.store.restoring = PendingRestore("id")

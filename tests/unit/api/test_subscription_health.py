@@ -91,7 +91,7 @@ async def test_an_unhealthy_server_gives_resuming_subscribers_unavailable_and_ab
 
 
 @pytest.mark.parametrize(("second", "status"), [(ALIVE, ABORTED), (FAILED, None)])
-async def test_a_leaderless_server_aborts_old_subscriptions_only_if_its_peers_have_a_quorum(
+async def test_a_leaderless_server_aborts_old_subscriptions_only_if_its_live_peers_could_form_a_quorum(
     server, monkeypatch, second, status
 ):
     looks = []

@@ -58,7 +58,7 @@ async def test_repeated_denied_requests_are_reported_with_token_route_key_and_st
     assert report["Servers"][0]["Total"]["Requests"] == 51
 
 
-async def test_http_and_both_kinds_of_client_agents_count_for_the_same_route(agent):
+async def test_direct_forwarded_and_consul_rpc_requests_are_counted_under_the_same_route(agent):
     async with measured(agent) as report:
         for token in (MANAGEMENT, "unknown"):
             await agent.fetch("GET", "/v1/kv/a", token=token)
@@ -105,7 +105,7 @@ async def test_open_blocking_queries_are_counted_even_if_started_before_the_meas
 
 
 @pytest.mark.access_control
-async def test_names_that_the_reader_may_not_read_are_hidden(agent):
+async def test_the_report_hides_the_names_that_the_callers_token_may_not_read(agent):
     reader = await agent.create_token(OPERATOR + 'key_prefix "app/open/" { policy = "read" }')
     other = await agent.ask("PUT", "/v1/acl/token", {"Description": "classified"})
     async with measured(agent, token=reader["SecretID"]) as report:
@@ -146,7 +146,7 @@ async def test_a_token_that_is_deleted_during_the_measurement_gets_no_report(age
         ("jobs/", {"jobs/old/": (700, 13 * 700, -13), "jobs/new/0000": (1, 1013, 1013)}),
     ],
 )
-async def test_prefixes_show_their_keys_bytes_and_growth(agent, prefix, expected):
+async def test_the_report_gives_the_key_count_size_and_growth_of_each_kv_prefix(agent, prefix, expected):
     for key in ("alone", *(f"jobs/old/{number:04}" for number in range(701))):
         await agent.ask("PUT", f"/v1/kv/{key}", b"")
     async with measured(agent, f"prefix={prefix}") as report:
@@ -166,7 +166,7 @@ async def test_a_report_stays_small_and_keeps_the_busy_key_among_thousands(agent
     assert max(len(name) for _, name in by_resource(report)) == NAME_BYTES_MAX
 
 
-async def test_measurements_are_limited_and_end_with_their_connections(agent):
+async def test_concurrent_measurements_are_limited_and_stop_when_their_requests_are_cancelled(agent):
     answers = [agent.begin("GET", f"{TOP}?duration=30s") for _ in range(READERS_MAX)]
     await settle()
     [server] = (await agent.ask("GET", TOP))["Servers"]
@@ -177,7 +177,7 @@ async def test_measurements_are_limited_and_end_with_their_connections(agent):
     assert not agent.api.meter.is_on
 
 
-async def test_the_cpu_time_of_nested_work_counts_once(agent):
+async def test_the_cpu_time_of_a_nested_request_is_not_charged_to_the_outer_request(agent):
     meter, loads = agent.api.meter, {}
     meter.cpu_seconds = iter((0.0, 1.0, 5.0, 7.0)).__next__
     write, woken = (RequestLabel("http", "", "", "", route) for route in ("write", "woken"))
@@ -199,6 +199,6 @@ async def test_an_invalid_duration_or_server_gives_400_with_the_valid_values(age
     assert message in await agent.ask("GET", f"{TOP}?{query}", status=400)
 
 
-async def test_a_prefix_that_is_no_utf8_is_measured(agent):
+async def test_a_kv_prefix_with_invalid_utf_8_is_reported(agent):
     await agent.ask("PUT", "/v1/kv/%ff/a/b", b"")
     assert [row["Rows"] for row in (await agent.ask("GET", f"{TOP}?prefix=%ff/"))["Prefixes"]] == [1]

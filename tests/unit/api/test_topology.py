@@ -50,7 +50,7 @@ async def test_the_topology_lists_upstreams_and_downstreams() -> None:
     assert [(each["Name"], each["Source"]) for each in edge["Downstreams"]] == [("web", "default-allow")]
 
 
-async def test_the_topology_needs_a_connect_ca() -> None:
+async def test_the_topology_endpoint_gives_500_without_a_connect_ca() -> None:
     agent = MemoryAgent(agent_config(connect={"enabled": False}))
     assert "no cluster ca config setup" in await agent.ask("GET", f"{TOPOLOGY}/web?kind=", status=500)
 

@@ -89,7 +89,7 @@ async def test_an_unsupported_service_warns_on_every_write_path_and_is_logged_on
         assert_about(feature, warnings_of(reply))
 
 
-async def test_a_write_that_fails_has_no_warning() -> None:
+async def test_a_failed_cas_write_of_an_unsupported_config_entry_gives_no_warning() -> None:
     reply = await MemoryAgent().fetch("PUT", "/v1/config?cas=7", {"Kind": "tcp-route", "Name": "x"})
     assert (reply.json(), warnings_of(reply)) == (False, [])
 

@@ -39,13 +39,15 @@ async def converse(name: str, size: int, split: Split, files: Files, rate: float
     return link.longest
 
 
-async def test_small_messages_may_arrive_at_once_or_byte_by_byte(name: str, files: Files) -> None:
+async def test_small_messages_are_read_correctly_whether_they_arrive_at_once_or_byte_by_byte(
+    name: str, files: Files
+) -> None:
     for split in AT_ONCE, every(1):
         await converse(name, SMALL, split, files)
 
 
 @pytest.mark.slow
-async def test_small_messages_may_be_split_at_every_offset(name: str, files: Files) -> None:
+async def test_small_messages_are_read_correctly_when_split_at_any_offset(name: str, files: Files) -> None:
     """Longer flights are split at several distant offsets per run, to save time."""
     longest = await converse(name, SMALL, AT_ONCE, files)
     stride = longest if longest <= 256 else 64
@@ -55,7 +57,7 @@ async def test_small_messages_may_be_split_at_every_offset(name: str, files: Fil
 
 @pytest.mark.gate
 @pytest.mark.parametrize("size", SIZES)
-async def test_large_messages_may_arrive_at_once_in_packets_or_split_at_random(
+async def test_large_messages_are_read_correctly_whole_in_packets_or_split_at_random(
     name: str, size: int, files: Files
 ) -> None:
     longest, draw = await converse(name, size, AT_ONCE, files), random.Random(seed())
@@ -65,7 +67,7 @@ async def test_large_messages_may_arrive_at_once_in_packets_or_split_at_random(
 
 
 @pytest.mark.slow
-async def test_large_messages_may_arrive_byte_by_byte(name: str, files: Files) -> None:
+async def test_large_messages_are_read_correctly_when_they_arrive_byte_by_byte(name: str, files: Files) -> None:
     await converse(name, SIZES[0], every(1), files)
 
 
@@ -78,7 +80,7 @@ async def test_messages_are_read_correctly_when_chunks_queue_up_at_a_busy_agent(
 
 
 @pytest.mark.slow
-async def test_the_time_grows_linearly_with_the_number_of_chunks(name: str, files: Files) -> None:
+async def test_the_cpu_time_to_read_a_message_grows_linearly_with_its_number_of_chunks(name: str, files: Files) -> None:
     async def cpu_seconds(size: int) -> float:
         text_of(size)
         began = time.process_time()
@@ -92,5 +94,5 @@ async def test_the_time_grows_linearly_with_the_number_of_chunks(name: str, file
 
 
 @pytest.mark.gate
-async def test_a_peer_may_take_minutes_to_send_and_read(name: str, files: Files) -> None:
+async def test_an_exchange_that_takes_minutes_on_a_slow_link_completes(name: str, files: Files) -> None:
     await converse(name, SIZES[-1], every(PACKET_BYTES), files, rate=5000)

@@ -86,6 +86,6 @@ def test_a_formatted_duration_parses_to_the_same_value(duration_ns: int) -> None
 
 
 @given(st.text())
-def test_any_text_is_a_duration_or_an_error(text: str) -> None:
+def test_arbitrary_text_parses_as_a_duration_or_raises_decode_error(text: str) -> None:
     with contextlib.suppress(DecodeError):
         assert isinstance(parse_duration(text), int)

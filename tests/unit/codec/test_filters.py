@@ -151,7 +151,7 @@ def test_regexes_in_one_filter_are_refused_if_too_large_in_total() -> None:
 
 
 @given(st.text('Nodeatrx01 "`\\.[]()=!\nis notemypcd'))
-def test_any_text_is_a_filter_or_an_error(text: str) -> None:
+def test_arbitrary_text_compiles_to_a_filter_or_raises_decode_error(text: str) -> None:
     try:
         assert OF_NODES.compile(text)(DB1) in (True, False)
     except DecodeError as error:

@@ -57,7 +57,7 @@ def test_omitted_flags_have_their_default_values() -> None:
     assert not parsed.given
 
 
-def test_a_bool_takes_its_value_only_after_equals() -> None:
+def test_a_boolean_flag_takes_a_value_only_after_an_equals_sign() -> None:
     parsed = FLAGS.parse(["-cas", "false"])
     assert parsed.boolean("cas") is True
     assert parsed.args == ["false"]
@@ -74,11 +74,11 @@ def test_a_bool_takes_its_value_only_after_equals() -> None:
         (["", "-cas"], ["", "-cas"]),
     ],
 )
-def test_parsing_ends_at_the_first_argument(words: list[str], args: list[str]) -> None:
+def test_flag_parsing_stops_at_the_first_positional_argument(words: list[str], args: list[str]) -> None:
     assert FLAGS.parse(words).args == args
 
 
-def test_a_value_may_begin_with_a_dash_or_hold_equals() -> None:
+def test_a_flag_value_may_begin_with_a_dash_or_contain_an_equals_sign() -> None:
     assert FLAGS.parse(["-name", "-cas"]).string("name") == "-cas"
     assert FLAGS.parse(["-name=a=b"]).string("name") == "a=b"
     assert FLAGS.parse(["-name="]).string("name") == ""
@@ -157,7 +157,7 @@ def test_reading_a_flag_as_the_wrong_type_raises_type_error() -> None:
         parsed.integer("expect")
 
 
-def test_a_default_list_is_not_shared() -> None:
+def test_mutating_a_parsed_list_does_not_change_the_flags_default() -> None:
     flags = FlagSet(Flag("x", STRINGS, "a list", ["a"]))
     flags.parse([]).strings("x").append("b")
     assert flags.parse([]).strings("x") == ["a"]

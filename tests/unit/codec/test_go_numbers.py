@@ -68,7 +68,7 @@ def test_arbitrary_text_parses_to_an_int64_or_raises_value_error(text: str) -> N
             assert -INT64_MAX - 1 <= value <= INT64_MAX
 
 
-def test_a_very_long_number_is_out_of_range_at_once() -> None:
+def test_an_integer_with_a_million_digits_raises_range_error() -> None:
     with pytest.raises(RangeError):
         parse_int("9" * 1_000_000)
 

@@ -141,7 +141,7 @@ def test_common_syntax_errors_include_a_hint_for_the_fix(text: str, remedy: str)
     assert str(caught.value).split("\n\t")[1] == remedy
 
 
-def test_depth_is_bounded() -> None:
+def test_too_deep_nesting_raises_config_error() -> None:
     with pytest.raises(ConfigError, match=f"more than {DEPTH_MAX} objects"):
         parse_hcl("a = " + "[" * 10_000)
     with pytest.raises(ConfigError, match="exceeded max depth"):

@@ -19,7 +19,7 @@ from pyconsul.model.kv import KVEntry, serialize_entry
 from pyconsul.model.user_event import UserEvent, decode_user_event, encode_user_event
 
 
-def test_markup_is_escaped() -> None:
+def test_encode_escapes_html_characters_and_unicode_line_separators() -> None:
     assert json.encode({"<a>": "&\u2028\u2029ü"}) == '{"\\u003ca\\u003e":"\\u0026\\u2028\\u2029ü"}'.encode()
 
 
@@ -101,7 +101,7 @@ def test_invalid_json_is_refused_with_a_reason(data: bytes, why: str | None) -> 
 
 
 @given(st.binary())
-def test_any_bytes_are_json_or_an_error(data: bytes) -> None:
+def test_arbitrary_bytes_decode_as_json_or_raise_decode_error(data: bytes) -> None:
     with contextlib.suppress(DecodeError):
         json.encode(json.decode(data))
 
@@ -133,7 +133,7 @@ def test_arbitrary_text_decodes_as_base64_or_raises_decode_error(text: str) -> N
         decode_base64(text)
 
 
-def test_numbers_and_booleans_are_parsed_or_refused() -> None:
+def test_parse_uint_and_parse_bool_accept_go_syntax_and_refuse_other_text() -> None:
     assert parse_uint("007") == 7
     assert parse_bool("T") and not parse_bool("FALSE")
     for text in ("", "+1", "1_0", "١", "18446744073709551616", "0x1"):

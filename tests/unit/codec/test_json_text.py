@@ -93,7 +93,7 @@ def all_values(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 
 @given(st.text(alphabet='{}[],:"\\ue1.-+0tnalsr \n', max_size=40))
-def test_accepts_what_python_accepts_and_nothing_else(text: str) -> None:
+def test_the_json_parser_accepts_the_same_objects_as_pythons_json_module(text: str) -> None:
     try:
         expected: object = json.loads(text, parse_int=float, object_pairs_hook=all_values)
     except ValueError:

@@ -40,7 +40,7 @@ EXPRESSIONS = st.lists(st.tuples(ATOMS, REPEATS), max_size=6).map(
 
 
 @given(EXPRESSIONS, st.text("ab1. ", max_size=8))
-def test_the_same_texts_match_as_with_the_standard_library(expression: str, text: str) -> None:
+def test_a_pattern_matches_the_same_texts_as_pythons_re_module(expression: str, text: str) -> None:
     # Go's $ is the end of the text, Python's also stands before a last line break: \Z is meant. Its groups may repeat.
     standard = expression.replace("$", r"\Z").replace("(?P<x>", "(?:")
     text = text or "-"  # in an empty text Python before 3.14 finds no \B
@@ -135,7 +135,7 @@ def test_pattern_size_is_small_for_a_simple_regex_and_large_for_a_costly_regex()
 
 
 @given(st.text(r"ab\()[]{}|*+?^$.:-,<>PpQEx0123iLsmUdw", max_size=24), st.text("ab01\n", max_size=6))
-def test_any_expression_is_understood_or_refused(expression: str, text: str) -> None:
+def test_an_arbitrary_regex_compiles_or_raises_decode_error(expression: str, text: str) -> None:
     try:
         pattern = Pattern(expression)
     except DecodeError:
@@ -143,7 +143,9 @@ def test_any_expression_is_understood_or_refused(expression: str, text: str) -> 
     assert pattern.search(text) in (True, False)
 
 
-def test_without_re2_expressions_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_compiling_a_regex_without_google_re2_installed_raises_an_error_naming_the_package(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setitem(sys.modules, "re2", None)
     with pytest.raises(DecodeError, match="need the Python package google-re2"):
         Pattern("a")

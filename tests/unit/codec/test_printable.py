@@ -8,6 +8,6 @@ import unicodedata
 from pyconsul.codec.printable import find_unprintable
 
 
-def test_an_assigned_character_is_refused_exactly_if_unicode_calls_it_unprintable() -> None:
+def test_find_unprintable_agrees_with_str_isprintable_on_every_assigned_character() -> None:
     assigned = [char for char in map(chr, range(sys.maxunicode + 1)) if unicodedata.category(char) != "Cn"]
     assert [char for char in assigned if char.isprintable() == bool(find_unprintable(char))] == []

@@ -27,7 +27,9 @@ BUDGETS = {
 
 
 @pytest.mark.parametrize("slow_sync_seconds", [float("inf"), 0.0], ids=["fast disk", "slow disk"])
-async def test_a_registration_costs_what_its_budget_says(tmp_path, monkeypatch, slow_sync_seconds):
+async def test_the_disk_operations_and_catalog_writes_of_a_registration_match_its_budget(
+    tmp_path, monkeypatch, slow_sync_seconds
+):
     monkeypatch.setattr(persistence, "SLOW_SYNC_SECONDS", slow_sync_seconds)
     monkeypatch.setattr(file_writer, "PATIENCE_SECONDS", 60.0)
     agent, steps = AgentOnDisk(tmp_path), []

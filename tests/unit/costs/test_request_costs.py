@@ -143,7 +143,7 @@ async def cost_of(run_round):
 
 
 @pytest.mark.parametrize("kind", ["get", "consistent_get", "put", "woken_query", "health", "changed_health"])
-async def test_a_request_costs_what_its_budget_says(clients, kind):
+async def test_the_calls_and_instructions_of_each_frequent_request_match_its_budget(clients, kind):
     check_budget(kind, await cost_of(getattr(clients, kind)))
 
 

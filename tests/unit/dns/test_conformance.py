@@ -118,7 +118,7 @@ async def test_an_instance_that_is_left_out_for_its_address_causes_one_warning(a
 
 @pytest.mark.gate
 @pytest.mark.parametrize(("count", "warnings"), [(300, 0), (900, 1)])
-async def test_targets_without_an_address_in_a_tcp_answer_cause_one_warning(agent, caplog, count, warnings):
+async def test_srv_target_addresses_that_do_not_fit_into_a_tcp_answer_cause_one_warning(agent, caplog, count, warnings):
     agent.add_many(count)
     query = dns.message.make_query("web.service.consul", "SRV").to_wire()
     for _ in range(2):
@@ -135,7 +135,7 @@ async def test_a_target_with_many_addresses_crowds_out_no_instance(agent):
     assert len(answer.answer) == len(answer.additional) == 11
 
 
-async def test_a_record_that_cannot_fit_does_not_empty_the_answer(agent):
+async def test_an_oversized_record_is_left_out_and_the_other_records_are_returned(agent):
     long = ".".join(["x" * 62] * 4)
     agent.dns.settings = DnsSettings(domain=long[:230])
     agent.add("long", long)
@@ -175,7 +175,7 @@ def test_a_record_without_a_target_from_an_older_server_is_left_out():
     assert written(wire.srv_record("", 0, 1, 80, ""), wire.Record("", wire.CNAME, 0)) == written()
 
 
-def test_a_recursors_address_of_the_wrong_length_is_not_passed_on():
+def test_an_a_record_of_the_wrong_length_from_a_recursor_is_dropped():
     good = wire.Record("web", wire.A, 0, bytes(4))
     assert wire.read_records(written(wire.Record("web", wire.A, 0, bytes(5)), good)) == [good]
 

@@ -81,7 +81,7 @@ async def read_message(reader: asyncio.StreamReader) -> dns.message.Message:
     return dns.message.from_wire(await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big")))
 
 
-async def test_garbage_is_dropped_and_questions_are_answered(port: int) -> None:
+async def test_a_valid_query_is_answered_after_truncated_and_garbage_datagrams(port: int) -> None:
     loop = asyncio.get_running_loop()
     transport, _ = await loop.create_datagram_endpoint(asyncio.DatagramProtocol, remote_addr=(HOST, port))
     for length in range(len(QUESTION)):
@@ -106,7 +106,9 @@ async def test_answers_come_from_the_address_that_was_asked(server: DnsServer) -
         assert len(answer.answer) == 1
 
 
-async def test_pipelined_queries_are_bounded_and_all_answered(port: int, directory: SlowDirectory) -> None:
+async def test_pipelined_tcp_queries_run_with_limited_concurrency_and_are_all_answered(
+    port: int, directory: SlowDirectory
+) -> None:
     """Of one connection only some wait at a time; all are answered."""
     directory.is_slow = True
     reader, writer = await asyncio.open_connection(HOST, port)

@@ -59,7 +59,9 @@ def seen(rrset: dns.rrset.RRset) -> tuple[str, int, int, str]:
 
 @pytest.mark.gate
 @given(st.lists(RECORDS, max_size=8), st.lists(RECORDS, max_size=4), st.booleans())
-def test_dnspython_reads_the_same_records(answers: list[Record], others: list[Record], compress: bool) -> None:
+def test_written_records_are_read_back_unchanged_by_dnspython(
+    answers: list[Record], others: list[Record], compress: bool
+) -> None:
     writer = MessageWriter(read_question(QUESTION), compress)
     writer.add(answers)
     writer.add(())
@@ -99,7 +101,7 @@ def test_unsupported_queries_are_refused() -> None:
     assert read_question(dns.message.make_query("web.service.consul", "A", "ANY").to_wire()).type == wire.A
 
 
-def test_names_that_cannot_be_encoded_are_left_out() -> None:
+def test_records_whose_target_name_cannot_be_encoded_are_left_out() -> None:
     writer = MessageWriter(read_question(QUESTION), True)
     good = wire.srv_record("", 0, 1, 80, "a.consul")
     writer.add([wire.srv_record("", 0, 1, 80, target) for target in ("x" * 64, "a..b", ".".join(["x" * 60] * 5))])

@@ -63,7 +63,7 @@ def test_domain_and_ptr_queries_are_counted_in_the_metrics(zone: WebZone) -> Non
     assert counts == {"dns.domain_query": 4, "dns.ptr_query": 1}, "also what is answered from memory"
 
 
-async def test_the_answer_about_a_node_follows_its_changes(zone: WebZone) -> None:
+async def test_a_cached_node_answer_is_updated_when_the_node_or_the_ttl_setting_changes(zone: WebZone) -> None:
     for address in ("10.0.0.1", "10.1.0.1", "10.1.0.2"):
         zone.register(1, address)
         assert [zone.addresses("n1.node") for _ in range(2)] == [[address]] * 2
@@ -139,7 +139,7 @@ async def test_domain_and_alt_domain_both_resolve_when_nested(zone: WebZone) -> 
         assert zone.addresses("n1.node.test") == zone.addresses("n1.node") == ["10.0.0.1"]
 
 
-async def test_node_metadata_does_not_truncate_an_empty_answer(zone: WebZone) -> None:
+async def test_large_node_metadata_does_not_set_the_tc_flag_on_an_empty_answer(zone: WebZone) -> None:
     zone.register(1, meta="x" * 250)
     zone.consensus.apply(Register(Node("", "n1", "10.0.0.1", "dc1", meta={str(at): "x" * 60 for at in range(10)})))
     answer = zone.ask("n1.node", "AAAA")

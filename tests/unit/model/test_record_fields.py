@@ -77,7 +77,7 @@ def test_an_unreadable_field_is_refused_with_a_reason(given: object, text: str) 
     assert str(refused.value) == text
 
 
-def test_a_record_is_serialized_with_the_names_of_its_table() -> None:
+def test_a_record_is_serialized_with_the_json_names_from_its_field_table() -> None:
     serialize = serializer("Thing", THING)
     assert json.loads(msgspec.json.encode(serialize(Thing("a")))) == {"Name": "a", "AllTags": [], "Fixed": 7}
     assert as_dict(serialize(Thing("a", ["x"], 2))) == {"Name": "a", "AllTags": ["x"], "Size": 2, "Fixed": 7}
@@ -120,11 +120,11 @@ def test_protobuf_encoding_includes_only_fields_with_a_field_number() -> None:
     ],
     ids=["archive", "rpc"],
 )
-def test_msgpack_is_read_with_valid_text_and_without_unknown_fields(value: object) -> None:
+def test_msgpack_decoding_replaces_invalid_utf_8_and_drops_unknown_fields(value: object) -> None:
     assert table_of(Thing, *THING).from_msgpack(value) == Thing("a\ufffd", ["x"])
     assert msgpack_to_json(THING)(value) == {"Name": "a\ufffd", "AllTags": ["x"]}
 
 
-def test_a_wrong_type_in_msgpack_names_the_record() -> None:
+def test_a_msgpack_type_error_names_the_record_type() -> None:
     with pytest.raises(DecodeError, match=r"^Thing: .* string into Go value of type int"):
         table_of(Thing, *THING).from_msgpack({b"Size": b"1"})

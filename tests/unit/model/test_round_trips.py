@@ -129,14 +129,14 @@ def test_every_record_type_in_the_store_has_a_round_trip_case() -> None:
 
 
 @pytest.mark.parametrize("part", RECORDS, ids=lambda part: type(RECORDS[part]).__name__)
-def test_an_archive_has_every_field(part: int) -> None:
+def test_every_field_of_a_record_survives_a_snapshot_archive_round_trip(part: int) -> None:
     rows = {each: [RECORDS[each]] if each in RECORDS else [] for each in Store().parts}
     reader = StateReader()
     restored = [*reader.feed(b"".join(write_state(Contents(INDEX, INDEX, rows), INDEX))), *reader.end()]
     assert [msgspec.to_builtins(row) for each, row in restored if each == part] == [msgspec.to_builtins(RECORDS[part])]
 
 
-def test_an_archive_has_the_proxy_of_a_service_without_a_kind() -> None:
+def test_a_snapshot_archive_keeps_the_proxy_settings_of_a_service_without_a_kind() -> None:
     service = replace(RECORDS[parts.SERVICES], kind="")
     rows = {each: [] for each in Store().parts} | {parts.NODES: [RECORDS[parts.NODES]], parts.SERVICES: [service]}
     restored = dict(StateReader().feed(b"".join(write_state(Contents(INDEX, INDEX, rows), INDEX))))
@@ -145,7 +145,9 @@ def test_an_archive_has_the_proxy_of_a_service_without_a_kind() -> None:
 
 
 @pytest.mark.parametrize(("part", "target", "exempt"), VIEWS)
-async def test_json_has_every_field(datacenters: Datacenters, part: int, target: str, exempt: Collection[str]) -> None:
+async def test_every_stored_field_affects_the_json_response(
+    datacenters: Datacenters, part: int, target: str, exempt: Collection[str]
+) -> None:
     datacenters.load(RECORDS)
     whole = await datacenters.send("GET", target)
     for path, record in changed(RECORDS[part], exempt):
@@ -156,7 +158,9 @@ async def test_json_has_every_field(datacenters: Datacenters, part: int, target:
 
 
 @pytest.mark.parametrize("target", dict.fromkeys(target for _, target, _ in VIEWS))
-async def test_rpc_replies_have_every_field(datacenters: Datacenters, target: str) -> None:
+async def test_a_response_fetched_over_rpc_has_the_same_fields_and_order_as_a_direct_response(
+    datacenters: Datacenters, target: str
+) -> None:
     datacenters.load(RECORDS)
     direct, by_rpc = await datacenters.send("GET", target), await datacenters.send("GET", target, by_rpc=True)
     assert by_rpc == direct
@@ -192,7 +196,7 @@ def not_in_protobuf(fields: Iterable[Field]) -> Iterator[str]:
         yield from (f"{field.attribute}.{path}" for path in not_in_protobuf(field.kind.inner))
 
 
-def test_protobuf_has_every_field() -> None:
+def test_every_node_service_and_check_field_affects_the_protobuf_message_unless_exempt() -> None:
     def message(health: Health) -> bytes:
         return write_health(1, msgspec.to_builtins(serialize_health(health)))
 

@@ -8,7 +8,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.frames import FrameReader, frame
 
 
-def test_a_frame_over_the_limit_is_refused_by_its_header() -> None:
+def test_an_oversized_frame_is_refused_as_soon_as_its_header_arrives() -> None:
     reader = FrameReader(frame_bytes_max=10)
     assert reader.feed(frame(b"0123456789")) == [b"0123456789"]
     with pytest.raises(DecodeError, match="frame of 11 bytes, limit 10"):

@@ -95,7 +95,7 @@ async def test_the_handshake_detects_the_format_and_version_of_a_server(
         ((FORMAT, VERSION), "rpc: can't find method add"),
     ],
 )
-async def test_a_method_is_not_sent_to_a_server_that_is_too_old_for_it(
+async def test_an_rpc_fails_without_being_executed_if_the_server_is_too_old_for_its_method(
     stopped: list[VersionedPeer], said: tuple[int, str], text: str
 ) -> None:
     server = VersionedPeer(said)

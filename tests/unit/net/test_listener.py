@@ -70,7 +70,7 @@ async def is_closed(reader: asyncio.StreamReader) -> bool:
         return True
 
 
-async def test_connections_of_one_address_are_limited_and_closed_ones_make_room(port: Port) -> None:
+async def test_connections_per_address_are_limited_and_closing_one_frees_a_slot(port: Port) -> None:
     held = [await connected(port) for _ in range(PER_ADDRESS)]
     reader, writer = await connected(port)
     assert await is_closed(reader)

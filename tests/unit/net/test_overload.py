@@ -85,7 +85,7 @@ async def test_many_readable_sockets_are_handled_in_slices_and_raft_does_not_wai
     assert port.received.index(b"heartbeat") < 50
 
 
-async def test_calls_of_other_servers_do_not_wait_for_those_of_agents(port: Port) -> None:
+async def test_calls_from_other_servers_are_read_ahead_of_queued_calls_from_client_agents(port: Port) -> None:
     [agent] = await port.connect(1)
     port.listener.is_peer_host = lambda host: True
     [server] = await port.connect(1)
@@ -96,7 +96,9 @@ async def test_calls_of_other_servers_do_not_wait_for_those_of_agents(port: Port
     assert port.received == [b"server"]
 
 
-async def test_connections_that_end_together_are_cleaned_up_in_slices_after_their_last_frame(port: Port) -> None:
+async def test_connections_that_close_together_deliver_their_last_frames_and_are_cleaned_up_in_batches(
+    port: Port,
+) -> None:
     for agent in await port.connect(100):
         agent.sendall(frame(b"last"))
         agent.close()
@@ -104,7 +106,7 @@ async def test_connections_that_end_together_are_cleaned_up_in_slices_after_thei
     assert len(port.received) == 100
 
 
-async def test_a_storm_of_connections_is_accepted_several_at_a_time(port: Port) -> None:
+async def test_a_burst_of_connections_is_accepted_in_batches_rather_than_one_per_loop_iteration(port: Port) -> None:
     for _ in range(4 * ACCEPTS_PER_ITERATION):
         port.dial()
     assert await growth(lambda: len(port.listener.accepted), 4 * ACCEPTS_PER_ITERATION) >= ACCEPTS_PER_ITERATION
@@ -125,7 +127,7 @@ async def test_reading_pauses_while_a_connection_has_a_large_unprocessed_backlog
     assert (port.received, port.listener.queued.size) == ([payload], 0)
 
 
-async def test_queued_bytes_are_bounded_without_closing_anybody(port: Port) -> None:
+async def test_frames_beyond_the_queue_limit_are_handled_at_once_and_no_connection_is_closed(port: Port) -> None:
     agents = await port.connect(10)
     port.listener.queued.size_max = 2500
     port.listener.reads.hold()

@@ -70,7 +70,7 @@ async def test_concurrent_lookups_of_a_name_share_one_query_and_its_failure(syst
     assert system.asked == {b"slow": 1}
 
 
-async def test_no_result_is_cached(system):
+async def test_a_repeated_lookup_returns_the_current_address_instead_of_a_cached_one(system):
     assert await look_up("web", 80) == LOOPBACK
     system.addresses = [(socket.AF_INET, ("127.0.0.2", 0))]
     assert await look_up("web", 81) == [(socket.AF_INET, ("127.0.0.2", 81))]

@@ -31,7 +31,7 @@ def ends():
 
 
 @pytest.mark.parametrize("option", LIMITS)
-def test_a_connection_between_agents_limits_its_backoff(ends, option):
+def test_sockets_between_agents_get_limits_on_the_tcp_retransmission_timeout(ends, option):
     near, _ = ends
     try:
         near.getsockopt(socket.IPPROTO_TCP, option)
@@ -64,7 +64,7 @@ def test_in_flight_is_none_for_a_closed_socket_or_truncated_tcp_info(ends):
 
 
 @pytest.mark.consensus
-async def test_raft_messages_arrive_again_when_the_packets_of_their_connection_are_dropped(monkeypatch):
+async def test_a_raft_connection_whose_packets_are_dropped_is_replaced_and_later_messages_arrive(monkeypatch):
     monkeypatch.setattr("pyconsul.net.raft_transport.CHECK_SECONDS", 0.005)
     monkeypatch.setattr("pyconsul.net.raft_transport.STALL_SECONDS", 0.01)
     monkeypatch.setattr("pyconsul.net.connection.USER_TIMEOUT_SECONDS", 600)  # or the kernel would end it

@@ -72,7 +72,7 @@ async def test_flood_of_requests_is_answered_in_order_while_another_client_is_se
     writer.close()
 
 
-async def test_failures_and_unknown_methods_are_errors(peer: Peer) -> None:
+async def test_a_handler_failure_or_an_unknown_method_raises_rpc_error_at_the_caller(peer: Peer) -> None:
     client = RpcClient(peer.address)
     with pytest.raises(RpcError, match=r"^no$"):
         await client.invoke(REFUSE, b"")
@@ -81,7 +81,7 @@ async def test_failures_and_unknown_methods_are_errors(peer: Peer) -> None:
     client.close()
 
 
-async def test_a_cut_connection_fails_what_was_sent_and_the_next_call_dials_again(peer: Peer) -> None:
+async def test_a_cut_connection_fails_its_pending_call_and_the_next_call_redials(peer: Peer) -> None:
     client = RpcClient(peer.address)
     asked = asyncio.ensure_future(client.invoke(HOLD, b""))
     while not peer.held:
@@ -115,7 +115,7 @@ async def test_a_connection_to_a_silent_peer_is_replaced(peer: Peer, monkeypatch
         client.close()
 
 
-async def test_a_call_that_times_out_is_forgotten(peer: Peer) -> None:
+async def test_a_timed_out_call_is_no_longer_pending_and_the_next_call_succeeds(peer: Peer) -> None:
     client = RpcClient(peer.address)
     with pytest.raises(RpcError, match="i/o timeout"):
         await client.invoke(HOLD, b"", seconds_max=0.0)

@@ -178,7 +178,7 @@ async def test_a_ca_for_client_agents_cannot_certify_a_server(port: Port, certif
     ("who", "reads", "certified"),
     [(PLAIN, False, False), ("", False, True), ("stranger", False, False), ("client", True, True)],
 )
-async def test_a_peer_without_a_certificate_may_only_request_one(
+async def test_a_peer_without_a_certificate_may_use_only_the_protocol_for_requesting_a_certificate(
     port: Port, certificates: Certificates, who: str, reads: bool, certified: bool
 ) -> None:
     assert port.listener.tls is not None
@@ -260,7 +260,9 @@ async def test_stricter_tls_settings_replace_open_connections_without_failing_ca
     pool.close()
 
 
-async def test_a_raft_peer_does_not_wait_for_the_handshakes_of_others(port: Port, certificates: Certificates) -> None:
+async def test_a_raft_peers_tls_handshake_bypasses_the_queue_of_other_handshakes(
+    port: Port, certificates: Certificates
+) -> None:
     assert port.listener.tls is not None
     port.listener.tls.first_steps.hold()
     port.listener.is_peer_host = lambda host: True
@@ -291,7 +293,9 @@ async def test_an_unfinished_handshake_is_closed_and_logged(port: Port, caplog: 
 
 
 @pytest.mark.gate
-async def test_a_closed_connection_is_freed_without_the_collector(port: Port, certificates: Certificates) -> None:
+async def test_a_closed_tls_connection_is_freed_without_the_garbage_collector(
+    port: Port, certificates: Certificates
+) -> None:
     client = RpcClient(port.address, dialler(certificates, "server"))
     await client.invoke(READ, b"1", None)
     async with freed_without_collector(port.listener):

@@ -96,7 +96,7 @@ async def test_dial_uses_the_bind_address_as_its_source_unless_it_is_a_wildcard(
 
 
 @pytest.mark.parametrize("address", ["192.0.2.77", "::1"], ids=["gone from the host", "other family"])
-async def test_an_unusable_source_warns_once(
+async def test_dials_from_an_unusable_bind_address_fall_back_to_another_source_with_one_warning(
     firewall: Firewall, caplog: pytest.LogCaptureFixture, address: str
 ) -> None:
     firewall.dialer.bind(address, logging.getLogger("test"))
@@ -106,7 +106,7 @@ async def test_an_unusable_source_warns_once(
 
 
 @pytest.mark.parametrize("fate", [REFUSED, NO_ROUTE])
-async def test_the_bound_address_is_used_again_when_it_works(firewall: Firewall, fate: OSError) -> None:
+async def test_dials_return_to_the_bind_address_once_it_works_again(firewall: Firewall, fate: OSError) -> None:
     firewall.bound = [fate, fate, OPEN]
     assert [await firewall.source(), await firewall.source()] == [CHOSEN, BOUND]
 
@@ -131,7 +131,7 @@ async def test_dial_uses_the_bind_address_if_the_server_starts_just_after_a_refu
     ("bound", "unbound"),
     [(REFUSED, REFUSED), (REFUSED, SILENT), (SILENT, REFUSED), (REFUSED, NO_ROUTE), (NO_ROUTE, REFUSED)],
 )
-async def test_a_refusal_does_not_wait_for_the_timeout(
+async def test_a_refused_dial_fails_without_waiting_for_the_dial_timeout(
     firewall: Firewall, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, bound: Any, unbound: Any
 ) -> None:
     monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)

@@ -173,7 +173,7 @@ def test_the_time_that_a_connection_was_idle_does_not_count_as_a_stall(link):
 
 
 @pytest.mark.parametrize(("pause", "reports", "warnings"), [(0, 2, 1), (LOSSY_SECONDS / 2, 0, 0)])
-def test_a_link_is_reported_as_lossy_if_it_stalls_often_with_one_warning(link, caplog, pause, reports, warnings):
+def test_a_link_that_stalls_often_is_reported_as_lossy_and_logged_once(link, caplog, pause, reports, warnings):
     connection = link.connect()
     for _ in range(LOSSY_STALLS + 1):
         link.stall(connection)

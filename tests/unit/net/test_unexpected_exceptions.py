@@ -66,7 +66,9 @@ async def client(rpc: RpcServer) -> AsyncIterator[RpcClient]:
     ],
     ids=["at once", "in a task", "an invariant", "a result that cannot be encoded"],
 )
-async def test_a_bug_of_an_rpc_handler_is_an_internal_error(rpc: RpcServer, client: RpcClient, handler: Any) -> None:
+async def test_an_unexpected_exception_in_an_rpc_handler_gives_the_caller_an_internal_error(
+    rpc: RpcServer, client: RpcClient, handler: Any
+) -> None:
     rpc.register(BUGGY, handler)
     with pytest.raises(RpcError, match=f"^{INTERNAL}$"):
         await client.invoke(BUGGY, None)

@@ -114,7 +114,9 @@ async def test_identical_blocking_queries_are_evaluated_once_per_change(
 
 
 @reads
-async def test_no_json_is_parsed_for_rpc(server: MemoryAgent, read: Read, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_blocking_rpc_reply_is_built_without_parsing_json(
+    server: MemoryAgent, read: Read, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.delattr(reply_encoding, "_decode")
     waiting = by_rpc(server, read)
     add(server, "a")

@@ -142,7 +142,9 @@ class World(TwoServers):
 
 @pytest.mark.gate
 @pytest.mark.parametrize("seed", range(4))
-async def test_no_change_is_missed_or_repeated(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stream_reader_that_switches_servers_at_random_misses_and_repeats_no_change(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(handler, "PIECE_BYTES", 2000)
     if seed % 2:  # everything takes several steps, and the buffers overflow
         monkeypatch.setattr(feed, "BATCH_ITEMS", 1)

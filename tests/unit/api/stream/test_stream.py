@@ -91,7 +91,9 @@ async def test_streamed_entries_equal_those_of_plain_reads(follow: Follow) -> No
 
 
 @pytest.mark.parametrize("resumes", [False, True])
-async def test_a_log_entry_is_one_event_in_the_order_of_its_operations(server, follow: Follow, resumes: bool) -> None:
+async def test_a_raft_entry_becomes_one_event_that_lists_its_changes_in_order(
+    server, follow: Follow, resumes: bool
+) -> None:
     server.apply(Register(NODE, Service("", "w", "web")))
     reader = await follow(server, "kv=b/&kv=a/&service=web&service=api")
     if resumes:
@@ -140,7 +142,9 @@ async def test_a_stream_resumes_or_is_reset_with_a_reason(
     await reader.disconnect()
 
 
-async def test_heartbeats_let_a_quiet_stream_resume(server, follow: Follow, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_heartbeats_advance_the_last_event_id_so_that_a_quiet_stream_resumes_without_a_reset(
+    server, follow: Follow, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 5 * recent_changes.CHANGE_BYTES)
     monkeypatch.setattr(handler, "HEARTBEAT_SECONDS", 0.001)
     reader = await follow(server)
@@ -201,7 +205,7 @@ async def test_a_slow_reader_has_a_bounded_buffer_and_is_reset_only_once_changes
         assert reader.names.count(name) == (50 if name == "change" else 1)
 
 
-async def test_readers_of_a_prefix_share_one_encoding(server, follow: Follow) -> None:
+async def test_a_change_is_encoded_once_for_all_readers_of_its_prefix(server, follow: Follow) -> None:
     readers = [await follow(server, f"kv=a/&kv=own/{number}/") for number in range(30)]
     server.apply(KVSet(b"a/0", b"1"))
     for reader in readers:
@@ -250,7 +254,7 @@ async def test_a_stream_of_a_deleted_token_is_freed_without_the_garbage_collecto
 
 
 @pytest.mark.access_control
-async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
+async def test_a_stream_ends_with_403_when_its_token_expires(follow: Follow) -> None:
     server = guarded('key_prefix "" { policy = "read" }')
     server.apply(AclSet(Token("accessor", "t", policies=["p"], expires_ns=int(server.clock.wall() + 60) * 10**9)))
     reader = await follow(server, token="t")
@@ -367,7 +371,9 @@ async def test_streaming_a_prefix_needs_list_permission_with_enable_key_list_pol
 @pytest.mark.parametrize(
     ("blocked", "status"), [("/v1/kv", 403), ("/v1/kv/secret/", 403), ("/v1/health", 403), ("/v1/health/node", 200)]
 )
-async def test_a_stream_does_not_bypass_block_endpoints(follow: Follow, blocked: str, status: int) -> None:
+async def test_the_block_endpoints_setting_also_refuses_streams_of_the_blocked_data(
+    follow: Follow, blocked: str, status: int
+) -> None:
     agent = MemoryAgent(agent_config(http_config={"block_endpoints": [blocked]}))
     assert (await follow(agent, "kv=")).response.status == status
 

@@ -90,7 +90,7 @@ async def test_a_blocking_query_gets_only_the_row_that_changed() -> None:
     assert await blocked == {"Cursor": reader.cursor, "Reset": False, "Partial": False, "Rows": [{"Check": check}]}
 
 
-async def test_equal_tags_are_sent_once() -> None:
+async def test_a_tag_list_shared_by_several_instances_is_sent_once() -> None:
     reader = Reader(local := MemoryAgent())
     for node, tags in (("a", ["x"]), ("b", ["y"]), ("c", ["y"]), ("d", ["x"])):
         register(local, node, "tagged", tags=tags)

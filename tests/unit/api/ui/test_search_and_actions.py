@@ -75,7 +75,7 @@ async def test_an_instance_is_found_only_with_permission_on_node_and_service(age
 
 
 @pytest.mark.access_control
-async def test_a_token_learns_which_keys_it_may_read(agent: MemoryAgent) -> None:
+async def test_readable_keys_lists_the_keys_and_prefixes_that_the_token_may_read(agent: MemoryAgent) -> None:
     rules = 'key_prefix "a/b/" { policy = "write" } key_prefix "a/b/c" { policy = "deny" } key "k" { policy = "read" }'
     token = await token_with(agent, rules + ' service "web" { policy = "read" }')
     found = await agent.ask("GET", "/v1/internal/acl/readable-keys", token=token)

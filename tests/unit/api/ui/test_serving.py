@@ -119,7 +119,7 @@ async def test_precompressed_assets_are_chosen_by_accept_encoding(agent: MemoryA
     assert head.body == b"" and int(head.headers["content-length"]) == len(SCRIPT)
 
 
-async def test_an_unchanged_page_is_not_sent_again(agent: MemoryAgent) -> None:
+async def test_a_request_with_a_matching_etag_gets_304(agent: MemoryAgent) -> None:
     etag = browse(agent, "/ui/").headers["etag"]
     again = browse(agent, "/ui/dc1/nodes", if_none_match=f'"other", W/{etag}')
     assert (again.status, again.body) == (304, b"")
@@ -127,7 +127,9 @@ async def test_an_unchanged_page_is_not_sent_again(agent: MemoryAgent) -> None:
     assert browse(agent, "/ui/", if_none_match='"other"').status == 200
 
 
-async def test_security_headers_are_on_every_answer_of_the_page(agent: MemoryAgent, dist: Path) -> None:
+async def test_ui_responses_have_security_headers_that_configured_headers_can_override(
+    agent: MemoryAgent, dist: Path
+) -> None:
     for path in ("/ui/", "/ui/assets/app-1.js", "/ui/dc1/services"):
         headers = browse(agent, path).headers
         for name, value in SECURITY_HEADERS.items():
@@ -194,7 +196,7 @@ async def test_the_packaged_ui_has_all_its_assets_and_fits_the_size_budget() -> 
     assert b"Preact" in (DIST / "licenses.txt").read_bytes() or b"preact" in (DIST / "licenses.txt").read_bytes()
 
 
-def test_accept_encoding_is_parsed() -> None:
+def test_accept_encoding_parsing_ignores_case_and_drops_codings_with_quality_zero() -> None:
     assert accepted_codings(None) == []
     assert accepted_codings(b"gzip, br") == ["br", "gzip"]
     assert accepted_codings(b"gzip;q=1.0, br;q=0.0") == ["gzip"]

@@ -84,7 +84,7 @@ async def test_blocking_query_guarantees_hold_in_long_random_runs_with_and_witho
 
 @pytest.mark.gate
 @pytest.mark.slow
-async def test_writes_of_all_kinds_wake_no_watcher_of_another_kind() -> None:
+async def test_random_writes_to_all_kinds_of_data_wake_no_unrelated_blocking_query() -> None:
     checker = Checker(reads.ALL, [each for _, writers in AREAS.values() for each in writers])
     await checker.run(first_seed(), 200)
     assert not checker.violations
@@ -116,7 +116,7 @@ BUGS = {
 
 
 @pytest.mark.parametrize("bug", BUGS)
-async def test_the_checker_finds_a_deliberate_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_blocking_query_checker_detects_each_injected_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     owner, name, faulty, area, target, violation = BUGS[bug]
     monkeypatch.setattr(owner, name, faulty, raising=not isinstance(faulty, property))
     watched, writers = AREAS[area]

@@ -140,7 +140,7 @@ def test_ambiguous_requests_are_refused(data: bytes, pieces: int) -> None:
 
 @pytest.mark.parametrize("body", [b"1;%b\r\nx\r\n0\r\n\r\n", b"0\r\nA: %b\r\n\r\n"], ids=["extension", "trailer"])
 @pytest.mark.parametrize(("size", "accepted"), [(4000, 1), (9000, 0)])
-def test_the_limits_of_a_chunked_body_do_not_depend_on_its_packets(body, size, accepted):
+def test_the_limits_on_a_chunked_body_apply_however_its_bytes_are_split(body, size, accepted):
     for pieces in (1, 7, 1000):
         assert len(requests_in(CHUNKED + body % (b"a" * size), pieces)[0]) == accepted
 
@@ -154,7 +154,7 @@ def test_configured_headers_are_sent_with_valid_characters_only():
     assert header_lines({"x-(a)b": "1\0\r\n\x7f\t2", "ü": "no name"}) == b"X-Ab: 1    \t2\r\n"
 
 
-def test_headers_are_parsed_once_while_only_the_length_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_repeated_headers_that_differ_only_in_content_length_are_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     parsed = Mock(wraps=HeaderBlock)
     monkeypatch.setattr("pyconsul.net.http.connection.HeaderBlock", parsed)
     sizes = [1, 10, 0, 100, 9]
@@ -202,7 +202,7 @@ def test_parsing_is_unaffected_by_a_previous_request_with_another_content_length
     assert found == Other(first + second).found[: len(found)]
 
 
-def test_bodies_that_are_too_long_are_left_unread() -> None:
+def test_an_oversized_body_is_left_unread_and_no_later_request_is_parsed() -> None:
     longer = b"x" * (Rules.body_max + 1)
     chunked = b"%b%x\r\n%b\r\n0\r\n\r\n" % (CHUNKED, len(longer), longer)
     for data in (put(b"/a", longer), chunked):

@@ -79,7 +79,7 @@ async def test_unescaped_non_ascii_bytes_in_a_path_are_stored_as_the_kv_key() ->
         assert entry is not None and entry.value == b"1"
 
 
-async def test_100_continue_is_sent_when_the_body_is_wanted() -> None:
+async def test_expect_100_continue_gets_100_before_an_acceptable_body_is_sent() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
@@ -98,7 +98,7 @@ async def test_100_continue_is_not_sent_for_a_body_that_is_refused() -> None:
         assert await peer.rest() == b""
 
 
-async def test_100_continue_waits_for_the_request_in_front() -> None:
+async def test_100_continue_is_sent_only_after_the_response_to_the_previous_pipelined_request() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(
@@ -119,7 +119,7 @@ async def test_http_1_0_request_gets_a_1_0_response_and_the_connection_closes() 
         assert b"Connection: close\r\n" in text and text.endswith(b'"127.0.0.1:8300"')
 
 
-async def test_http_1_0_may_ask_to_keep_the_connection() -> None:
+async def test_an_http_1_0_connection_stays_open_with_connection_keep_alive() -> None:
     async with http_port() as here:
         peer = await here.connect()
         for _ in range(2):
@@ -225,7 +225,7 @@ async def test_body_of_a_request_with_an_upgrade_header_is_not_parsed_as_another
 
 @pytest.mark.parametrize("before", [b"", b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n"])
 @pytest.mark.parametrize("target", [b"/v1/kv/a", b"x:80"])
-async def test_nothing_in_the_body_of_a_connect_is_a_request(before: bytes, target: bytes) -> None:
+async def test_the_body_of_a_connect_request_is_not_parsed_as_another_request(before: bytes, target: bytes) -> None:
     async with http_port() as here:
         peer = await here.connect()
         head = b"CONNECT %b HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % (target, len(PUT_HIDDEN))
@@ -245,7 +245,7 @@ async def test_upgrade_request_with_chunked_and_gzip_transfer_encoding_headers_g
         assert here.backend.consensus.store.kv.get(b"hidden") is None
 
 
-async def test_a_large_refused_body_ends_the_connection_and_the_client_reads_why() -> None:
+async def test_a_body_far_over_the_limit_gets_a_readable_413_and_the_connection_closes() -> None:
     async with http_port() as here:
         peer = await here.connect()
         size = 3_000_000
@@ -270,7 +270,7 @@ async def test_check_update_with_large_output_is_accepted_and_truncated() -> Non
         assert kept.output == "x" * 4096 + " ... (captured 4096 of 1500000 bytes)"
 
 
-async def test_a_small_refused_body_keeps_the_connection() -> None:
+async def test_a_small_body_over_the_limit_gets_413_and_the_connection_stays_open() -> None:
     async with http_port(agent_config(limits={"kv_max_value_size": 10})) as here:
         peer = await here.connect()
         put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 11\r\n\r\n" + b"x" * 11

@@ -29,7 +29,7 @@ def test_every_field_is_rendered_as_released_agents_expect_and_is_read_back():
 
 
 @pytest.mark.parametrize("info", [NO_INFO, ResponseInfo(0), ResponseInfo(known_leader=True, cache_hit=False)])
-def test_zero_and_false_differ_from_a_missing_header(info):
+def test_zero_and_false_header_values_are_parsed_back_as_set_rather_than_missing(info):
     assert parse_head(info.render()) == (b"", info)
 
 

@@ -21,7 +21,7 @@ from tests.kit.virtual_time import elapsed, until
 from tests.unit.net.http.wire import DEADLINE_S, http_port
 
 
-async def test_a_body_in_tiny_chunks_is_parsed_in_steps() -> None:
+async def test_a_body_in_tiny_chunks_is_parsed_a_limited_number_of_chunks_at_a_time() -> None:
     chunks = b"1\r\nx\r\n" * (2 * CHUNKS_MAX + 1)
     body = ChunkedBody()
     assert len(body.take(chunks, 0)[0]) == CHUNKS_MAX and body.paused and not body.complete
@@ -32,7 +32,7 @@ async def test_a_body_in_tiny_chunks_is_parsed_in_steps() -> None:
         assert (await peer.ask(b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"))[2] == b"x" * (2 * CHUNKS_MAX + 1)
 
 
-async def test_unfinished_requests_of_all_clients_are_bounded() -> None:
+async def test_the_oldest_partial_request_is_dropped_when_all_together_exceed_the_buffer_budget() -> None:
     async with http_port() as here:
         server = here.server
         server.unfinished = BufferBudget("unfinished requests", server.unfinished.drop, 1_000_000)
@@ -52,7 +52,7 @@ async def test_unfinished_requests_of_all_clients_are_bounded() -> None:
 
 
 @pytest.mark.parametrize("size", [200_000, 500_000], ids=["one piece", "streamed"])
-async def test_responses_that_nobody_reads_are_bounded(size: int) -> None:
+async def test_connections_are_dropped_when_their_unread_responses_exceed_the_buffer_budget(size: int) -> None:
     async with http_port() as here:
         server = here.server
         server.unread = BufferBudget("responses", server.unread.drop, 1_000_000)
@@ -129,7 +129,7 @@ async def test_refused_connections_of_one_address_are_logged_once_with_the_setti
 
 
 @pytest.mark.parametrize(("descriptors", "lingers"), [(1_000_000, True), (2, False)])
-async def test_refused_connection_lingers_only_while_descriptors_are_plentiful(
+async def test_a_refused_connection_is_closed_with_a_delay_only_while_file_descriptors_are_plentiful(
     monkeypatch: pytest.MonkeyPatch, descriptors: int, lingers: bool
 ) -> None:
     """No limit counts lingering connections, so a burst of them could take the descriptors of other addresses."""
@@ -217,7 +217,7 @@ async def test_request_pipelined_behind_a_blocking_query_does_not_time_out() -> 
         assert (await peer.ask(behind[20:]))[2] == b"2"
 
 
-async def test_a_client_that_reads_nothing_stops_its_own_answers_and_is_cut_off() -> None:
+async def test_a_client_that_reads_nothing_has_a_bounded_send_buffer_and_is_disconnected_after_a_timeout() -> None:
     async with http_port() as here:
         here.backend.consensus.apply(KVSet(b"big", b"x" * 500_000))
         peer = await here.connect()
@@ -234,7 +234,7 @@ async def test_a_client_that_reads_nothing_stops_its_own_answers_and_is_cut_off(
         await until(lambda: not here.server.connections, "the connection is gone")
 
 
-async def test_answers_that_a_socket_takes_in_parts_arrive_whole_and_in_order() -> None:
+async def test_pipelined_responses_that_overfill_the_socket_buffer_arrive_whole_and_in_order() -> None:
     async with http_port() as here:
         values = [bytes([65 + number]) * 500_000 for number in range(40)]  # more than the kernel keeps for a connection
         for number, value in enumerate(values):

@@ -152,7 +152,9 @@ async def test_the_keyring_is_listed_with_a_token_that_is_resolved_remotely() ->
     backend.consensus.close()
 
 
-async def test_an_agent_without_a_certificate_may_only_ask_for_one(endpoints: RpcEndpoints) -> None:
+async def test_an_agent_without_a_certificate_may_call_auto_encrypt_sign_but_not_other_methods(
+    endpoints: RpcEndpoints,
+) -> None:
     settings = AutoEncrypt(allowed=False, roots=["a root"])
     answers = InsecureHandlers(endpoints, settings)
     request = request_for("spiffe://dummy.trustdomain/agent/client/dc/dc1/id/host1")

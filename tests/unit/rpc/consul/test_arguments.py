@@ -16,7 +16,7 @@ async def register(client: ConsulClient, node: str = "n1", address: str = "10.0.
     await client.call("Catalog.Register", {"Node": node, "Address": address, **more})
 
 
-async def test_bytes_that_are_no_utf_8_are_replaced_in_every_text(client: ConsulClient) -> None:
+async def test_invalid_utf_8_in_service_and_check_fields_becomes_replacement_characters(client: ConsulClient) -> None:
     check = {"CheckID": "c", "Name": "caf\udce9", "Status": "critical", "Output": CUT, "ServiceID": "web"}
     await register(client, Service={"Service": "web", "Tags": ["\udcff"], "Meta": {"a": "\udcff"}}, Checks=[check])
     (found,) = (await client.call("Health.ServiceNodes", {"ServiceName": "web"}))["Nodes"]
@@ -53,7 +53,7 @@ async def test_a_service_with_many_checks_is_registered_in_one_call(client: Cons
         ("Internal.ServiceDump", "Nodes"),
     ],
 )
-async def test_a_read_for_a_peer_returns_no_local_data(client: ConsulClient, method: str, field: str) -> None:
+async def test_a_read_with_a_peer_name_returns_no_local_data(client: ConsulClient, method: str, field: str) -> None:
     await register(client, Service={"Service": "web"}, Check={"Name": "up", "ServiceID": "web"})
     asked = {"Node": "n1", "ServiceName": "web", "State": "any"}
     assert (await client.call(method, asked))[field]
@@ -84,7 +84,7 @@ async def test_a_call_with_source_peer_neither_finds_nor_deletes_the_local_inten
     assert (await client.call("Intention.Get", {"Exact": ends}))["Intentions"][0]["Action"] == "deny"
 
 
-async def test_services_are_dumped_by_kind(client: ConsulClient) -> None:
+async def test_service_dump_filters_by_kind_only_with_use_service_kind(client: ConsulClient) -> None:
     await register(client, Service={"Service": "gateway", "Kind": "mesh-gateway", "Port": 8443})
     await register(client, Service={"Service": "db"})
 
@@ -122,7 +122,7 @@ async def test_config_entry_list_applies_its_filter_expression(client: ConsulCli
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("method", ["ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve"])
-async def test_agents_are_told_that_access_control_is_off(client: ConsulClient, method: str) -> None:
+async def test_acl_calls_fail_with_acl_support_disabled_when_acls_are_off(client: ConsulClient, method: str) -> None:
     """By these words they turn off their own checks."""
     with pytest.raises(CallError, match=r"^ACL support disabled$"):
         await client.call(method, {"TokenID": "anonymous", "TokenIDType": "secret"})

@@ -19,7 +19,7 @@ def entry(key: str, value: bytes = b"", **more: Any) -> dict[str, Any]:
     return {"Op": "set", "DirEnt": {"Key": key, "Value": value.decode("utf-8", "surrogateescape"), **more}}
 
 
-async def test_a_key_is_written_and_read_with_all_its_bytes(client: ConsulClient) -> None:
+async def test_a_binary_kv_value_is_read_back_unchanged(client: ConsulClient) -> None:
     assert await client.call("KVS.Apply", entry("a//b", b"\x00\xff", Flags=7)) is True
     found = await client.call("KVS.Get", {"Key": "a//b"})
     assert found["Index"] == found["Entries"][0]["ModifyIndex"]
@@ -28,7 +28,7 @@ async def test_a_key_is_written_and_read_with_all_its_bytes(client: ConsulClient
     assert (await client.call("KVS.Get", {"Key": "nothing"}))["Entries"] is None
 
 
-async def test_a_waiting_read_returns_with_the_change(client: ConsulClient) -> None:
+async def test_a_blocking_query_returns_the_new_value_when_its_key_is_written(client: ConsulClient) -> None:
     index = (await client.call("KVS.Get", {"Key": "a"}))["Index"]
     waiting = asyncio.create_task(client.call("KVS.Get", {"Key": "a", "MinQueryIndex": index}))
     await client.call("KVS.Apply", entry("a", b"1"))
@@ -207,7 +207,7 @@ async def test_a_snapshot_is_taken_and_restored(port: Any, client: ConsulClient)
 
 
 @pytest.mark.storage
-async def test_the_nodes_of_a_snapshot_are_restored_by_a_few_writes(port: Any, client: ConsulClient) -> None:
+async def test_a_restore_batches_the_nodes_of_a_snapshot_into_few_raft_entries(port: Any, client: ConsulClient) -> None:
     """An archive has each node with its services and checks. While a cluster moves, nobody can write meanwhile."""
     for number in range(30):
         node = {"Node": f"n{number}", "Address": "10.0.0.1"}

@@ -28,7 +28,9 @@ async def register(agent: MemoryAgent, **fields: Any) -> bool:
 
 
 @pytest.mark.parametrize("tags", [None, [], ["a"]])
-async def test_services_and_checks_are_returned_as_they_were_sent(tags: list[str] | None) -> None:
+async def test_registered_services_and_checks_are_returned_with_nil_and_empty_fields_kept_distinct(
+    tags: list[str] | None,
+) -> None:
     agent = MemoryAgent()
     sent = {"Service": "web", "Tags": tags, "Meta": None, "TaggedAddresses": {}}
     await register(agent, Service=sent, Check=CHECK)

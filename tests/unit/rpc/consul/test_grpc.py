@@ -84,7 +84,7 @@ async def test_a_ping_flood_is_processed_in_batches_with_reading_paused() -> Non
     assert (connection.wire.reading, connection.unfinished[1]) == (True, 0)
 
 
-async def test_a_peer_that_does_not_read_gets_no_acks_and_no_replies_until_it_does() -> None:
+async def test_ping_acks_and_requests_are_held_back_until_the_peer_resumes_reading() -> None:
     connection = Connection(request(1))
     connection.pause_writing()
     connection.data_received(PING * 3)
@@ -126,7 +126,7 @@ async def test_bytes_blocked_by_flow_control_are_reported_as_unread() -> None:
     assert (reports[-1][0] > moves, reports[-1][1]) == (True, 0)
 
 
-async def test_a_violation_is_answered_with_goaway_and_closes_the_streams() -> None:
+async def test_an_http2_protocol_violation_is_answered_with_goaway_and_closes_the_streams() -> None:
     connection, closed = Connection(request(1)), []
     await connection.settled()
     connection.streams[0].on_close = lambda: closed.append(1)

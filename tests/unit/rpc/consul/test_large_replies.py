@@ -54,7 +54,7 @@ async def test_concurrent_large_replies_all_arrive(
 
 
 @pytest.mark.virtual_time
-async def test_a_stalled_reader_is_closed_to_make_room(
+async def test_a_stalled_readers_connection_is_closed_to_free_memory_for_another_large_reply(
     port: Port, client: ConsulClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(large_replies, "WAIT_SECONDS", 0.1)

@@ -63,7 +63,7 @@ async def test_service_agent_and_gateway_certificates_each_need_their_own_write_
                 await sign(client, path, token=other)
 
 
-async def test_each_certificate_has_a_higher_index(client: ConsulClient) -> None:
+async def test_each_signed_certificate_has_a_higher_modify_index_than_the_previous_one(client: ConsulClient) -> None:
     indexes = [(await sign(client, WEB))["ModifyIndex"] for _ in range(3)]
     assert indexes == sorted(set(indexes))
 

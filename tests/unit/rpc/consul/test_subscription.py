@@ -131,7 +131,9 @@ async def test_subscribing_to_a_peers_service_returns_no_local_instances(client:
 
 
 @pytest.mark.parametrize("method", ["PeeringList", "TrustBundleRead", "TrustBundleListByService"])
-async def test_reads_of_peerings_block(port: Any, follow: Follow, method: str) -> None:
+async def test_a_peering_read_with_a_min_query_index_blocks_until_its_max_query_time(
+    port: Any, follow: Follow, method: str
+) -> None:
     """An agent asks again at once, for each of its sidecars."""
     watches, path = port.backend.consensus.store.watches, f"{PEERINGS}/{method}"
     before = len(watches)

@@ -67,7 +67,9 @@ async def test_subscribers_share_encoded_events_and_equivalent_tokens_share_acl_
 
 
 @pytest.mark.parametrize("instances", [10, 600])
-async def test_a_change_reads_and_encodes_one_instance(instances: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_change_to_one_instance_rereads_and_encodes_only_that_instance(
+    instances: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     server = FeedServer()
     grant(server, "t")
     for number in range(instances):
@@ -81,7 +83,9 @@ async def test_a_change_reads_and_encodes_one_instance(instances: int, monkeypat
     assert agent.view == await server.plain_read(agent)
 
 
-async def test_encoded_events_are_kept_only_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_cache_of_encoded_events_does_not_grow_once_its_entries_expire(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(event_encoder, "KEEP_SECONDS", 0)
     server, sizes = FeedServer(None), set()
     register(server, 1)

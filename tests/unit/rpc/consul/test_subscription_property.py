@@ -87,7 +87,7 @@ class GatewayWorld(World):
 
 
 @pytest.mark.parametrize("seed", range(6))
-async def test_a_change_of_connect_instances_wakes_watches_and_sets_the_index(seed: int) -> None:
+async def test_a_change_of_connect_instances_wakes_watches_and_advances_the_connect_index(seed: int) -> None:
     world = GatewayWorld(seed)
     store, woken = world.servers[0].consensus.store, asyncio.Event()
     catalog = store.catalog

@@ -45,7 +45,9 @@ async def servers() -> AsyncIterator[tuple[FederatedAgent, FederatedAgent]]:
     direct.close()
 
 
-async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
+async def test_each_endpoint_gives_the_same_response_forwarded_from_another_datacenter_as_locally(
+    servers: tuple[FederatedAgent, FederatedAgent],
+) -> None:
     for method, target, body in SITE:
         if target.startswith("/v1/agent/"):
             continue
@@ -117,13 +119,13 @@ async def test_a_forwarded_blocking_query_returns_when_the_remote_dc_restores_ol
         assert 0 < index_of(await blocked) < index
 
 
-def test_an_agent_of_consul_can_ask_for_the_usage_of_all_datacenters() -> None:
+def test_the_global_flag_of_an_operator_usage_rpc_becomes_the_global_query_parameter() -> None:
     arguments = [Argument({"Global": wanted}) for wanted in (True, False)]
     queries = [METHODS.serving("Operator.Usage", each).decode_request(each).query for each in arguments]
     assert queries == [(("global", "true"),), ()]
 
 
-async def test_addresses_of_nodes_are_those_of_the_wan_if_they_are_translated(
+async def test_translate_wan_addrs_returns_the_wan_addresses_of_remote_nodes_and_services(
     servers: tuple[FederatedAgent, FederatedAgent],
 ) -> None:
     _, near = servers
@@ -168,7 +170,9 @@ async def test_wan_address_translation_of_a_long_reply_yields_to_the_event_loop(
     assert await steps == {"Nodes": [{"Node": "n"}] * 1000, "Index": 5}
 
 
-async def test_a_waiting_read_is_answered_when_the_agent_stops(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
+async def test_a_forwarded_blocking_query_returns_the_current_value_when_the_agent_stops(
+    servers: tuple[FederatedAgent, FederatedAgent],
+) -> None:
     _, near = servers
     await near.fetch("PUT", "/v1/kv/a", b"1")
     index = index_of(await near.fetch("GET", "/v1/kv/a"))

@@ -316,7 +316,7 @@ def handled() -> Iterator[list[Call]]:
 
 
 @pytest.mark.parametrize(("endpoint", "parameter"), INVISIBLE)
-async def test_a_parameter_without_visible_effect_reaches_the_handler(
+async def test_a_parameter_without_visible_effect_reaches_the_handler_in_the_remote_datacenter(
     endpoint: str, parameter: str, handled: list[Call]
 ) -> None:
     async with datacenters() as (_, forwarding):
@@ -326,7 +326,9 @@ async def test_a_parameter_without_visible_effect_reaches_the_handler(
 
 
 @pytest.mark.parametrize("parameter", READ_OPTIONS)
-async def test_a_read_option_reaches_the_handler(parameter: str, handled: list[Call]) -> None:
+async def test_a_forwarded_read_option_reaches_the_remote_handler_unchanged(
+    parameter: str, handled: list[Call]
+) -> None:
     differences = {}
     async with datacenters() as servers:
         for endpoint in (name for name, parameters in DECLARED.items() if parameter in parameters):

@@ -137,7 +137,7 @@ async def status_of(events: Follower) -> int:
     return int(events.trailers["grpc-status"])
 
 
-async def test_a_local_token_stays_in_its_datacenter_by_every_route(federation: Federation) -> None:
+async def test_no_forwarding_path_sends_a_local_token_to_another_datacenter(federation: Federation) -> None:
     """The anonymous token of the other one counts."""
     server = await local_server(DEFAULT_CONFIG, LocalBackend())
     server.app.api.forward_dc = DatacenterForwarder(federation.wan_router)
@@ -192,7 +192,7 @@ async def test_a_remote_subscription_is_aborted_by_an_acl_change_or_a_restore(
     assert await status_of(events) == ABORTED
 
 
-async def test_a_remote_refusal_keeps_its_text(federation: Federation) -> None:
+async def test_a_refused_remote_subscription_ends_with_the_original_error_text(federation: Federation) -> None:
     for datacenter, words in (("dc2", "ACL not found"), ("dc3", "No path to datacenter")):
         events = await federation.follow("web", "unknown", datacenter)
         assert await status_of(events) == UNKNOWN
@@ -214,7 +214,9 @@ async def test_a_remote_subscription_skips_a_broken_server_and_ends_when_its_ser
 
 
 @pytest.mark.parametrize("lacks", ["the protocol", "the method"])
-async def test_servers_that_do_not_stream_are_polled(federation: Federation, lacks: str) -> None:
+async def test_a_remote_subscription_falls_back_to_polling_if_the_server_lacks_streaming(
+    federation: Federation, lacks: str
+) -> None:
     class WithoutStreaming(GrpcConnection):
         def _reply(self, request: Any) -> Any:
             raise GrpcStatusError(UNIMPLEMENTED, "unknown service")
@@ -229,7 +231,7 @@ async def test_servers_that_do_not_stream_are_polled(federation: Federation, lac
     assert changes(await events.event()) == [(1, "n1", "web")]
 
 
-async def test_a_slow_reader_holds_up_no_other_and_takes_no_memory(federation: Federation) -> None:
+async def test_a_slow_remote_subscriber_blocks_no_other_and_buffers_less_than_64_kib(federation: Federation) -> None:
     for number in range(2, 200):
         federation.register(f"n{number}", "web", "x" * 4096)
     request = asked("web") + text(3, GLOBAL)

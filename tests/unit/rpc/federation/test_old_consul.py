@@ -51,7 +51,7 @@ class OldPrimary:
 
 
 @pytest.mark.access_control
-async def test_a_legacy_tokens_rules_replicate_as_a_policy_that_is_deleted_with_them() -> None:
+async def test_a_legacy_tokens_rules_replicate_as_a_policy_that_is_deleted_when_the_rules_are_removed() -> None:
     old, consensus = OldPrimary(LEGACY), LocalConsensus(SystemClock(), "n", "", "")
     acl = consensus.store.acl
 
@@ -86,7 +86,7 @@ async def test_token_policies_are_resolved_from_a_primary_without_expanded_token
 
 
 @pytest.mark.access_control
-async def test_an_agent_in_legacy_mode_gets_no_more_than_the_token_has(ours: PrimaryInMemory) -> None:
+async def test_legacy_get_policy_returns_rules_that_grant_no_more_than_the_token_has(ours: PrimaryInMemory) -> None:
     rules = """
         key_prefix "a/" { policy = "write" }  key "a/b" { policy = "read" }  key "c" { policy = "write" }
         service_prefix "w" { policy = "write" }  operator = "read"
@@ -108,7 +108,9 @@ async def test_an_agent_in_legacy_mode_gets_no_more_than_the_token_has(ours: Pri
         await ours.call("dc1", "ACL.GetPolicy", {"ACL": "unknown"})
 
 
-async def test_an_old_secondary_gets_intentions_only_in_their_old_form(ours: PrimaryInMemory) -> None:
+async def test_an_old_secondary_gets_intentions_in_the_legacy_format_and_not_as_config_entries(
+    ours: PrimaryInMemory,
+) -> None:
     async def listed(action: str) -> Any:
         source = {"Name": "web", "Action": action, "Precedence": 9, "Type": "consul"}
         ours.backend.consensus.apply(ConfigEntrySet(ConfigEntry(INTENTIONS, "db", {"Sources": [source]})))

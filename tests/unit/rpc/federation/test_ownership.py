@@ -78,7 +78,7 @@ async def test_writes_of_global_data_go_to_the_primary(datacenters: Datacenters)
 
 
 @pytest.mark.access_control
-async def test_local_tokens_stay_where_they_are_made(datacenters: Datacenters) -> None:
+async def test_local_tokens_are_written_in_the_secondary_and_not_in_the_primary(datacenters: Datacenters) -> None:
     _, token = await datacenters.ask("PUT", "/v1/acl/token", {"Local": True})
     place = f"/v1/acl/token/{token['AccessorID']}"
     _, copy = await datacenters.ask("PUT", f"{place}/clone", {})
@@ -125,7 +125,7 @@ async def test_token_reads_of_consuls_agents_go_to_the_primary(
     assert named == ["dc1", "dc1"], "else it would come back"
 
 
-async def test_only_the_primary_is_bootstrapped(datacenters: Datacenters) -> None:
+async def test_a_secondary_refuses_acl_bootstrap_and_auth_methods_with_global_tokens(datacenters: Datacenters) -> None:
     status, text = await datacenters.ask("PUT", "/v1/acl/bootstrap")
     assert status == 401 and "bootstrap the primary datacenter, dc1" in text
     method = {"Name": "m", "Type": "jwt", "TokenLocality": "global"}

@@ -73,7 +73,9 @@ async def test_policies_roles_and_global_tokens_are_replicated(there: PrimaryInM
 @pytest.mark.access_control
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("links", [{"policies": ["p"]}, {"roles": ["r"]}])
-async def test_a_token_does_not_overtake_its_policy_or_role(there: PrimaryInMemory, links: dict[str, Any]) -> None:
+async def test_the_replication_of_a_token_waits_for_its_policy_or_role(
+    there: PrimaryInMemory, links: dict[str, Any]
+) -> None:
     here = Secondary(there)
     here.consensus.apply(AclSet(Token("revoked", "revoked")))
     for record in (Policy("p", "p"), Role("r", "r", policies=["p"]), Token("t", "secret", **links)):
@@ -195,7 +197,7 @@ async def test_roles_that_swap_their_names_are_replicated(there: PrimaryInMemory
 
 
 @pytest.mark.access_control
-async def test_a_token_that_may_not_see_secrets_replicates_none(there: PrimaryInMemory) -> None:
+async def test_token_replication_fails_if_the_replication_token_lacks_acl_write(there: PrimaryInMemory) -> None:
     await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'acl = "read"'})
     reader = await there.do("ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
     here = Secondary(there, reader["SecretID"])
@@ -258,7 +260,9 @@ async def test_a_stale_reply_from_the_primary_deletes_nothing_in_the_secondary(
 
 
 @pytest.mark.access_control
-async def test_entries_that_the_token_may_not_see_are_not_taken_for_deleted(there: PrimaryInMemory) -> None:
+async def test_config_entries_hidden_from_the_replication_token_are_not_deleted_in_the_secondary(
+    there: PrimaryInMemory,
+) -> None:
     there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
     here = Secondary(there)
     await ConfigEntryRound(here.primary, here.consensus, LOGGER)(0)

@@ -69,7 +69,7 @@ async def test_failover_skips_unreachable_datacenters_and_stops_at_the_first_wit
 
 
 @pytest.mark.parametrize("nonsense", [[], "text", {"Nodes": [1]}, {"Nodes": [{"Node": 5}]}])
-async def test_a_malformed_reply_is_an_error_and_no_crash(nonsense: Any) -> None:
+async def test_a_malformed_reply_from_a_remote_datacenter_raises_decode_error(nonsense: Any) -> None:
     far, _ = searching(lambda datacenter, method: nonsense)
     with pytest.raises(DecodeError):
         await far.service("dc2", "web", "", False, "")

@@ -82,7 +82,9 @@ async def test_a_cache_entry_follows_changes_and_outlasts_an_outage(pair: Pair, 
     assert (await eventually(pair, target, has("n3"))).headers["Age"] == "0"
 
 
-async def test_a_lost_stream_is_replaced_without_a_pause(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_cache_entry_resubscribes_without_backoff_when_its_stream_is_lost(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(agent_cache, "RETRY", RetryPolicy(1000.0))
     await pair.ask(HEALTH)
     pair.disconnect()
@@ -115,7 +117,7 @@ async def test_the_age_header_counts_from_when_an_unhealthy_server_ended_the_str
 
 @pytest.mark.parametrize("at_server", [False, True], ids=["client agent", "server"])
 @pytest.mark.parametrize("target", [*REFRESHED, QUERY, "/v1/catalog/connect/web?cached"])
-async def test_even_the_first_read_needs_no_leader(
+async def test_a_cache_miss_is_served_even_without_a_leader(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, target: str, at_server: bool
 ) -> None:
     def read_now(mode: ReadMode) -> ReadMeta | None:
@@ -135,7 +137,7 @@ async def test_even_the_first_read_needs_no_leader(
 
 @pytest.mark.parametrize("target", [*REFRESHED, QUERY])
 @pytest.mark.parametrize(("given", "mode"), [("", ReadMode.DEFAULT), ("&stale", ReadMode.STALE)])
-async def test_a_miss_sees_earlier_writes_while_there_is_a_leader(
+async def test_a_cache_miss_reads_in_the_requested_consistency_mode_while_there_is_a_leader(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, target: str, given: str, mode: ReadMode
 ) -> None:
     modes: list[ReadMode] = []
@@ -163,7 +165,9 @@ async def test_in_an_outage_a_prepared_query_falls_back_to_another_clients_cache
     assert (await pair.ask(QUERY, x_forwarded_for="10.0.0.3")).headers["X-Cache"] == "MISS"
 
 
-async def test_dns_gives_up_on_a_silent_datacenter(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_cached_dns_lookup_times_out_if_the_remote_datacenter_does_not_reply(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(cached_lookups, "SEARCH_SECONDS", 0.001)
     pair.server.api.forward_dc = lambda call, datacenter: Deferred()
     request = DnsRequest("web.service.dc2.consul", wire.A, "consul", DnsSettings(use_cache=True))
@@ -191,7 +195,9 @@ async def test_streaming_cache_results_equal_uncached_reads_after_random_changes
 
 
 @pytest.mark.parametrize("target", REFRESHED)
-async def test_blocking_queries_wait_in_the_cache(pair: Pair, target: str) -> None:
+async def test_cached_blocking_queries_share_one_server_request_and_all_return_on_a_change(
+    pair: Pair, target: str
+) -> None:
     index = (await pair.ask(target)).headers["X-Consul-Index"]
     assert (await pair.ask(f"{target}&index={index}&wait=1ms")).headers["X-Consul-Index"] == index
     waiting = [asyncio.create_task(pair.ask(f"{target}&index={index}")) for _ in range(20)]
@@ -235,7 +241,7 @@ async def test_errors_are_not_cached(pair: Pair, target: str, status: int) -> No
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("target", [*REFRESHED, QUERY])
-async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -> None:
+async def test_cache_entries_are_per_token_and_stop_serving_data_once_its_permissions_are_revoked(target: str) -> None:
     async with connected({"acl": {"enabled": True}}, acls=True) as pair:
         for node in ("n1", "hidden"):
             await pair.register(node)
@@ -286,7 +292,7 @@ async def test_cached_requests_leave_no_reference_cycles(pair: Pair, target: str
 
 
 @pytest.mark.parametrize("size", [1, 5, 1000])
-async def test_a_waiting_stream_holds_little_memory(size: int) -> None:
+async def test_read_stream_holds_less_than_30_kb_when_it_yields_a_result(size: int) -> None:
     data = b"".join(map(msgpack.packb, [["n2", "a", b"2"], ["n1", "a", b"1"], 70_000]))
 
     async def pieces() -> AsyncIterator[bytes]:

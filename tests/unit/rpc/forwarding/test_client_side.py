@@ -85,7 +85,7 @@ async def test_requests_time_out_except_blocking_queries_and_snapshots(start: St
     client.pool.close()
 
 
-async def test_a_body_in_pieces_is_fetched_as_it_is_read(start: Start) -> None:
+async def test_a_streamed_response_body_is_fetched_from_the_server_only_as_it_is_read(start: Start) -> None:
     server = await start("a")
     server.pieces = [b"1", b"", b"22", *([b"x" * CHUNK_BYTES] * 5)]
     client = client_of(info("a", server.port))
@@ -142,7 +142,7 @@ async def begun(client: ClientRpc) -> ResponseBody:
     return body
 
 
-async def test_a_request_is_sent_in_pieces_as_the_server_takes_them(start: Start) -> None:
+async def test_each_piece_of_an_upload_is_sent_only_after_the_server_consumed_the_previous_one(start: Start) -> None:
     gone, server = await start("gone"), await start("there")
     await gone.listener.stop()
     client = client_of(info("gone", gone.port), info("there", server.port))
@@ -240,7 +240,7 @@ async def test_cancelled_reads_leave_no_pending_state_on_client_or_server(start:
     client.pool.close()
 
 
-async def test_a_request_fails_without_servers_and_after_the_hold_time(start: Start) -> None:
+async def test_a_request_fails_if_no_server_is_known_or_none_is_reachable_within_the_hold_timeout(start: Start) -> None:
     with pytest.raises(NoServersError):
         await client_of().request("n", b"GET", b"/now")
     gone = await start("gone")
@@ -250,7 +250,7 @@ async def test_a_request_fails_without_servers_and_after_the_hold_time(start: St
         await client.request("n", b"GET", b"/now")
 
 
-def test_an_update_of_the_server_list_keeps_its_order() -> None:
+def test_the_current_server_changes_only_on_its_failure_its_removal_or_a_rebalance() -> None:
     servers = ServerList(seeded_random(3))
     servers.update([info("a", 1)])
     servers.update([info("b", 2), info("a", 1)])
@@ -271,7 +271,7 @@ def test_an_update_of_the_server_list_keeps_its_order() -> None:
     assert servers.current != before
 
 
-async def test_a_closed_connection_with_a_waiting_request_is_freed_without_the_collector(start: Start) -> None:
+async def test_a_closed_connection_with_a_waiting_request_is_freed_without_the_garbage_collector(start: Start) -> None:
     server = await start("a")
     client = client_of(info("a", server.port))
     waiting = asyncio.ensure_future(client.request("node1", b"GET", b"/wait", b""))
@@ -297,7 +297,9 @@ async def mixed(start: Start) -> Any:
 
 
 @pytest.mark.parametrize("method", [b"GET", b"DELETE"])
-async def test_a_route_that_the_server_lacks_is_asked_of_newer_ones(mixed: Any, method: bytes) -> None:
+async def test_a_request_for_a_route_that_an_old_server_lacks_is_retried_on_newer_servers(
+    mixed: Any, method: bytes
+) -> None:
     client, servers = mixed
     await servers[3].listener.stop()
     assert (await client.request("n", method, b"/now")).body == b"also new"

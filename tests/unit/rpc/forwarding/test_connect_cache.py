@@ -148,14 +148,14 @@ async def test_a_deleted_token_loses_its_cached_results_even_while_reads_are_rat
     await until(status, 403)
 
 
-async def test_an_entry_that_is_no_longer_refreshed_is_dropped(pair: Pair) -> None:
+async def test_cached_intentions_are_dropped_once_they_are_unused_beyond_the_idle_limit(pair: Pair) -> None:
     assert await is_allowed(pair)
     pair.clock.now += agent_cache.VITAL_IDLE_SECONDS + 1
     await intend(pair, "other", "deny")
     await until(lambda: asyncio.sleep(0, len(pair.app.cache)), 0)
 
 
-async def test_a_new_root_ends_a_blocking_query(pair: Pair) -> None:
+async def test_a_ca_rotation_wakes_a_blocking_query_on_the_cached_roots(pair: Pair) -> None:
     before = await pair.ask(AGENT_ROOTS)
     blocked = asyncio.ensure_future(pair.ask(f"{AGENT_ROOTS}?index={before.headers['X-Consul-Index']}"))
     await pair.ask("/v1/connect/ca/configuration", "PUT", {"Provider": "consul", "Config": {"PrivateKeyBits": 384}})
@@ -223,7 +223,7 @@ async def test_without_a_quorum_a_server_resolves_the_tokens_that_it_knows(
 @pytest.mark.consensus
 @pytest.mark.parametrize("at_server", [False, True])
 @pytest.mark.parametrize("leader", ["", "10.0.0.1:8300"])
-async def test_the_first_request_needs_no_quorum(
+async def test_authorize_and_ca_roots_are_served_from_a_cold_cache_without_a_quorum(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, leader: str, at_server: bool
 ) -> None:
     lose_quorum(pair, monkeypatch, leader)

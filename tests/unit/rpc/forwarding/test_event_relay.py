@@ -30,12 +30,12 @@ async def test_losing_the_server_between_events_sends_an_end_event(pieces):
 
 
 @pytest.mark.parametrize("last", [b"data: {", b"data: {}\n"])
-async def test_a_server_that_is_lost_within_an_event_breaks_the_response(last):
+async def test_losing_the_server_in_the_middle_of_an_event_aborts_the_response(last):
     with pytest.raises(RpcError):
         _ = [piece async for piece in lost_after(b"id: 1\n\n", last)]
 
 
-def test_a_temporary_failure_is_a_200_that_keeps_the_last_id():
+def test_a_temporary_server_error_becomes_a_200_with_an_end_event_and_the_last_event_id():
     response = relay({b"last-event-id": b"7"}).relayed(text_response(500, "rpc error making call: EOF"))
     assert (response.status, response.body) == (200, b"id: 7\n" + LOST.replace(b"250", b"1000"))
     assert headers_of(response)["Content-Type"] == "text/event-stream"

@@ -142,7 +142,7 @@ async def test_first_release_servers_get_requests_in_their_format(server: FirstR
 
 
 @pytest.mark.parametrize("limit", [first_release.REQUEST_BYTES_MAX, 100_000])
-async def test_first_release_servers_get_uploads_as_a_whole(
+async def test_first_release_servers_get_an_upload_in_one_call_unless_it_exceeds_their_size_limit(
     server: FirstRelease, client: ClientRpc, limit: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(first_release, "REQUEST_BYTES_MAX", limit)

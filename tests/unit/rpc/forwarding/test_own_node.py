@@ -68,7 +68,7 @@ async def test_client_apply_accepts_registrations_but_not_kv_writes_or_excessive
     assert (answers[0] is None) is allowed
 
 
-async def test_an_agent_gets_its_own_node_and_no_other() -> None:
+async def test_the_client_catalog_rpc_returns_only_the_named_node_and_its_services() -> None:
     server, backend = RpcServer(), LocalBackend()
     AntiEntropyHandlers(server, backend.consensus, None)
     for name in ("n1", "n2"):

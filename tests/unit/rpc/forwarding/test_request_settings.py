@@ -80,7 +80,7 @@ def configuration(key: str, value: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("key", OF_THE_ASKED_AGENT)
-async def test_a_forwarded_request_has_the_settings_of_the_client_agent(key: str) -> None:
+async def test_a_forwarded_request_uses_the_client_agents_settings_and_not_the_servers(key: str) -> None:
     value, applies = OF_THE_ASKED_AGENT[key]
     async with connected(client=configuration(key, value)) as pair:
         assert await applies(pair)
@@ -88,7 +88,7 @@ async def test_a_forwarded_request_has_the_settings_of_the_client_agent(key: str
         assert not await applies(pair)
 
 
-async def test_an_older_client_agent_gets_the_settings_of_the_server() -> None:
+async def test_requests_from_an_older_client_agent_use_the_servers_settings() -> None:
     async with connected(server={"translate_wan_addrs": True, "limits": {"kv_max_value_size": 1}}) as pair:
         pair.is_old = True
         assert await is_translated(pair)
@@ -129,7 +129,7 @@ def test_each_setting_that_the_api_reads_is_classified_as_agent_side_or_server_s
         ("/v1/catalog/nodes?consistent", "consistent"),
     ],
 )  # fmt: skip
-async def test_the_leader_responds_for_a_server_that_is_too_stale(
+async def test_a_forwarded_read_falls_back_to_leader_consistency_if_the_server_is_too_stale(
     monkeypatch: pytest.MonkeyPatch, target: str, mode: str
 ) -> None:
     async with connected({"discovery_max_stale": "5s"}) as pair:

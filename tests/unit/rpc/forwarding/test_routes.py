@@ -60,7 +60,7 @@ async def test_a_client_agent_refuses_wrong_methods_as_a_server_does() -> None:
         assert (answers[0].status, answers[0].body) == (answers[1].status, answers[1].body)
 
 
-def test_a_forwarded_request_is_not_counted_twice() -> None:
+def test_the_http_layer_does_not_count_a_forwarded_request_in_the_client_rpc_metric() -> None:
     """The connection to the servers counts it."""
     metrics = Metrics()
     times = RequestMetrics(metrics)

@@ -71,7 +71,7 @@ async def test_a_write_at_a_leaderless_or_silent_server_fails_and_is_not_retried
     assert str(write[0]).startswith("rpc error making call: this agent has left the server first: it ")
 
 
-async def test_a_write_at_a_server_that_is_only_behind_gets_its_response(agent):
+async def test_a_pending_write_at_a_lagging_server_still_gets_its_response_after_failover(agent):
     rpc, first, second = agent
     write = await waiting_at(rpc, first, b"PUT", b"/v1/kv/a")
     first.report = REPORTS["behind"]
@@ -151,5 +151,5 @@ async def test_a_query_is_retried_through_a_leader_outage_only_if_it_was_already
         *[(same, same) for same in (b"/a&wait=9s", b"/a?await=9s", b"/a?wait=0s", b"/a?wait=soon", b"/a?wait=")],
     ],
 )
-def test_a_repeated_blocking_query_waits_only_for_the_rest_of_its_time(target, repeated):
+def test_a_retried_blocking_query_has_its_wait_reduced_by_the_elapsed_time(target, repeated):
     assert with_less_wait(target, 2.5) == repeated

@@ -21,7 +21,7 @@ from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
 
 
-async def test_the_rate_limit_of_a_server_spares_forwarded_requests() -> None:
+async def test_a_servers_rpc_rate_limit_does_not_apply_to_forwarded_requests() -> None:
     agent = MemoryAgent(agent_config(limits={"rpc_rate": 0.0, "rpc_max_burst": 0}))
     assert (await agent.fetch("GET", "/v1/catalog/nodes")).status == 429
     assert (await agent.forward("GET", "/v1/catalog/nodes")).status == 200

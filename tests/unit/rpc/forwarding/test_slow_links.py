@@ -90,7 +90,7 @@ async def test_a_health_poll_delayed_by_an_upload_causes_no_failover(agent, monk
     assert elapsed() > len(LARGE) / THIN and not agent.has_left()
 
 
-async def test_a_small_write_overtakes_a_large_one_whose_connection_is_closed_afterwards(agent):
+async def test_a_small_write_overtakes_a_large_write_whose_extra_connection_closes_when_idle(agent):
     agent.links.rate = THIN
     large, small = (asyncio.create_task(agent.rpc.request("n", b"PUT", b"/now", body)) for body in (LARGE, b"x"))
     await small
@@ -123,7 +123,7 @@ async def test_a_large_write_to_a_silent_server_fails_shortly_after_it_is_fully_
     assert 0 < elapsed() - len(LARGE) / THIN < 3
 
 
-async def test_large_writes_use_the_first_connection_if_servers_accept_no_further_one(agent):
+async def test_large_writes_use_the_existing_connection_if_the_servers_refuse_a_second_connection(agent):
     for server in (agent.first, agent.second):
         server.listener.protocols.clear()
     assert (await agent.rpc.request("n", b"PUT", b"/now", LARGE)).body == b"first"
@@ -148,7 +148,7 @@ async def test_failover_on_unanswered_health_polls_is_not_delayed_by_other_traff
     assert isinstance(write[0], RpcError)
 
 
-async def test_a_broken_connection_is_given_up_although_the_server_answers_on_a_new_one(agent):
+async def test_a_write_on_a_hung_connection_fails_even_if_the_server_answers_on_new_connections(agent):
     agent.rpc.pool.client(agent.rpc.servers.current.rpc_address).connection._transport.peer.pause_reading()
     with pytest.raises(RpcError, match="it does not answer"):
         await asyncio.wait_for(agent.rpc.request("n", b"PUT", b"/now", bytes(20_000)), 15)
@@ -179,7 +179,7 @@ async def test_a_server_slightly_slower_than_the_fastest_causes_no_failover(agen
     assert not agent.has_left()
 
 
-async def test_a_server_that_loses_its_leader_completes_its_downloads(agent):
+async def test_a_download_completes_although_the_agent_fails_over_from_its_leaderless_server(agent):
     agent.links.rate, agent.first.pieces = THIN, [bytes(PACKET_BYTES)] * 60
     download = asyncio.create_task(agent.rpc.request("n", b"GET", b"/pieces"))
     agent.first.report = REPORTS["leaderless"]
@@ -203,7 +203,7 @@ async def test_a_stall_of_the_agents_own_event_loop_does_not_make_the_server_sus
 
 
 @pytest.mark.parametrize("is_silent", [False, True])
-async def test_readiness_waits_for_a_far_server_but_less_than_a_second_for_a_silent_one(agent, is_silent):
+async def test_the_readiness_check_waits_for_a_slow_server_but_under_a_second_for_a_silent_server(agent, is_silent):
     agent.links.round_trips[agent.first.port] = 0.3
     later = virtual_loop().call_later
     agent.first.rpc.register_for_clients(CLIENT_READY, lambda _, reply: later(0.9, send_reply, reply, ""))

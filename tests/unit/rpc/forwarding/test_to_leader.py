@@ -279,7 +279,7 @@ async def test_a_partitioned_server_fails_non_stale_consul_rpc_reads_with_no_clu
     assert value_of(await stale) == b"new"
 
 
-async def test_a_starved_follower_sends_consuls_agents_elsewhere_and_serves_its_own_clients(pair):
+async def test_a_cpu_starved_follower_gives_consul_rpc_calls_no_cluster_leader_but_still_serves_http(pair):
     blocking = await pair.waiting_call(AllowStale=True)
     pair.health.storage = Problem(STARVED, "", 0)
     pair.health.refuse()
@@ -289,7 +289,7 @@ async def test_a_starved_follower_sends_consuls_agents_elsewhere_and_serves_its_
     assert await pair.ask("/v1/kv/a?raw") == b"follower"
 
 
-async def test_consuls_agents_are_sent_elsewhere_if_the_leader_cannot_be_reached(pair):
+async def test_a_lagging_follower_gives_consul_rpc_calls_no_cluster_leader_if_the_leader_is_unreachable(pair):
     await pair.leader.listener.stop()
     pair.fall_behind()
     with pytest.raises(CallError, match=r"^No cluster leader"):
@@ -316,7 +316,7 @@ async def test_consuls_agents_are_not_told_to_retry_a_forwarded_write_whose_repl
     assert "No cluster leader" not in str(failure.value)
 
 
-async def test_a_write_of_consuls_agents_that_is_refused_before_it_has_started_is_never_applied(pair):
+async def test_a_consul_rpc_write_refused_while_its_token_is_being_resolved_is_never_applied(pair):
     release = pair.hold_reads()
     write = pair.begin_write_call()
     await until(lambda: pair.forwarder.waiting, "the write waits for its token to be resolved")
@@ -329,7 +329,7 @@ async def test_a_write_of_consuls_agents_that_is_refused_before_it_has_started_i
     assert pair.follower.get(b"b") is None
 
 
-async def test_a_write_of_consuls_agents_that_was_submitted_is_not_forwarded_as_well(pair):
+async def test_a_submitted_consul_rpc_write_is_not_forwarded_when_the_follower_falls_behind(pair):
     release, submitted = pair.hold_reads(), []
     pair.follower.backend.consensus.submit = lambda command, done, *more: submitted.append(done)
     write = pair.begin_write_call()

@@ -83,7 +83,7 @@ async def test_a_rejected_token_works_within_a_second_after_the_servers_accept_i
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("down_policy", DOWN_POLICIES)
 @pytest.mark.parametrize("later", [NOT_FOUND, NoServersError(), NoLeaderError(), CallerError("rate limit", 429)])
-async def test_a_wrong_token_stays_rejected_for_its_ttl_with_two_lookups_a_second(
+async def test_an_unknown_token_is_rejected_from_the_cache_with_at_most_two_server_lookups_a_second(
     down_policy: str, later: TokenRules | PyconsulError
 ) -> None:
     server = TokenSource()
@@ -177,7 +177,9 @@ async def test_a_resolved_token_is_cached_for_its_ttl() -> None:
     ("policy", "known", "unknown"),
     [("extend-cache", True, False), ("async-cache", True, False), ("deny", False, False), ("allow", True, True)],
 )
-async def test_without_servers_the_down_policy_decides(policy: str, known: bool, unknown: bool) -> None:
+async def test_the_acl_down_policy_decides_permissions_when_there_is_no_server_or_no_leader(
+    policy: str, known: bool, unknown: bool
+) -> None:
     server = TokenSource()
     tokens = server.tokens(policy)
     await resolved(tokens)
@@ -191,7 +193,7 @@ async def test_without_servers_the_down_policy_decides(policy: str, known: bool,
 
 
 @pytest.mark.parametrize("policy", ["extend-cache", "async-cache", "deny"])
-async def test_a_denial_for_lack_of_servers_ends_with_the_outage(policy: str) -> None:
+async def test_a_token_denied_during_a_server_outage_works_as_soon_as_the_outage_ends(policy: str) -> None:
     server = TokenSource()
     tokens = server.tokens(policy)
     for says in (NoServersError(), NoLeaderError(), READS):

@@ -86,7 +86,7 @@ async def test_repeated_stale_blocking_queries_send_no_rpc_after_subscribing(pai
 
 @pytest.mark.gate
 @pytest.mark.parametrize("seed", range(4))
-async def test_after_random_changes_a_query_has_the_body_and_headers_of_the_server(seed, monkeypatch):
+async def test_after_random_changes_a_view_gives_the_same_body_and_headers_as_the_server(seed, monkeypatch):
     monkeypatch.setattr(views, "UNSUITABLE_SECONDS", 0.0)
     if seed % 2:  # snapshots have several parts, and the buffer overflows
         monkeypatch.setattr(feed, "BATCH_ITEMS", 1)
@@ -154,7 +154,7 @@ async def test_queries_are_forwarded_to_an_older_server(pair, monkeypatch):
 # Consistency
 
 
-async def test_a_default_query_waits_for_a_read_index_from_after_its_arrival(pair, monkeypatch):
+async def test_a_default_consistency_query_waits_for_a_read_index_requested_after_its_arrival(pair, monkeypatch):
     held = hold_read_indexes(pair, monkeypatch)
     first, *later = [await blocked(pair, "") for _ in range(3)]
     register(pair, "n2")
@@ -170,7 +170,7 @@ async def test_a_default_query_waits_for_a_read_index_from_after_its_arrival(pai
     assert not held, "they have shared one"
 
 
-async def test_a_failed_read_index_forwards_the_query(pair, monkeypatch):
+async def test_a_query_is_forwarded_to_the_server_if_its_read_index_request_fails(pair, monkeypatch):
     held = hold_read_indexes(pair, monkeypatch)
     query = await blocked(pair, "")
     register(pair, "n2")
@@ -208,7 +208,7 @@ async def test_a_snapshot_restore_ends_a_blocking_query(pair):
 
 
 @pytest.mark.access_control
-async def test_a_deleted_token_gets_403_and_other_tokens_go_on(pair):
+async def test_deleting_a_token_gives_its_queries_403_while_other_tokens_keep_streaming(pair):
     token = await pair.server.create_token(EVERYTHING)
     revoked, other = await blocked(pair, token=token["SecretID"]), await blocked(pair)
     await pair.server.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}")
@@ -231,7 +231,7 @@ async def test_an_instance_that_the_token_may_not_read_is_reported_as_filtered(p
 
 
 @pytest.mark.parametrize(("options", "seconds"), [("wait=2s", 2), ("", 5), ("wait=1h&stale", 8)])
-async def test_the_wait_is_limited_by_the_settings_of_the_server(options, seconds):
+async def test_a_view_query_times_out_after_the_servers_default_or_maximum_query_time(options, seconds):
     async with connected(server={"default_query_time": "5s", "max_query_time": "8s"}) as pair:
         register(pair, "n1")
         assert (await (await blocked(pair, options))).headers[BACKEND] == "streaming"
@@ -261,7 +261,7 @@ async def test_a_query_keeps_blocking_for_its_remaining_wait_when_its_subscripti
     assert 8 <= elapsed() < 11
 
 
-async def test_a_query_that_was_blocking_outlasts_an_outage(pair):
+async def test_a_blocking_query_survives_a_leader_outage_longer_than_the_hold_timeout(pair):
     pair.rpc.hold_seconds = 1.0
     query, consensus = await blocked(pair, ""), pair.backend.consensus
     consensus.is_leader = False
@@ -272,7 +272,7 @@ async def test_a_query_that_was_blocking_outlasts_an_outage(pair):
     assert nodes(await query) == ["n1", "n2"]
 
 
-async def test_an_old_view_is_replaced_and_an_unused_one_is_freed_at_both_ends(pair, monkeypatch):
+async def test_a_view_is_replaced_after_its_lifetime_and_freed_on_agent_and_server_when_idle(pair, monkeypatch):
     for name, seconds in (("IDLE_SECONDS", 0.5), ("LIFETIME_SECONDS_MIN", 2), ("LIFETIME_SECONDS_MAX", 2)):
         monkeypatch.setattr(views, name, seconds)
     kinds = (views.HealthView, ViewQuery, ViewSubscription)
@@ -315,7 +315,7 @@ async def test_a_large_response_is_streamed_and_unaffected_by_later_changes(pair
     assert await reply_of(unread) == (200, expected.body, {**expected.headers, BACKEND: "streaming"})
 
 
-async def test_the_read_rate_of_the_server_applies_to_views():
+async def test_the_servers_read_rate_limit_applies_to_queries_served_from_views():
     limits = {"request_limits": {"mode": "enforcing", "read_rate": 0.001}}
     async with connected(server={"limits": limits}) as pair:
         register(pair, "n1")
@@ -323,7 +323,7 @@ async def test_the_read_rate_of_the_server_applies_to_views():
         assert [(await pair.ask(f"{WEB}?index=1")).status for _ in range(2)] == [200, 429]
 
 
-async def test_updates_wait_while_the_agent_does_not_read(pair):
+async def test_the_server_holds_back_view_updates_while_the_client_agent_does_not_read(pair):
     await pair.ask(f"{WEB}?index=1")
     transport = pair.rpc.pool.client(f"127.0.0.1:{pair.port}")._connection._transport
     (subscription,) = pair.server.publisher._all.members

@@ -28,7 +28,7 @@ def packed(call: RpcCall, *, old: bool = True) -> bytes:
 
 @pytest.mark.gate
 @given(st.lists(arguments, min_size=1, max_size=3), st.integers(1, 50), st.booleans())
-def test_calls_are_read_as_they_were_written(given_: list[Any], size: int, old: bool) -> None:
+def test_rpc_calls_are_decoded_unchanged_however_their_bytes_are_split(given_: list[Any], size: int, old: bool) -> None:
     calls = [RpcCall("A.B", number, argument) for number, argument in enumerate(given_)]
     data = b"".join(packed(call, old=old) for call in calls)
     reader, found = CallReader(1_000_000), []
@@ -40,7 +40,7 @@ def test_calls_are_read_as_they_were_written(given_: list[Any], size: int, old: 
     assert reader.waiting_bytes == 0
 
 
-def test_bytes_that_are_no_text_are_not_lost() -> None:
+def test_invalid_utf_8_bytes_in_an_argument_are_preserved() -> None:
     reader = CallReader(1000)
     reader.feed(pack({"ServiceMethod": "KVS.Apply", "Seq": 1}) + pack({"Value": b"\xff\x00a"}))
     assert reader.is_complete()
@@ -56,7 +56,7 @@ def test_bytes_that_are_no_text_are_not_lost() -> None:
         b"\x91" * (VALUES_MAX + 2),
     ],
 )
-def test_an_oversized_length_is_refused_at_once(claim: bytes) -> None:
+def test_an_oversized_msgpack_length_is_refused_before_the_data_arrives(claim: bytes) -> None:
     reader = CallReader(1_000_000)
     reader.feed(claim)
     with pytest.raises(DecodeError):

@@ -160,7 +160,7 @@ def test_all_data_arrives_in_order_and_within_the_windows(
     assert (pair.session.unsent_bytes, len(pair.shared)) == (0, 0)
 
 
-def test_a_stream_without_a_window_holds_up_no_other_and_drains_later() -> None:
+def test_a_stream_with_an_exhausted_window_blocks_no_other_and_drains_after_a_window_update() -> None:
     pair, calls = Pair(), []
     pair.client.increment_flow_control_window(2**20)
     slow, quick = pair.open(), pair.open()
@@ -189,7 +189,7 @@ def test_a_window_made_negative_by_settings_blocks_data_until_it_is_positive() -
     assert session.to_send() == frame(http2.DATA, 0, 1, b"ab")
 
 
-def test_on_close_is_called_once_and_never_after_the_end() -> None:
+def test_on_close_is_called_once_per_aborted_stream_and_not_for_a_stream_the_server_ended() -> None:
     pair, closed = Pair(), []
     streams = [pair.open() for _ in range(3)]
     for stream in streams:
@@ -204,7 +204,7 @@ def test_on_close_is_called_once_and_never_after_the_end() -> None:
     assert (closed, pair.session.unsent_bytes, len(pair.shared), pair.session.can_send) == ([1, 3], 0, 0, False)
 
 
-def test_a_buffer_that_several_connections_hold_counts_once() -> None:
+def test_a_buffer_shared_by_several_connections_counts_once_in_their_unsent_bytes() -> None:
     shared, data = SharedBytes(), bytes(200_000)
     pairs = [Pair(shared=shared) for _ in range(3)]
     for pair in pairs:
@@ -215,7 +215,7 @@ def test_a_buffer_that_several_connections_hold_counts_once() -> None:
         assert pair.session.unsent_bytes == 0
 
 
-def test_the_receive_window_never_runs_out() -> None:
+def test_the_receive_window_is_replenished_as_padded_requests_arrive() -> None:
     pair = Pair()
     for _ in range(30):
         pair.ask(bytes(16_000), padding=255)
@@ -227,7 +227,7 @@ def test_a_request_with_the_maximum_stream_id_is_accepted() -> None:
     assert opened(request(http2.UINT31_MAX)).has_request
 
 
-def test_a_long_status_fits_into_a_frame() -> None:
+def test_a_long_grpc_status_message_is_truncated_to_fit_one_frame() -> None:
     pair = Pair()
     pair.open().end(2, "ö" * 20_000)
     assert dict(pair.seen(events.TrailersReceived)[0].headers)["grpc-message"] == "%C3%B6" * 2048
@@ -247,7 +247,7 @@ def test_a_bdp_ping_is_acked_only_after_half_a_window_of_data_or_the_next_ping()
     assert [event.ping_data for event in pair.seen(events.PingAckReceived)] == [BDP_PING, BDP_PING, bytes(8)]
 
 
-def test_headers_may_be_padded_and_continued() -> None:
+def test_headers_with_padding_and_continuation_frames_are_reassembled() -> None:
     first = frame(http2.HEADERS, http2.PADDED | http2.END_STREAM, 1, b"\2" + REQUEST_BLOCK[:5] + bytes(2))
     session = opened(first + frame(http2.CONTINUATION, 0, 1, REQUEST_BLOCK[5:9]))
     assert session.waiting_bytes > 0
@@ -304,7 +304,7 @@ VIOLATIONS = {
 
 
 @pytest.mark.parametrize("name", VIOLATIONS)
-def test_a_violation_ends_the_connection(name: str) -> None:
+def test_an_http2_protocol_violation_raises_http2_error_with_the_matching_code(name: str) -> None:
     data, code = VIOLATIONS[name]
     with pytest.raises(Http2Error) as raised:
         opened(data)
@@ -312,7 +312,7 @@ def test_a_violation_ends_the_connection(name: str) -> None:
 
 
 @pytest.mark.parametrize("data", [b"G", http2.PREFACE + request(1)])
-def test_a_connection_begins_with_the_preface_and_settings(data: bytes) -> None:
+def test_a_connection_that_does_not_begin_with_the_preface_and_settings_is_refused(data: bytes) -> None:
     with pytest.raises(Http2Error):
         receive(GrpcSession(SharedBytes(), lambda: None), data)
 

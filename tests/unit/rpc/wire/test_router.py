@@ -145,9 +145,7 @@ async def test_the_next_server_is_asked_when_one_is_gone(
 
 
 @pytest.mark.storage
-async def test_after_a_refused_dial_for_a_snapshot_the_next_server_is_current(
-    wan_router: WanRouter, port: Port
-) -> None:
+async def test_a_refused_dial_for_a_snapshot_switches_to_the_next_server(wan_router: WanRouter, port: Port) -> None:
     async with served_port() as other:
         gone = server(other.number)
     wan_router.update([gone])
@@ -157,7 +155,7 @@ async def test_after_a_refused_dial_for_a_snapshot_the_next_server_is_current(
     assert wan_router.servers("dc1").current == server(port.number)
 
 
-async def test_a_server_that_failed_is_not_asked(wan_router: WanRouter, port: Port) -> None:
+async def test_a_server_that_gossip_reports_as_failed_gets_no_calls(wan_router: WanRouter, port: Port) -> None:
     wan_router.update([server(port.number, status=FAILED)])
     assert wan_router.datacenters() == ["dc1"]
     with pytest.raises(CallerError, match="no server currently reachable: dc1"):
@@ -190,7 +188,9 @@ async def test_a_blocking_query_fails_when_the_last_server_goes(wan_router: WanR
         await read
 
 
-async def test_calls_of_consuls_agents_are_passed_on_as_they_are(wan_router: WanRouter) -> None:
+async def test_consul_rpc_calls_for_another_datacenter_are_forwarded_and_return_its_result_or_error(
+    wan_router: WanRouter,
+) -> None:
     async with served_port(LocalBackend(datacenter="dc2"), wan_router=wan_router) as near:
         client = await ConsulClient.connect("127.0.0.1", near.number)
         assert await client.call("KVS.Apply", {**entry("a", "1"), "Datacenter": "dc1"}) is True
@@ -283,7 +283,9 @@ REFUSALS = [caller.remote_error("No cluster leader"), {"Status": 500, "Body": "N
 
 
 @pytest.mark.parametrize("refusal", REFUSALS)
-async def test_a_call_that_all_servers_refuse_is_repeated_for_the_hold_time(wan_router, monkeypatch, refusal) -> None:
+async def test_a_call_that_all_servers_refuse_is_retried_until_the_hold_timeout(
+    wan_router, monkeypatch, refusal
+) -> None:
     remote, wan_router.hold_seconds = Scripted(wan_router, monkeypatch, 2), 700.0
     wan_router.begin("dc1", "KVS.Apply", entry("a"), remote.results.append, repeatable=False, seconds_max=0)
     while not remote.results:
@@ -333,7 +335,9 @@ def report_status(wan_router: WanRouter, info: ServerInfo | None, status: int, *
 
 
 @pytest.mark.parametrize("statuses", [[LEFT], [LEAVING, LEFT]])
-async def test_a_leaving_server_finishes_its_writes(wan_router: WanRouter, port: Port, statuses: list[int]) -> None:
+async def test_a_write_in_flight_completes_although_its_server_is_leaving(
+    wan_router: WanRouter, port: Port, statuses: list[int]
+) -> None:
     await wan_router.call("dc1", "Status.Leader", {})
     write = begin_write(wan_router)
     for status in statuses:
@@ -417,7 +421,9 @@ async def test_a_stream_aborted_with_no_cluster_leader_switches_the_current_serv
         "rate limit exceeded, try again later",
     ],
 )
-async def test_after_an_error_the_next_server_gets_the_calls(wan_router: WanRouter, port: Port, error: str) -> None:
+async def test_an_error_reply_fails_the_write_and_later_calls_go_to_the_next_server(
+    wan_router: WanRouter, port: Port, error: str
+) -> None:
     async with first_server(wan_router, port, error):
         with pytest.raises(CallerError, match=error):
             await wan_router.call("dc1", "KVS.Apply", entry("a"), repeatable=False)
@@ -440,7 +446,7 @@ async def test_after_a_timeout_the_next_server_gets_the_calls(wan_router: WanRou
 
 
 @pytest.mark.virtual_time
-async def test_the_configured_timeout_is_for_calls_that_do_not_block(wan_router: WanRouter, port: Port) -> None:
+async def test_the_configured_timeout_applies_only_to_non_blocking_calls(wan_router: WanRouter, port: Port) -> None:
     wan_router.timeout_seconds = 0.01
     results: asyncio.Queue[Any] = asyncio.Queue()
     async with first_server(wan_router, port, None):

@@ -77,7 +77,7 @@ def test_each_stream_gets_its_data_however_the_bytes_are_split(
 
 
 @given(st.binary(min_size=1, max_size=200), st.lists(st.integers(20_000, 400_000), min_size=1, max_size=5))
-def test_no_more_is_sent_than_the_window_takes(seed: bytes, steps: list[int]) -> None:
+def test_a_stream_sends_no_more_data_than_its_send_window_allows(seed: bytes, steps: list[int]) -> None:
     answer = seed * (1_000_000 // len(seed))
     session, frames, room = begun(1), Frames(), WINDOW_BYTES
     session.send(1, answer)
@@ -130,7 +130,7 @@ def test_a_reset_stream_frees_its_unsent_data() -> None:
     assert session.unsent_bytes == 0
 
 
-def test_a_ping_is_answered_with_its_number() -> None:
+def test_a_ping_is_acked_with_the_same_ping_id() -> None:
     session = YamuxSession()
     session.feed(header(PING, SYN, 0, 77))
     session.feed(header(PING, ACK, 0, 78))
@@ -157,7 +157,7 @@ def answer(stream: int, size: int) -> bytes:
 
 
 @pytest.mark.parametrize("before", [0, 1000, WINDOW_BYTES])
-def test_an_abandoned_stream_is_reset_when_its_peer_can_send_no_more(before: int) -> None:
+def test_an_abandoned_stream_is_reset_once_its_peer_has_used_up_the_window(before: int) -> None:
     session = ClientSession()
     stream = session.open()
     session.feed(answer(stream, before))
@@ -177,7 +177,9 @@ def test_an_abandoned_stream_with_a_small_answer_ends_without_a_reset(monkeypatc
         assert session.to_send() == header(WINDOW, SYN, stream, 0) + header(WINDOW, FIN, stream, 0)
 
 
-def test_of_too_many_streams_that_the_peer_never_closes_the_oldest_is_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_oldest_half_closed_stream_is_reset_when_the_stream_limit_is_exceeded(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(yamux, "STREAMS_MAX", 2)
     session, frames = ClientSession(), Frames()
     for _ in range(3):
