@@ -55,8 +55,8 @@ SENSITIVE_TESTS = (
     "tests/process/agents/test_check_script.py::test_only_a_shell_failure_caused_by_crlf_gets_a_line_ending_hint",
     "tests/process/commands/test_signals.py",
     "tests/unit/cli/test_follow.py::test_kv_follow_fails_at_once_if_the_agent_is_down_or_has_no_stream_endpoint",
-    "tests/unit/cli/test_migrated_settings.py::test_defaults_are_not_printed",
-    "tests/unit/client/test_clients.py::test_an_unreachable_host_gives_a_timeout_or_a_refusal",
+    "tests/unit/cli/test_migrated_settings.py::test_print_config_omits_settings_that_have_their_default_value",
+    "tests/unit/client/test_clients.py::test_connect_timeout_and_refused_connection_raise_request_error_with_the_cause",
 )
 """Default tests that touch what differs on macOS: programs, the shell, signals, closed ports and the limit of files."""
 

@@ -101,7 +101,9 @@ def pool(monkeypatch: pytest.MonkeyPatch) -> Pool:
 
 
 @each_source
-async def test_a_small_cluster_finds_its_server_soon_after_each_outage(pool: Pool, entry: str) -> None:
+async def test_client_agent_in_a_small_cluster_rejoins_its_server_soon_after_each_outage(
+    pool: Pool, entry: str
+) -> None:
     async with pool.running(entry, retry_max=1):
         for outage_seconds, found_within_seconds in ((HOUR, 38), (0, 13), (HOUR, 38)):
             pool.lose_servers()
@@ -203,7 +205,9 @@ async def test_discovery_that_fails_for_a_day_logs_only_twelve_lines(
 
 @each_source
 @pytest.mark.parametrize("has_joined", [False, True])
-async def test_retry_max_ends_only_an_agent_that_has_never_joined(pool: Pool, entry: str, has_joined: bool) -> None:
+async def test_agent_exits_after_retry_max_attempts_only_if_it_has_never_joined(
+    pool: Pool, entry: str, has_joined: bool
+) -> None:
     pool.answers = ""
     async with pool.running(entry, retry_max=1):
         if has_joined:

@@ -71,7 +71,7 @@ def test_single_expose_path_and_envoy_extension_blocks_are_read_as_lists() -> No
     assert [extension["Name"] for extension in service.proxy["EnvoyExtensions"]] == ["builtin/lua"]
 
 
-def test_omitted_weight_defaults_to_1_and_check_is_numbered_after_checks() -> None:
+def test_omitted_weight_defaults_to_1_and_the_check_block_is_numbered_after_the_checks_list() -> None:
     text = 'service { name = "web" weights { passing = 5 } check { ttl = "1s" } checks = [{ ttl = "2s" }] }'
     [(service, checks)] = configured_services(config(text), {})
     assert service.weights == {"Passing": 5, "Warning": 1}
@@ -102,7 +102,7 @@ def test_sidecars_get_ports_of_the_configured_range(ports: str, assigned: list[i
     assert [service.port for service, _ in found if service.kind] == assigned
 
 
-def test_without_a_range_a_sidecar_needs_a_port_of_its_own() -> None:
+def test_sidecar_needs_an_explicit_port_if_the_sidecar_port_range_is_disabled() -> None:
     text = 'ports { sidecar_min_port = 0 sidecar_max_port = 0 } service { name = "a" connect { sidecar_service {%s} } }'
     assert configured_services(config(text % "port = 7"), {})[1][0].port == 7
     with pytest.raises(ConfigError, match="no port provided for sidecar_service and auto-assignment disabled"):

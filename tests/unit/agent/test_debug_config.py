@@ -45,7 +45,7 @@ def leaves(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
         yield path, json.dumps(value)
 
 
-def test_names_types_and_values_are_those_of_consul() -> None:
+def test_debug_config_has_consuls_fields_and_values_except_for_listed_differences() -> None:
     recorded = json.loads((DATA / "debug_config.json").read_text(encoding="utf-8"))
     assert {path for path, _ in set(leaves(shown())) ^ set(leaves(recorded))} == DIFFERENT
 

@@ -55,7 +55,7 @@ def refuse(text: str) -> None:
         ),
     ],
 )
-def test_a_wrong_service_is_refused(service: str, error: str) -> None:
+def test_invalid_service_definition_is_refused_with_the_exact_message(service: str, error: str) -> None:
     with pytest.raises(ConfigError) as caught:
         refuse(f'service {{ name = "p" {service} }}')
     assert str(caught.value) == error

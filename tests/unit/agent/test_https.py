@@ -28,7 +28,9 @@ from tests.support.https_port import GET, Files, Start, files, https_port
 __all__ = ["files", "https_port"]
 
 
-async def test_writes_are_carried_out_for_clients_that_leave_at_once(https_port: Start, files: Files) -> None:
+async def test_writes_are_applied_even_if_the_client_disconnects_right_after_sending(
+    https_port: Start, files: Files
+) -> None:
     """Requests wait for their turn, but a connection with TLS ends with its client's last word."""
     async with https_port(files.part("server")) as here:
         clients = [await here.connect() for _ in range(4)]
@@ -94,7 +96,7 @@ async def test_large_bodies_and_pipelined_requests_are_served_intact(https_port:
 
 
 @pytest.mark.virtual_time
-async def test_a_handshake_that_stalls_is_given_up_and_others_are_served(https_port: Start, files: Files) -> None:
+async def test_stalled_tls_handshake_times_out_while_other_clients_are_served(https_port: Start, files: Files) -> None:
     async with https_port(files.part("server"), handshake_seconds=0.5) as here:
         reader, writer = await asyncio.open_connection("127.0.0.1", here.port)
         writer.write(b"\x16\x03\x01")
@@ -149,7 +151,7 @@ async def test_concurrent_handshakes_are_limited_per_address(https_port: Start, 
             writer.close()
 
 
-async def test_input_that_waits_for_a_handshake_step_is_bounded_and_served_afterwards(
+async def test_server_pauses_reading_while_its_handshake_is_queued_and_then_serves_the_request(
     https_port: Start, files: Files, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     accepted: list[TlsConnection] = []

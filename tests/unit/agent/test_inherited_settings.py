@@ -31,7 +31,7 @@ def test_client_raises_a_size_limit_to_the_servers_maximum_only_if_unconfigured(
 
 
 @pytest.mark.parametrize(("tag", "expected"), [("-1", DEFAULT), ("big", DEFAULT), ("9" * 400, CHANGE_BYTES_MAX)])
-def test_an_invalid_tag_is_ignored_and_a_huge_one_clamped(tag, expected):
+def test_invalid_size_limit_in_a_servers_tag_is_ignored_and_a_huge_one_is_clamped(tag, expected):
     assert with_limits_of_servers(agent_config(), [{"kv_max_value_size": tag}]).limits.kv_max_value_size == expected
 
 

@@ -72,7 +72,7 @@ async def test_ipv4_wildcard_address_also_listens_on_ipv6_loopback_only(
 @pytest.mark.parametrize(
     ("error", "warnings"), [(errno.EAFNOSUPPORT, 0), (errno.EADDRNOTAVAIL, 0), (errno.EADDRINUSE, 3)]
 )
-async def test_the_agent_starts_without_ipv6_loopback_unless_it_is_configured(
+async def test_failure_to_bind_ipv6_loopback_is_fatal_only_if_client_addr_names_it(
     error: int, warnings: int, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     opened = await listeners('client_addr = "0.0.0.0"', monkeypatch, error)
@@ -82,7 +82,7 @@ async def test_the_agent_starts_without_ipv6_loopback_unless_it_is_configured(
         await listeners('client_addr = "0.0.0.0 ::1"', monkeypatch, error)
 
 
-async def test_dns_reports_a_kernel_without_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_dns_tcp_listener_raises_os_error_on_a_kernel_without_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
     server = DnsServer(Mock(), Mock(), Mock(), LOGGER)
     with monkeypatch.context() as patch:
         patch.setattr(socket, "socket", Mock(side_effect=OSError(errno.EAFNOSUPPORT, "no IPv6")))

@@ -125,7 +125,9 @@ async def test_retry_join_gives_up_only_after_every_entry_has_used_its_retries(m
     assert (network.results["find"], network.gave_up) == ([], 1)
 
 
-async def test_the_log_names_the_remedy_for_a_wrong_port(caplog: pytest.LogCaptureFixture) -> None:
+async def test_retry_join_to_the_http_port_logs_a_warning_with_the_corrected_flag(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async def join(addresses: Sequence[str]) -> tuple[int, list[str]]:
         return 0, ["Failed to join [::1]:8500: unexpected message type 72 on a stream"]
 

@@ -25,7 +25,7 @@ class Kept(TextFile):
         self.text = text
 
 
-def test_an_id_is_made_once_and_kept(tmp_path: Path) -> None:
+def test_node_id_is_generated_once_and_persisted_in_the_data_dir(tmp_path: Path) -> None:
     store = TextFile(tmp_path / "data" / "node-id")
     first = setup_node_id("", str(tmp_path), store)
     assert uuid_error(first) is None
@@ -69,7 +69,7 @@ def test_host_based_node_id_is_used_unless_an_id_is_persisted() -> None:
     assert setup_node_id("", "d", Kept(), from_host=True, host_id=lambda: None, make=lambda: ONE) == ONE
 
 
-def test_the_host_id_is_a_uuid_if_there_is_one() -> None:
+def test_host_id_is_stable_and_either_a_valid_uuid_or_none() -> None:
     found = read_host_id()
     assert found is None or uuid_error(found) is None
     assert found == read_host_id()

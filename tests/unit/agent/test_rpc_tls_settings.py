@@ -147,7 +147,9 @@ async def test_auto_encrypt_certificate_does_not_grant_server_only_rpcs(folder: 
 
 
 @pytest.mark.parametrize("caller", ["expired", "stranger", "server"])
-async def test_auto_encrypt_connection_ignores_the_client_certificate(folder: Path, caller: str) -> None:
+async def test_auto_encrypt_connection_is_accepted_as_a_non_server_whatever_its_client_certificate(
+    folder: Path, caller: str
+) -> None:
     """It would show the one that it has to replace. Nor does a good one make it a server there."""
     server = listener()
     configure_incoming_tls(server, settings(folder, "server", IN_TURN[2]), "")

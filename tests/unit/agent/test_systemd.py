@@ -49,7 +49,9 @@ def test_systemd_is_notified_of_each_state(listener: tuple[socket.socket, str]) 
     assert systemd.recv(100) == b"STOPPING=1"
 
 
-async def test_the_watchdog_is_fed_until_it_is_stopped(listener: tuple[socket.socket, str]) -> None:
+async def test_watchdog_notifications_are_sent_until_the_watchdog_is_stopped(
+    listener: tuple[socket.socket, str],
+) -> None:
     systemd, address = listener
     loop = asyncio.get_running_loop()
     environ = {"NOTIFY_SOCKET": address, "WATCHDOG_USEC": "20000", "WATCHDOG_PID": str(os.getpid())}
@@ -93,6 +95,8 @@ async def test_without_systemd_nothing_is_sent(environ: dict[str, str], caplog: 
     assert caplog.records == []
 
 
-def test_a_socket_that_is_gone_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_missing_notify_socket_is_logged_as_a_failure_to_notify_systemd(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     Systemd({"NOTIFY_SOCKET": str(tmp_path / "none")}, StoppedClock(), LOGGER).ready()
     assert [record.message for record in caplog.records] == ["Failed to notify systemd"]

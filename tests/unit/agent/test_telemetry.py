@@ -112,7 +112,7 @@ async def test_a_sink_that_times_out_is_logged_with_that_cause(caplog, monkeypat
     assert [record.pairs["error"] for record in caplog.records] == ["i/o timeout"]
 
 
-def test_the_hostname_is_added_only_for_external_sinks() -> None:
+def test_gauge_names_include_the_hostname_only_if_an_external_sink_is_configured() -> None:
     assert naming_of(config(), lambda: "host1").name_with_host(RAFT_PEERS) == "consul.raft.peers"
     shared = config(prometheus_retention_seconds=60.0)
     assert naming_of(shared, lambda: "host1").name_with_host(RAFT_PEERS) == "consul.host1.raft.peers"

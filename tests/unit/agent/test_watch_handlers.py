@@ -14,7 +14,7 @@ from tests.unit.local.listening import listening
 LOGGER = logging.getLogger("watch")
 
 
-async def test_a_handler_url_is_escaped_and_gives_no_second_authorization_header(
+async def test_handler_url_is_escaped_and_its_credentials_yield_to_an_authorization_header(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     requests: list[bytes] = []

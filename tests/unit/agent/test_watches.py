@@ -16,7 +16,7 @@ HOOK = {"path": "http://127.0.0.1:1/x"}
 # What files may say
 
 
-def test_watch_definitions_become_plans_and_warnings() -> None:
+def test_watch_definitions_are_parsed_into_plans_with_warnings_for_deprecated_or_unusable_ones() -> None:
     plans, warnings = plans_of(
         [
             {"Type": "service", "service": "web", "tag": "a", "passingonly": True, "token": "t", "args": ["x", "y"]},

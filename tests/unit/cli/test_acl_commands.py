@@ -78,7 +78,7 @@ def test_rules_in_latin_1_are_refused_with_line_and_column(acl: Run, tmp_path: P
     assert code == 1 and "At 2:6: illegal UTF-8 encoding (byte 0xe9)" in told
 
 
-def test_the_anonymous_token_is_found_by_its_name(acl: Run) -> None:
+def test_token_commands_accept_anonymous_as_an_accessor_id(acl: Run) -> None:
     acl("policy", "create", "-name=dns", '-rules=node_prefix "" { policy = "read" }')
     code, shown, _ = acl("token", "update", "-accessor-id=anonymous", "-append-policy-name=dns")
     assert (code, id_in(shown)) == (0, "00000000-0000-0000-0000-000000000002")

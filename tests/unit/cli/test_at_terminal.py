@@ -25,7 +25,7 @@ def entry(key: str, value: bytes) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("name", ["kv", "acl token", *COMMANDS])
-def test_help_fits_the_width(at_terminal: AtTerminal, name: str) -> None:
+def test_help_of_every_command_fits_the_terminal_width(at_terminal: AtTerminal, name: str) -> None:
     for columns in (60, 80):
         code, shown = at_terminal(*name.split(), "-h", columns=columns)
         commands = ("    $ ", "Usage: ")  # which nobody could copy from two lines
@@ -78,7 +78,7 @@ def test_text_is_wrapped_to_the_width_but_indented_commands_are_not() -> None:
         ("kv get", "Error! Missing KEY argument"),
     ],
 )
-def test_a_mistake_is_explained_in_the_last_line(
+def test_usage_error_ends_with_a_hint_only_at_a_terminal(
     at_terminal: AtTerminal, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, last: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -149,7 +149,7 @@ def test_no_leader_error_shows_cause_and_remedy_only_at_a_terminal(
         ),
     ],
 )
-def test_a_refused_request_is_shown_with_a_hint(
+def test_error_response_of_the_agent_is_followed_by_the_hint_for_its_cause(
     at_terminal: AtTerminal, agent: CannedAgent, status: int, body: bytes, environ: dict[str, str], hint: str
 ) -> None:
     agent.says("GET /v1/kv/a", body, status)
@@ -184,7 +184,9 @@ def test_an_empty_result_caused_by_a_missing_token_is_explained(
     assert at_terminal(*line.split(), environ=with_token)[1].endswith(f"{LEFT_OUT}\n")
 
 
-def test_a_join_that_changes_nothing_says_why(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
+def test_join_shows_the_agents_warning_of_a_duplicate_node_name_only_at_a_terminal(
+    at_terminal: AtTerminal, run: Run, agent: CannedAgent
+) -> None:
     agent.says("PUT /v1/agent/join/10.0.0.1", b"")
     done = "Successfully joined cluster by contacting 1 nodes.\n"
     assert at_terminal("join", "10.0.0.1", environ=agent.environ) == (0, done)

@@ -204,7 +204,7 @@ def test_an_abandoned_file_that_cannot_be_deleted_prevents_no_backup(tmp_path: P
 
 
 @pytest.mark.slow
-def test_every_error_of_a_bucket_is_reported_and_only_403_is_a_lack_of_permission(
+def test_s3_errors_raise_command_error_and_only_403_raises_read_denied_error(
     cloud: Mock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def expired(*_: object, **__: object) -> None:

@@ -37,7 +37,7 @@ ARCHIVES = ROOT / "tests/unit/state/archive/data"
 DAY = 86_400.0
 
 
-def test_snapshot_names_decide_when_one_is_due_and_which_are_pruned() -> None:
+def test_timestamps_in_snapshot_names_decide_when_a_backup_is_due_and_which_are_pruned() -> None:
     names = [name_at(day * DAY) for day in (3, 1, 2)]
     assert taken_at(names[0]) == 3 * DAY and names[0] == "consul-19700104T000000Z.snap"
     others = ["consul.snap", "consul-19700102T000000Z.snap.unverified", ""]
@@ -60,7 +60,7 @@ def test_a_clock_that_is_behind_deletes_no_later_snapshot_before_the_grace_perio
     assert beyond_retention([oldest, just_taken, later], 2, just_taken, grace) == [later]
 
 
-def test_old_snapshots_that_cannot_be_deleted_do_not_spoil_the_new_one(
+def test_backup_succeeds_and_logs_the_error_if_old_snapshots_cannot_be_deleted(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(self: Folder, name: str) -> None:
@@ -193,7 +193,7 @@ def test_snapshots_are_saved_to_an_s3_bucket_pruned_and_restored_by_the_drill(
 
 
 @pytest.mark.slow
-def test_a_bucket_looks_for_credentials_again_after_a_failure(
+def test_s3_credentials_are_looked_up_again_after_they_were_not_found(
     cloud: Mock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pytest.importorskip("boto3")

@@ -107,7 +107,7 @@ def test_info_keeps_each_value_on_one_line(run: Run, agent: CannedAgent) -> None
     assert run("info", environ=agent.environ)[1] == "agent:\n\tsync_error = refused\\nraft:\\n\\tstate = Leader\n"
 
 
-def test_join_counts_addresses_that_worked(run: Run, agent: CannedAgent) -> None:
+def test_join_succeeds_if_one_address_works_and_reports_the_failed_one(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/agent/join/127.0.0.2", b"")
     code, stdout, stderr = run("join", "-wan", "127.0.0.3", "127.0.0.2", environ=agent.environ)
     assert code == 0
@@ -117,7 +117,9 @@ def test_join_counts_addresses_that_worked(run: Run, agent: CannedAgent) -> None
 
 
 @pytest.mark.parametrize("datacenter", ["dc1", "dc2"])
-def test_a_lock_in_another_datacenter_needs_a_node_there(run: Run, agent: CannedAgent, datacenter: str) -> None:
+def test_lock_explains_a_missing_node_registration_only_for_another_datacenter(
+    run: Run, agent: CannedAgent, datacenter: str
+) -> None:
     agent.says("GET /v1/agent/self", {"Config": {"NodeName": "one", "Datacenter": "dc1"}})
     agent.says("PUT /v1/session/create", b"Missing node registration", 500)
     code, _, stderr = run("lock", f"-datacenter={datacenter}", "job", "true", environ=agent.environ)
@@ -155,7 +157,7 @@ def test_maint_shows_and_changes_the_maintenance_mode(run: Run, agent: CannedAge
     assert agent.requests[-1] == "PUT /v1/agent/service/maintenance/web?enable=true&reason=a+b"
 
 
-def test_keyring_lists_pools(run: Run, agent: CannedAgent) -> None:
+def test_keyring_lists_the_keys_of_each_gossip_pool_and_installs_a_key(run: Run, agent: CannedAgent) -> None:
     pools = [
         {"WAN": True, "Datacenter": "dc1", "Keys": {"k1": 1}, "PrimaryKeys": {"k1": 1}, "NumNodes": 1},
         {"WAN": False, "Datacenter": "dc1", "Keys": {"k1": 2, "k2": 1}, "PrimaryKeys": {"k1": 2}, "NumNodes": 2},
@@ -194,7 +196,7 @@ def test_services_register_sends_the_definition_from_flags_or_a_file(
     assert run("services", "deregister", str(file), environ=agent.environ)[1] == "Deregistered service: api-1\n"
 
 
-def test_autopilot_changes_only_what_is_given(run: Run, agent: CannedAgent) -> None:
+def test_autopilot_set_config_changes_only_the_given_settings_using_cas(run: Run, agent: CannedAgent) -> None:
     config = {"CleanupDeadServers": True, "LastContactThreshold": "200ms", "MaxTrailingLogs": 250, "ModifyIndex": 4}
     agent.says("GET /v1/operator/autopilot/configuration", config)
     agent.says("PUT /v1/operator/autopilot/configuration", True)
@@ -268,7 +270,7 @@ def test_kv_get_with_format_json_prints_keys_and_entries_as_json(run: Run, agent
     assert run("kv", "get", "-recurse", "-format=json", "none", environ=agent.environ)[:2] == (0, "[]\n")
 
 
-def test_keyring_as_json_is_nothing_but_json(run: Run, agent: CannedAgent) -> None:
+def test_keyring_list_with_format_json_prints_only_json(run: Run, agent: CannedAgent) -> None:
     pools = [{"WAN": True, "Datacenter": "dc1", "Keys": {"k": 1}, "PrimaryKeys": {"k": 1}, "NumNodes": 1}]
     agent.says("GET /v1/operator/keyring", pools)
     code, stdout, _ = run("keyring", "-list", "-format=json", environ=agent.environ)
@@ -343,7 +345,9 @@ def test_kv_import_accepts_bom_utf16_crlf_and_capitalized_fields(run: Run, agent
         ('[{"key": "b\xfcro"}]'.encode("latin-1"), "illegal UTF-8 encoding"),
     ],
 )
-def test_nothing_of_a_wrong_export_is_imported(run: Run, agent: CannedAgent, data: str | bytes, text: str) -> None:
+def test_kv_import_writes_nothing_if_any_entry_of_its_input_is_invalid(
+    run: Run, agent: CannedAgent, data: str | bytes, text: str
+) -> None:
     given = data.encode() if isinstance(data, str) else data
     code, stdout, stderr = run("kv", "import", "-", stdin=given, environ=agent.environ)
     assert (code, stdout, agent.requests) == (1, "", [])
@@ -406,7 +410,9 @@ def test_a_negative_lifetime_of_a_certificate_is_refused(run: Run, tmp_path: Pat
     assert run("tls", "cert", "create", "-client", "-days=-5") == (1, "", "-days must not be negative, but is -5\n")
 
 
-def test_only_a_ca_certificate_can_sign(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tls_cert_create_refuses_a_non_ca_certificate_or_an_invalid_key_as_signer(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     assert run("tls", "ca", "create")[0] == run("tls", "cert", "create", "-client")[0] == 0
     names = {path.name for path in tmp_path.iterdir()}

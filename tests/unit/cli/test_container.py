@@ -37,7 +37,9 @@ def completed(command: str, **environ: str) -> entry_point.Completed:
         ("sh -c agent", {}, "sh -c agent"),
     ],
 )
-def test_the_entry_point_completes_the_command_line(given: str, environ: dict[str, str], runs: str) -> None:
+def test_entry_point_adds_default_flags_and_flags_from_the_environment_to_the_command(
+    given: str, environ: dict[str, str], runs: str
+) -> None:
     assert completed(given, **environ).command == runs.split()
 
 
@@ -202,7 +204,7 @@ def test_agent_process_is_recognized_by_its_command_line(words: str, flags: list
         (["-http-port=-1", "-https-port=8501"], "https://127.0.0.1:8501"),
     ],
 )
-def test_the_health_check_asks_where_the_agent_listens(flags: list[str], address: str) -> None:
+def test_health_check_uses_the_http_address_from_the_agents_configuration(flags: list[str], address: str) -> None:
     assert running_agent.client_settings(read(["-dev", *flags]))["CONSUL_HTTP_ADDR"] == address
 
 

@@ -66,7 +66,7 @@ def test_apk_fails_with_advice_for_an_unavailable_package_or_unsupported_command
 
 
 @pytest.mark.parametrize(("command", "code"), [("info", 0), ("info -e bash", 0), ("info -e bash git", 1)])
-def test_apk_info_lists_what_is_present(
+def test_apk_info_lists_installed_packages_and_exits_with_1_for_a_missing_one(
     root: Path, capsys: pytest.CaptureFixture[str], command: str, code: int
 ) -> None:
     assert (apk.main(command.split(), root), capsys.readouterr().out) == (code, "bash\n")

@@ -60,7 +60,7 @@ def test_a_definition_may_wrap_its_objects_in_lists(run: Run, agent: CannedAgent
 
 
 @pytest.mark.parametrize(("given", "weights"), [('{"passing": 5}', [5, 1]), ('{"warning": 0}', [1, 0]), ("{}", [1, 1])])
-def test_the_weight_that_is_not_given_is_1(
+def test_omitted_service_weight_defaults_to_1(
     run: Run, agent: CannedAgent, tmp_path: Path, given: str, weights: list[int]
 ) -> None:
     file = tmp_path / "shop.json"
@@ -235,7 +235,7 @@ def test_the_configuration_of_an_auth_method_is_read_from_files_or_refused(
 # Filters
 
 
-def test_a_filter_saved_on_windows_is_read(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_filter_file_in_utf16_with_crlf_is_decoded(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     agent.says("GET /v1/catalog/nodes", [])
     file = tmp_path / "filter.txt"
     file.write_bytes("Node == büro\r\n".encode("utf-16"))
@@ -250,6 +250,6 @@ def test_a_filter_saved_on_windows_is_read(run: Run, agent: CannedAgent, tmp_pat
         ("acl policy create -name=a -rules=-", "acl/policy", b'key "web" { policy = "read" }'),
     ],
 )
-def test_a_comment_of_hcl_may_be_in_latin_1(run, agent, command, path, text):
+def test_hcl_input_with_a_latin_1_comment_is_accepted(run, agent, command, path, text):
     run(*command.split(), stdin=b"# Gr\xfc\xdfe\n" + text, environ=agent.environ)
     assert agent.requests == [f"PUT /v1/{path}"] and b"web" in agent.bodies[0]

@@ -68,7 +68,7 @@ def test_docker_check_reports_inconsistent_keys_without_changing_them(run: Run, 
     assert keys.get(f"{NETWORKS}network/2/") is not None
 
 
-def test_a_repair_leaves_no_damage_for_the_next_check(run: Run, keys: Keys) -> None:
+def test_docker_check_fix_repairs_the_keys_so_that_the_next_check_finds_nothing(run: Run, keys: Keys) -> None:
     code, stdout, stderr = run("docker", "check", "-fix", "-yes", NOW, environ=keys.environ)
     assert (code, stdout, stderr) == (0, f"{SHOWN}\nCured: 2 of 2\n", "")
     assert keys.get(f"{NETWORKS}network/2/") is None
@@ -101,7 +101,7 @@ def test_dockers_keys_are_found_below_a_path_prefix(run: Run, keys: Keys) -> Non
     assert stdout.startswith("\n1. Network far was removed only halfway")
 
 
-def test_an_invalid_response_is_an_error(run: Run, agent: CannedAgent) -> None:
+def test_docker_check_fails_on_a_malformed_kv_response(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET /v1/kv/{NETWORKS}", {"hello": 1})
     code, stdout, stderr = run("docker", "check", environ=agent.environ)
     assert (code, stdout) == (1, "")

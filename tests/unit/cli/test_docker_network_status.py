@@ -63,7 +63,7 @@ def test_the_last_columns_of_a_network_show_encryption_internal_and_mtu(status):
     ]
 
 
-def test_compose_networks_that_other_hosts_use_get_a_note_that_leaves_the_exit_code_at_0(status):
+def test_compose_networks_used_by_other_hosts_get_a_note_and_status_exits_with_0(status):
     networks = [network(vni, name, labels=COMPOSE) for vni, name in enumerate(("front", "back", "created_here"))]
     networks += [network(3, "by_hand"), network(4, "unused", labels=COMPOSE)]
     code, (_, note, verdict) = status(networks, ["there", "there", "here", "there"])
@@ -76,7 +76,7 @@ def test_compose_networks_that_other_hosts_use_get_a_note_that_leaves_the_exit_c
     )
 
 
-def test_a_copy_of_a_compose_network_that_only_this_host_uses_gets_a_note_that_up_does_not_change_it(status):
+def test_compose_network_copy_used_only_here_gets_a_note_to_run_compose_down_first(status):
     code, (_, note, _) = status([network(1, "copy", labels=COMPOSE)], ["here"])
     assert code == 0
     assert note == (

@@ -75,7 +75,7 @@ def test_each_misconfiguration_is_a_finding_with_a_remedy(changed: dict[str, Any
     assert expected in finding.what and finding.remedy
 
 
-def test_agents_of_consul_are_a_note_but_an_old_pyconsul_is_a_finding() -> None:
+def test_consul_agents_get_only_a_note_but_an_outdated_pyconsul_agent_is_a_finding() -> None:
     consul = agent("c", version="", member={"Tags": {"build": "1.16.1:e0ab4d29"}})
     old = agent("o", version="", member={"Tags": {"build": "1.16.1:pyconsul"}})
     assert list(find([agent("a"), consul], [], [], NOW)) == []
@@ -269,5 +269,5 @@ def test_unprotected_listener_is_a_finding_only_if_not_on_loopback(
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-def test_a_listener_on_loopback_is_no_wildcard(agent: CannedAgent) -> None:
+def test_loopback_listener_is_not_detected_as_a_wildcard_listener(agent: CannedAgent) -> None:
     assert not has_wildcard_listener(agent.server.server_port)

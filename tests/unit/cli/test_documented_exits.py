@@ -33,7 +33,7 @@ def test_kv_import_stops_at_the_first_error_and_keeps_what_it_has_written(run: R
         assert run("kv", "get", "-keys", environ=environ)[1] == "before\n"
 
 
-def test_docker_network_status_exits_with_2_and_names_the_remedy(run: Run, tmp_path: Path) -> None:
+def test_docker_network_status_exits_with_2_and_a_remedy_if_the_plugin_is_not_running(run: Run, tmp_path: Path) -> None:
     with running_local_server() as address:
         sockets = f"-socket={tmp_path / 'plugin'}", f"-engine={tmp_path / 'engine'}"
         code, out, _ = run("docker-network", "status", *sockets, environ={"CONSUL_HTTP_ADDR": address})

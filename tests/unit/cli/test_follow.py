@@ -19,7 +19,7 @@ EVENTS = body(
 )
 
 
-def test_text_has_one_line_for_each_change(run: Run) -> None:
+def test_kv_follow_as_text_prints_one_escaped_line_per_change(run: Run) -> None:
     with scripted_agent(EVENTS + END) as agent:
         code, out, err = run("kv", "follow", f"-http-addr={agent.address}")
     assert out.split("\n") == [

@@ -55,7 +55,7 @@ def with_acls() -> Iterator[dict[str, str]]:
         ("", "acl policy create -name=p -rules=rules.hcl", "acl policy read -name=p", '(?s).*key "a".*'),
     ],
 )
-def test_the_command_of_a_hint_does_what_was_meant(
+def test_command_suggested_after_a_mistaken_kv_command_has_the_intended_effect(
     run: Run, at_terminal: AtTerminal, with_acls: dict[str, str], before: str, mistake: str, check: str, expected: str
 ) -> None:
     """``expected``: a pattern for the output of ``check``, or else of the hint's command."""
@@ -94,7 +94,9 @@ def test_command_suggested_for_an_invalid_gossip_key_generates_a_valid_key(run: 
     assert validate(run(line)[1].strip())[0] == 0
 
 
-def test_a_token_file_of_several_lines_is_explained(at_terminal: AtTerminal, with_acls: dict[str, str]) -> None:
+def test_token_file_with_several_lines_gets_a_hint_that_says_so(
+    at_terminal: AtTerminal, with_acls: dict[str, str]
+) -> None:
     Path("token").write_text("AccessorID: a\nSecretID: m\n")
     shown = at_terminal("kv", "put", "-token-file=token", "a", environ=with_acls)[1]
     assert "The token in -token-file has several lines" in one_line(shown)

@@ -149,7 +149,9 @@ def test_features_that_would_stop_working_are_named_before_the_hand_over(
         ("tls.internal_rpc.tls_min_version", "TLSv1_3", False),
     ],
 )
-def test_a_setting_that_the_new_servers_lack_is_named(layout: int, key: str, value: Any, blocks: bool) -> None:
+def test_setting_of_the_old_servers_that_the_new_lack_is_reported_as_a_blocker_or_a_loss(
+    layout: int, key: str, value: Any, blocks: bool
+) -> None:
     old = read_settings(debug_config(layout, acl__enabled=True, **{key.replace(".", "__"): value}))
     verdict = compare_settings(old, read_settings(debug_config(acl__enabled=True)), "new1")
     [line] = verdict.blockers + verdict.losses
@@ -165,7 +167,9 @@ def test_legacy_debug_config_is_read_and_unreadable_settings_are_reported() -> N
     assert not unknown.blockers and any(line.startswith("acl.enabled cannot be compared") for line in unknown.losses)
 
 
-def test_obstacles_to_a_hand_over_are_reported(two: tuple[CannedCluster, CannedCluster], run: Run) -> None:
+def test_migrate_agents_reports_each_unmet_precondition_and_writes_nothing(
+    two: tuple[CannedCluster, CannedCluster], run: Run
+) -> None:
     old, new = two
 
     def refusal() -> str:

@@ -138,7 +138,9 @@ def test_in_a_pipe_the_summary_goes_to_stderr(run: Run, at_terminal: AtTerminal,
     assert at_terminal("health", environ=agent.environ) == (2, f"{summary}\n{table}1 warning\n")
 
 
-def test_the_summary_has_outages_degraded_services_and_flapping_checks(run: Run, agent: CannedAgent) -> None:
+def test_health_summary_lists_services_that_are_down_or_degraded_and_flapping_checks(
+    run: Run, agent: CannedAgent
+) -> None:
     at = datetime(2020, 3, 1, 14, 2).astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.5Z")
     down = {"Instances": 2, "Passing": 0, "Critical": 1, "Warning": 1, "Maintenance": 0, "Since": None}
     degraded = [down | {"Name": f"s{number}", "Instances": 3, "Passing": 1} for number in range(12)]
@@ -162,7 +164,7 @@ def test_the_summary_has_outages_degraded_services_and_flapping_checks(run: Run,
 
 
 @pytest.mark.parametrize(("status", "said"), [(404, NO_SUMMARY), (501, NO_SUMMARY), (403, "cannot be read")])
-def test_without_a_summary_the_checks_are_still_listed(
+def test_health_still_lists_the_checks_if_the_summary_endpoint_is_unavailable(
     at_terminal: AtTerminal, agent: CannedAgent, status: int, said: str
 ) -> None:
     agent.says(ANY, CHECKS)

@@ -72,7 +72,7 @@ def test_a_history_hidden_by_a_missing_token_is_explained(
     assert "You gave no token" in at_terminal("kv", command, "a", environ=agent.environ)[1]
 
 
-def test_forgetting_a_secret_says_where_copies_remain(at_terminal: AtTerminal, environ: dict[str, str]) -> None:
+def test_history_forget_says_that_copies_remain_in_snapshots(at_terminal: AtTerminal, environ: dict[str, str]) -> None:
     code, shown = at_terminal("kv", "history", "-forget", "secret", typed=b"y\n", environ=environ)
     assert code == 0 and "Forgotten" in shown and "snapshots" in shown
 

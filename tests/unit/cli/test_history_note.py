@@ -28,7 +28,7 @@ def note(agent: CannedAgent, *servers: dict[str, Any]) -> str:
         return history_note(client, servers)
 
 
-def test_the_note_takes_the_retention_from_the_leader(agent: CannedAgent) -> None:
+def test_key_history_note_shows_the_leaders_retention_settings(agent: CannedAgent) -> None:
     assert "for up to 30 days" in note(agent, told())
     said = note(agent, told(Enabled=False), told(leader=True, MaxAge="90m", ExcludePrefixes=["a\nb/"]))
     assert "for up to 1h30m0s" in said and r'keys that begin with "a\nb/"' in said

@@ -65,7 +65,7 @@ def test_a_running_server_that_shares_only_the_wan_pool_is_reported(run: Run, ag
 
 
 @pytest.mark.parametrize("case", ["other datacenter", "failed", "stopped", "replaced at its address"])
-def test_a_wan_member_that_is_no_second_cluster_is_not_reported(
+def test_wan_member_that_is_down_replaced_or_of_another_datacenter_is_not_reported_as_a_cluster(
     run: Run, agent: CannedAgent, unused_port: int, case: str
 ) -> None:
     port = agent.server.server_port

@@ -43,7 +43,7 @@ def exported(run, environ):
 @pytest.mark.parametrize(
     ("count", "size", "keys_per_index"), [(300, 1, [1, 128, 128, 43]), (6, 60_000, [1, 2, 2, 1]), (3, 524_288, [1] * 3)]
 )
-def test_a_transaction_is_limited_by_its_keys_and_by_their_size(run, environ, count, size, keys_per_index):
+def test_kv_import_splits_its_transactions_by_key_count_and_size(run, environ, count, size, keys_per_index):
     entries = numbered(count, b"x" * size)
     assert import_entries(run, environ, entries) == (0, lines_for(entries), "")
     assert exported(run, environ) == entries
@@ -51,13 +51,13 @@ def test_a_transaction_is_limited_by_its_keys_and_by_their_size(run, environ, co
     assert list(Counter(each["ModifyIndex"] for each in stored).values()) == keys_per_index
 
 
-def test_a_transaction_keeps_unusual_names_values_and_flags(run, environ):
+def test_kv_import_preserves_unusual_key_names_binary_values_and_large_flags(run, environ):
     entries = [entry("a"), entry('b %41?#+<"\\é😀', bytes(range(256)), 2**64 - 1), entry("folder/", b"")]
     assert import_entries(run, environ, entries) == (0, lines_for(entries), "")
     assert exported(run, environ) == entries
 
 
-def test_a_repeated_key_is_written_by_a_put_after_the_keys_before_it(run, agent):
+def test_kv_import_writes_a_duplicate_key_by_a_separate_put_in_input_order(run, agent):
     agent.otherwise = 200, b'{"Results":[]}'
     assert import_entries(run, agent.environ, list(map(entry, "abcbde")), "-datacenter=dc2")[0] == 0
     assert agent.requests == [f"PUT /v1/{path}?dc=dc2" for path in ("kv/a", "txn", "kv/b", "txn")]
@@ -81,7 +81,7 @@ def test_an_import_stops_at_a_refused_key_with_the_error_of_its_put(run, refused
         assert exported(run, environ) == before
 
 
-def test_an_import_into_a_namespace_writes_nothing(run, environ):
+def test_kv_import_with_a_namespace_fails_and_writes_nothing(run, environ):
     assert import_entries(run, environ, numbered(3), "-namespace=team")[:2] == (1, "")
     assert exported(run, environ) == []
 

@@ -161,7 +161,7 @@ def test_migrate_refuses_a_token_without_access_to_all_keys_and_sessions(run: Ru
             assert migrate(where, "-remote-token=m", "-overwrite") == (0, "")
 
 
-async def test_a_copy_goes_on_when_the_target_loses_its_leader(two: tuple[TestServer, TestServer]) -> None:
+async def test_migration_write_is_retried_when_the_target_loses_its_leader(two: tuple[TestServer, TestServer]) -> None:
     _, new = two
     side = ClusterClient(settings_of(new.url, ""), "")
     new.fail_next(2, 500, "rpc error making call: EOF")
@@ -202,7 +202,9 @@ def test_emptied_source_does_not_delete_target_keys_without_confirmation(
     assert code == 1 and "0 would be overwritten, 1 deleted" in out and new.client.kv["a"] == b"1"
 
 
-def test_keys_that_end_with_their_session_are_not_copied(two: tuple[TestServer, TestServer], run: Run) -> None:
+def test_keys_held_by_sessions_with_delete_behavior_are_migrated_only_by_snapshot(
+    two: tuple[TestServer, TestServer], run: Run
+) -> None:
     old, new = two
     with old.client.session(delete=True) as ends, old.client.session() as stays:
         for key, holder in (("host", ends), ("lock", stays)):

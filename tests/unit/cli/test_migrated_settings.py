@@ -79,7 +79,7 @@ def test_every_setting_is_read_from_debug_config_or_listed_as_an_exception() -> 
     assert {key for key in ours if not key.startswith(ONLY_IN_PYCONSUL)} == consuls, "add it to ONLY_IN_PYCONSUL"
 
 
-def test_defaults_are_not_printed(run: Run) -> None:
+def test_print_config_omits_settings_that_have_their_default_value(run: Run) -> None:
     out, err = printed(run)
     assert set(parse_hcl(out)) == {"server", "bootstrap_expect", "data_dir", "datacenter", "connect"} and not err
 

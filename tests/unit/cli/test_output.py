@@ -15,7 +15,7 @@ from pyconsul_cli.output import columns, log_line, tabs, to_json
 from tests.unit.cli.canned_agent import CannedAgent
 
 
-def test_columns_are_padded_but_for_the_last() -> None:
+def test_table_columns_are_padded_except_the_last() -> None:
     assert columns([("Node", "ID"), (" a-long-one ", "x"), ("é", "")]) == "Node        ID\na-long-one  x\né          "
     assert columns([]) == ""
 
@@ -24,7 +24,7 @@ def test_tab_alignment_does_not_pad_the_last_cell() -> None:
     assert tabs([("api", "x,y"), ("web-1", "")]) == "api        x,y\nweb-1      "
 
 
-def test_json_escapes_markup_and_indents() -> None:
+def test_json_output_escapes_html_characters_and_can_be_indented() -> None:
     assert to_json({"a": "<&>\u2028é"}, indent=None) == '{"a":"\\u003c\\u0026\\u003e\\u2028é"}'
     assert to_json([1, {}, []], indent="\t") == "[\n\t1,\n\t{},\n\t[]\n]"
 
@@ -61,7 +61,9 @@ class Terminal(io.BytesIO):
     ("environ", "painted"),
     [({"TERM": "xterm"}, True), ({"TERM": "xterm", "NO_COLOR": "1"}, False), ({"TERM": "dumb"}, False), ({}, False)],
 )
-def test_colours_on_a_terminal_only_and_if_wanted(agent: CannedAgent, environ: dict[str, str], painted: bool) -> None:
+def test_output_is_coloured_only_on_a_colour_terminal_without_no_color_set(
+    agent: CannedAgent, environ: dict[str, str], painted: bool
+) -> None:
     server = {"role": "consul", "build": "1.16.1:", "vsn": "2", "dc": "dc1", "segment": ""}
     found = [
         {"Name": "good", "Addr": "127.0.0.1", "Port": 8301, "Status": 1, "Tags": server},

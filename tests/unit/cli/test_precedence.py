@@ -37,7 +37,7 @@ def test_the_token_source_with_the_highest_precedence_is_used(run, agent, tokens
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("first", range(len(SOURCES)))
-def test_a_person_is_told_which_token_was_refused(at_terminal, agent, tokens, first):
+def test_acl_not_found_hint_names_the_flag_or_variable_that_supplied_the_token(at_terminal, agent, tokens, first):
     agent.says("GET /v1/kv/a", b"ACL not found", 403)
     flags, environ = given(SOURCES[first:])
     shown = at_terminal("kv", "get", *flags, "a", environ=agent.environ | environ)[1]

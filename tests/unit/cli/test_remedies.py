@@ -107,7 +107,7 @@ def changes(*keys: str) -> dict[str, object]:
         ("kv undo app -yes", 1, "kv undo -recurse app"),
     ],
 )
-def test_a_folder_that_is_given_as_a_key_gets_a_hint(
+def test_kv_command_on_a_folder_suggests_recurse_at_a_terminal(
     at_terminal: AtTerminal, run: Run, agent: CannedAgent, line: str, code: int, copy: str
 ) -> None:
     words = line.split()
@@ -137,7 +137,9 @@ def test_key_in_a_suggested_command_is_shell_quoted(at_terminal: AtTerminal, age
     assert shlex.split(shown.splitlines()[-1]) == ["pyconsul", "kv", "get", "-recurse", "--", "-a $(b)'/"]
 
 
-def test_an_undo_points_to_keys_that_were_deleted_with_the_folder(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+def test_kv_undo_of_a_folder_suggests_a_wider_undo_if_keys_beside_it_were_also_deleted(
+    at_terminal: AtTerminal, agent: CannedAgent
+) -> None:
     plan = {"To": 8, "Index": 9, "Changes": [{"Key": "app/a", "Before": None, "After": {}}], "Left": []}
     agent.says("GET /v1/undo/app/", plan)
     agent.says("PUT /v1/undo/app/", plan)
@@ -149,7 +151,7 @@ def test_an_undo_points_to_keys_that_were_deleted_with_the_folder(at_terminal: A
 
 
 @pytest.mark.parametrize(("command", "flag", "path"), [("get", "-at", "history"), ("undo", "-to", "undo")])
-def test_a_time_before_the_history_began_gets_a_hint(
+def test_kv_get_or_undo_before_the_start_of_the_history_suggests_the_earliest_index(
     at_terminal: AtTerminal, run: Run, agent: CannedAgent, command: str, flag: str, path: str
 ) -> None:
     line, reason = ("kv", command, f"{flag}=2h", "a"), "he history of keys begins at index 5 (2030-01-01T00:00:00Z)"
@@ -195,7 +197,7 @@ def test_a_join_of_the_wrong_pool_or_port_gets_a_hint(
 
 
 @pytest.mark.parametrize("serves", [False, True])
-def test_refused_connection_hints_at_the_https_port_or_the_secured_clusters_script(
+def test_refused_connection_suggests_the_https_port_or_the_use_sh_of_a_secured_cluster(
     monkeypatch: pytest.MonkeyPatch, serves: bool
 ) -> None:
     monkeypatch.setattr(secured_hints, "_serves_https", lambda url: serves and url == "https://127.0.0.1:8501")
@@ -251,7 +253,9 @@ def test_join_with_a_cloud_provider_suggests_retry_join_without_echoing_secrets(
         ("maint -enable -service=db", "This agent has no db."),
     ],
 )
-def test_a_common_mistake_is_told_its_remedy(at_terminal: AtTerminal, agent: CannedAgent, line: str, hint: str) -> None:
+def test_common_usage_errors_exit_with_1_and_show_their_remedy(
+    at_terminal: AtTerminal, agent: CannedAgent, line: str, hint: str
+) -> None:
     agent.otherwise = 404, b'Unknown service ID "web".'
     agent.says("GET /v1/agent/services", {"web-1": {"Service": "web"}})
     agent.says("GET /v1/internal/ui/instance-search", {"Instances": [{"ID": "web-2", "Node": "b"}]})

@@ -119,7 +119,7 @@ def test_an_interrupted_run_is_finished_by_the_next(run: Run, tmp_path: Path) ->
     assert contents(folder)["docker1/etc/pyconsul.d/tls/agent.pem"] == before["docker1/etc/pyconsul.d/tls/agent.pem"]
 
 
-def test_secrets_that_agents_rely_on_are_not_regenerated(run: Run, tmp_path: Path) -> None:
+def test_secure_fails_instead_of_regenerating_a_missing_ca_certificate(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     (folder / "ca.pem").unlink()
@@ -214,7 +214,7 @@ def test_second_datacenter_is_configured_to_join_and_replicate_from_the_primary(
         ("docker4", "192.0.2.1", "docker1 has this address"),
     ],
 )
-def test_a_host_is_replaced_only_with_remove(
+def test_secure_replaces_a_host_of_the_same_name_or_address_only_with_the_remove_flag(
     run: Run, tmp_path: Path, name: str, address: str, in_the_way: str
 ) -> None:
     folder, new = tmp_path / "secured", f"-host={name}={address}"
@@ -235,7 +235,7 @@ def test_a_host_is_replaced_only_with_remove(
     assert all(contents(folder)[path] == data for path, data in before.items() if path.startswith("docker2/"))
 
 
-def test_a_successor_gets_the_datacenter_of_the_removed_host(
+def test_replacement_host_gets_the_datacenter_of_the_removed_host(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pyconsul_cli.commands.secure._tokens", lambda _, __, names: dict.fromkeys(names, "secret"))
@@ -250,7 +250,9 @@ def test_a_successor_gets_the_datacenter_of_the_removed_host(
     assert (config.datacenter, config.bootstrap_expect, config.join.retry) == ("dc2", 0, ("192.0.2.12",))
 
 
-def test_a_removed_host_gets_no_certificates_and_keeps_only_the_files_of_the_user(run: Run, tmp_path: Path) -> None:
+def test_removing_a_host_deletes_only_its_generated_files_and_excludes_it_from_renewals(
+    run: Run, tmp_path: Path
+) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     (folder / "docker3/etc/pyconsul.d/own.hcl").write_text("# mine\n")
@@ -268,7 +270,9 @@ def test_a_removed_host_gets_no_certificates_and_keeps_only_the_files_of_the_use
         (["-remove=docker1", "-renew"], "-remove cannot be combined with -renew or -rotate"),
     ],
 )
-def test_a_refused_removal_changes_nothing(run: Run, tmp_path: Path, words: list[str], error: str) -> None:
+def test_secure_with_an_invalid_remove_flag_fails_and_changes_no_file(
+    run: Run, tmp_path: Path, words: list[str], error: str
+) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     before = contents(folder)

@@ -112,7 +112,7 @@ def test_doctor_advises_a_backup_before_any_restart_if_a_data_directory_may_be_g
     assert "largest" not in stdout
 
 
-def test_doctor_says_if_it_may_not_read_the_health(run: Run, agent: CannedAgent) -> None:
+def test_doctor_has_a_note_if_acls_deny_reading_the_health_of_the_servers(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET {PATH}", b"Permission denied", 403)
     assert "Note: Whether all servers are healthy could not be read" in run("doctor", environ=agent.environ)[1]
 

@@ -38,7 +38,9 @@ def run(*argv: str) -> int:
     return main(["snapshot", *argv])
 
 
-def test_inspect_shows_types_by_their_size(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_inspect_prints_the_metadata_and_the_count_of_each_record_type(
+    capfdbinary: pytest.CaptureFixture[bytes],
+) -> None:
     assert run("inspect", str(FULL)) == 0
     text = capfdbinary.readouterr().out.decode()
     assert text.startswith(SHOWN)
@@ -57,7 +59,7 @@ def test_inspect_with_kvdetails_counts_keys_by_prefix(capfdbinary: pytest.Captur
 
 
 @pytest.mark.parametrize("file", OF_SERVERS, ids=lambda file: file.parts[-3])
-def test_inspect_reads_the_own_snapshot_of_a_server_of_each_release(
+def test_inspect_reads_the_raft_snapshot_files_written_by_servers_of_each_release(
     file: Path, capfdbinary: pytest.CaptureFixture[bytes]
 ) -> None:
     assert run("inspect", "-format=json", "-kvdetails", str(file)) == 0
@@ -81,7 +83,9 @@ HEAD = "failed to decompress snapshot: gzip: invalid header"
 TAR = "failed to read snapshot file: failed reading snapshot: archive/tar: invalid tar header"
 
 
-def test_a_damaged_file_is_refused(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_inspect_refuses_an_invalid_truncated_or_wrongly_compressed_archive_with_the_cause(
+    tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
     damaged = tmp_path / "damaged.snap"
     for data, why in (
         (b"this is no snapshot", HEAD),
@@ -100,7 +104,9 @@ def test_a_damaged_file_is_refused(tmp_path: Path, capfdbinary: pytest.CaptureFi
         assert capfdbinary.readouterr().err.decode() == f"Error reading snapshot: {why}\n"
 
 
-def test_a_state_is_saved_and_restored(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_restore_of_a_saved_snapshot_brings_back_a_deleted_key(
+    tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
     file = tmp_path / "a.snap"
     with running_in_thread() as site:
         address = f"-http-addr={site.address}"

@@ -69,7 +69,7 @@ async def assert_nothing_is_left(client, kind):
 
 
 @pytest.mark.parametrize("kind", [*BLOCKS, "campaign"])
-async def test_a_task_that_is_cancelled_again_and_again_cleans_up(link, other, kind):
+async def test_repeatedly_cancelled_task_leaves_no_session_lock_or_service(link, other, kind):
     entered = asyncio.Event()
     task = asyncio.create_task(use(link.client, kind, entered))
     await entered.wait()
@@ -82,7 +82,7 @@ async def test_a_task_that_is_cancelled_again_and_again_cleans_up(link, other, k
 
 @pytest.mark.parametrize("turns", [0, 1, 2, 3, 5, 8, 0.1, 0.3], ids="{} turns or seconds later".format)
 @pytest.mark.parametrize("kind", [*BLOCKS, "campaign"])
-async def test_a_cleanup_survives_that_asyncio_run_cancels_all_tasks(link, other, kind, turns, caplog):
+async def test_cleanup_completes_even_if_all_tasks_are_cancelled_during_it(link, other, kind, turns, caplog):
     entered, before = asyncio.Event(), asyncio.all_tasks()
     task = asyncio.create_task(use(link.client, kind, entered))
     await entered.wait()
@@ -99,7 +99,7 @@ async def test_a_cleanup_survives_that_asyncio_run_cancels_all_tasks(link, other
 
 
 @pytest.mark.parametrize("kind", [*BLOCKS, "campaign"])
-async def test_a_cancelled_scope_of_anyio_cleans_up_without_spinning(link, other, kind):
+async def test_cancelled_anyio_scope_cleans_up_without_a_busy_loop(link, other, kind):
     entered = asyncio.Event()
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(use, link.client, kind, entered)
@@ -193,7 +193,7 @@ async def test_a_cancelled_leader_keeps_its_session_until_its_thread_has_ended(
     await assert_nothing_is_left(other, "campaign")
 
 
-async def test_blocking_work_of_a_leader_gets_its_arguments_in_another_thread(other, monkeypatch):
+async def test_leadership_to_thread_calls_the_function_with_its_arguments_in_another_thread(other, monkeypatch):
     monkeypatch.setattr(other._requests.transport, "now", asyncio.get_running_loop().time)  # for other threads, too
 
     def step(leadership, *, name):

@@ -148,7 +148,7 @@ def test_key_with_empty_or_dot_segments_is_refused_instead_of_normalized(client:
     assert client.kv["a/.b/c../...d/"] == b"fine"
 
 
-def test_a_watch_yields_the_current_value_and_then_changes(client: pyconsul.Client) -> None:
+def test_kv_watch_yields_existing_keys_followed_by_later_changes(client: pyconsul.Client) -> None:
     client.kv["app/a"] = "1"
     changes = client.kv.watch("app/")
     assert next(changes).key == "app/a"
@@ -433,7 +433,9 @@ async def test_invalid_address_raises_client_error() -> None:
                 await client.kv.get("a")
 
 
-async def test_an_unreachable_host_gives_a_timeout_or_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_connect_timeout_and_refused_connection_raise_request_error_with_the_cause(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Behind a firewall that drops packets, connecting never ends."""
     with refusing_port() as port:
         with monkeypatch.context() as firewall:
@@ -449,7 +451,9 @@ async def test_an_unreachable_host_gives_a_timeout_or_a_refusal(monkeypatch: pyt
 
 
 @pytest.mark.parametrize(("blocking", "twin"), [(Acl, AsyncAcl), (Kv, AsyncKv), (Services, AsyncServices)])
-def test_the_blocking_client_has_every_operation(blocking: type[Any], twin: type[Any]) -> None:
+def test_sync_acl_kv_and_services_apis_have_every_method_of_their_async_counterparts(
+    blocking: type[Any], twin: type[Any]
+) -> None:
     for name, operation in inspect.getmembers(twin, inspect.isfunction):
         if not name.startswith("_"):
             assert getattr(blocking, name)._operation is operation
@@ -463,7 +467,7 @@ def test_the_blocking_recipes_work_and_leave_no_thread_or_warning(client, caplog
     assert [each for each in caplog.records if each.name == "pyconsul"] == []
 
 
-def test_a_string_of_tags_and_a_dict_of_parameters_are_refused(client) -> None:
+def test_tags_given_as_a_string_or_a_query_that_is_not_a_list_of_pairs_raise_type_error(client) -> None:
     for register in (client.services.register, client.services.registered):
         with pytest.raises(TypeError, match=r"write tags=\['v1'\]"):
             register("web", tags="v1")

@@ -42,7 +42,7 @@ def test_a_light_load_after_a_burst_does_not_keep_the_bursts_connections_open():
     assert len(list(idle.take_expired(IDLE_SECONDS))) == 100 - IDLE_KEPT
 
 
-def test_idle_connections_do_not_expire_before_their_time():
+def test_idle_connections_do_not_expire_before_the_idle_timeout():
     assert list(pool_of(100).take_expired(IDLE_SECONDS - 0.1)) == []
 
 
@@ -60,7 +60,7 @@ def test_one_working_connection_is_reserved_for_renewals_heartbeats_and_releases
     assert [idle.take(READ), idle.take(READ), idle.take(vital)] == ["broken", None, "working"]
 
 
-def test_a_renewal_without_a_response_is_retried_on_a_new_connection_and_if_that_is_refused_on_the_spare():
+def test_unanswered_renewal_is_retried_on_a_new_connection_and_if_refused_on_the_reserved_one():
     idle = pool_of(3)
     assert idle.take(RENEWAL) is None
     idle.put("timed out", RENEWAL, None, 0)
@@ -171,7 +171,7 @@ async def test_bursts_in_quick_succession_reuse_their_connections(agent, client,
 
 
 @pytest.mark.parametrize("restarts", [False, True], ids=["at first", "after a restart of the agent"])
-async def test_a_renewal_gets_through_while_watches_use_up_the_agents_limit(agent, client, restarts):
+async def test_session_renewal_succeeds_while_watches_exhaust_the_agents_connection_limit(agent, client, restarts):
     async def watch(number):
         changes = client.kv.watch(str(number))
         return await (anext(changes) if inspect.isasyncgen(changes) else call(next, changes))

@@ -67,7 +67,7 @@ class SeveralAgents(MemoryTransport):
 
 
 @pytest.mark.virtual_time
-async def test_a_session_stays_where_it_was_created_and_the_next_tries_the_first_agent(caplog):
+async def test_session_stays_with_its_fallback_agent_and_the_next_session_tries_the_first_agent(caplog):
     agents = SeveralAgents(own=REFUSED, second=REFUSED)
     async with agents.client.lock("a") as lock:
         assert "The session is created at third instead" in caplog.text

@@ -138,7 +138,7 @@ def test_follow_restarts_from_index_0_if_the_server_does_not_confirm_the_timelin
     assert agent.last_ids == ["3", "0"]
 
 
-def test_an_event_unpacks_into_five_items() -> None:
+def test_stream_event_unpacks_as_a_five_item_tuple() -> None:
     assert tuple(streams.event_of("change", {"Index": 1, "Timeline": "one"})) == ("change", 1, [], [], "")
 
 
@@ -183,7 +183,7 @@ def test_connected_stream_retries_after_a_404_from_an_older_server(follow: Follo
 
 
 @pytest.mark.access_control
-def test_the_token_does_not_go_to_another_agent_unencrypted() -> None:
+def test_fallback_address_without_a_scheme_inherits_https_and_the_tls_context() -> None:
     settings = settings_of("https://a:8501/behind", "secret")
     other = settings.at("b:8501")
     assert (other.scheme, other.host, other.prefix, other.tls_context) == ("https", "b", "", settings.tls_context)
@@ -257,7 +257,9 @@ def test_follow_retries_for_ever_with_backoff_once_it_has_connected(streams: int
 
 
 @pytest.mark.parametrize(("retry_s", "addresses"), [(15.0, []), (0.0, []), (0.0, ["b", "c"])])
-def test_the_first_connection_has_a_deadline(retry_s: float, addresses: list[str]) -> None:
+def test_follow_raises_request_error_if_its_first_connection_fails_for_retry_s(
+    retry_s: float, addresses: list[str]
+) -> None:
     outage = Outage(0)
     with pytest.raises(pyconsul.RequestError):
         run(anext(pyconsul.AsyncClient(transport=outage, retry_s=retry_s).follow("", addresses=addresses)))

@@ -36,7 +36,9 @@ def test_client_api_of_version_0_1_still_sends_requests_and_raises_errors(connec
 
 
 @pytest.mark.slow
-def test_a_lock_excludes_others_and_tells_when_it_is_lost(connect: Callable[[], Client]) -> None:
+def test_lock_excludes_others_and_notifies_its_holder_when_its_session_is_destroyed(
+    connect: Callable[[], Client],
+) -> None:
     first, second = (Lock(connect, "job/.lock", name, 3) for name in ("first", "second"))
     assert first.acquire(None)
     lost = threading.Event()
@@ -65,7 +67,9 @@ def test_interrupt_ends_a_blocked_acquire_and_destroys_its_session(connect: Call
     first.release()
 
 
-def test_a_semaphore_has_several_holders(connect: Callable[[], Client]) -> None:
+def test_semaphore_admits_holders_up_to_its_limit_and_refuses_a_conflicting_limit(
+    connect: Callable[[], Client],
+) -> None:
     held = [Semaphore(connect, "jobs", "jobs/.lock", str(number), 0, 2) for number in range(3)]
     assert [each.acquire(0.1) for each in held] == [True, True, False]
     with pytest.raises(ConflictError):

@@ -57,7 +57,9 @@ def hang(link):
 @each_lock
 @pytest.mark.parametrize("has_session", [False, True], ids=["without a session", "with a session"])
 @pytest.mark.parametrize("timeout_s", [0, 5, 40])
-async def test_acquire_raises_an_outage_after_the_longer_of_timeout_s_and_retry_s(link, kind, has_session, timeout_s):
+async def test_acquire_in_an_outage_raises_request_error_after_the_longer_of_timeout_s_and_retry_s(
+    link, kind, has_session, timeout_s
+):
     lock = BLOCKS[kind](link.client)
     if has_session:
         await lock.prepare()
@@ -81,7 +83,7 @@ async def test_acquire_raises_after_retry_s_if_only_its_writes_are_refused(link,
     assert elapsed() == pytest.approx(20, abs=0.01)
 
 
-async def test_prepare_outlasts_an_outage_that_is_shorter_than_retry_s(link):
+async def test_lock_prepare_creates_its_session_despite_an_outage_shorter_than_retry_s(link):
     outage(link, 12)
     lock = link.client.lock("a")
     await lock.prepare()
@@ -142,7 +144,7 @@ async def test_lock_and_session_cleanup_is_retried_through_a_short_outage(
     assert kind == "session" or await BLOCKS[kind](other).acquire(0), "a lock-delay is running"
 
 
-async def test_an_interrupted_lock_whose_release_was_slow_does_not_wait_again_to_end_its_session(link):
+async def test_interrupted_lock_has_one_cleanup_deadline_for_its_release_and_session_destroy(link):
     request = link.request
 
     async def release_slowly_and_hang(call):
@@ -159,7 +161,7 @@ async def test_an_interrupted_lock_whose_release_was_slow_does_not_wait_again_to
 
 
 @pytest.mark.parametrize("kind", ["lock", "semaphore", "term"])
-async def test_a_holder_releases_its_key_while_only_the_spare_connection_works(link, other, kind):
+async def test_holder_releases_its_key_while_only_the_reserved_connection_works(link, other, kind):
     request = link.request
 
     async def only_on_the_spare(call):

@@ -96,7 +96,7 @@ def test_a_body_is_read_with_every_kind_of_framing(serve: Serve, answer: bytes, 
     client.close()
 
 
-def test_a_connection_is_kept_and_a_closed_one_is_made_anew(serve: Serve) -> None:
+def test_client_reuses_its_connection_and_reconnects_after_the_agent_closes_it(serve: Serve) -> None:
     client = Client(Settings(serve([OK, OK, OK], [OK])))
     for _ in range(4):
         answer = client.get("/v1/x")
@@ -104,7 +104,7 @@ def test_a_connection_is_kept_and_a_closed_one_is_made_anew(serve: Serve) -> Non
     client.close()
 
 
-def test_an_agent_that_hangs_up_during_a_request_on_a_kept_connection_is_asked_again(serve: Serve) -> None:
+def test_get_is_retried_if_the_agent_closes_a_reused_connection_without_responding(serve: Serve) -> None:
     client = Client(Settings(serve([OK, b""], [OK])))
     assert client.get("/v1/x").body == client.get("/v1/x").body == b"ok"
     client.close()
@@ -173,7 +173,7 @@ def test_redirects_to_another_path_of_the_agent_are_followed(serve: Serve) -> No
     client.close()
 
 
-def test_an_aborted_request_ends(serve: Serve) -> None:
+def test_aborting_a_streamed_response_raises_request_error_in_its_reader(serve: Serve) -> None:
     client = Client(Settings(serve([b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nabc"])))
     pieces = client.stream("GET", "/")
     assert (next(pieces), next(pieces)) == (b"", b"abc")
@@ -249,7 +249,7 @@ def test_https_verifies_the_certificate_of_the_server(serve: Serve, tmp_path: Pa
 
 
 @pytest.mark.parametrize("is_secure", [False, True])
-def test_a_body_is_not_sent_to_its_end_after_a_refusal(is_secure: bool, tmp_path: Path) -> None:
+def test_client_stops_sending_a_large_body_after_an_early_413_response(is_secure: bool, tmp_path: Path) -> None:
     authority, certificate, key = _files(tmp_path, ["s"], ["127.0.0.1"])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)

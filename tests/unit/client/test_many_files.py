@@ -32,7 +32,7 @@ def test_a_connection_with_a_high_file_descriptor_is_reused() -> None:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-async def test_more_than_a_hundred_requests_wait_at_once_on_a_unix_socket(tmp_path) -> None:
+async def test_async_client_runs_more_than_100_concurrent_requests_over_a_unix_socket(tmp_path) -> None:
     everybody = asyncio.Barrier(101)
 
     async def answer(reader, writer) -> None:

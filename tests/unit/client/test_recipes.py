@@ -66,7 +66,7 @@ class Candidate:
 
 @pytest.mark.parametrize("fault", [REFUSED, *(Answer(500, {}, text) for text in TEXTS)])
 @pytest.mark.parametrize("make", [lambda client: client.lock("a"), lambda client: client.semaphore("a", 1)])
-async def test_a_waiter_without_a_timeout_outlasts_outages(link, other, fault, make):
+async def test_acquire_without_a_timeout_succeeds_despite_long_outages(link, other, fault, make):
     lock = make(link.client)
     async with make(other):
         waiting = asyncio.create_task(lock.acquire())
@@ -77,7 +77,7 @@ async def test_a_waiter_without_a_timeout_outlasts_outages(link, other, fault, m
     await lock.release()
 
 
-async def test_a_waiter_with_a_timeout_raises_the_error_of_a_longer_outage(link):
+async def test_acquire_with_a_timeout_raises_request_error_if_an_outage_lasts_longer(link):
     link.fault = REFUSED
     with pytest.raises(pyconsul.RequestError):
         await link.client.lock("a").acquire(100)
@@ -135,7 +135,7 @@ async def test_a_leader_that_misses_the_invalidation_of_its_session_stops_before
             assert one.ended[0] < two.began[0]
 
 
-async def test_a_paused_leader_knows_at_once_that_its_term_is_over(other):
+async def test_leadership_is_not_held_right_after_a_process_pause_past_its_deadline(other):
     one = Candidate(other)
     async with one.campaign:
         await one.elected()
@@ -143,7 +143,7 @@ async def test_a_paused_leader_knows_at_once_that_its_term_is_over(other):
         assert not one.terms[0].held
 
 
-async def test_a_cancelled_leader_hands_over_when_its_work_has_stopped(link, other):
+async def test_next_leader_begins_only_when_the_work_of_a_cancelled_leader_has_stopped(link, other):
     one, two = Candidate(link.client, stops_in_seconds=40), Candidate(other)
     async with one.campaign as task:
         await one.elected()
@@ -167,7 +167,7 @@ async def test_fencing_tokens_grow_across_a_lost_response_an_outage_and_a_deleti
         assert [term.held for term in one.terms] == [False, False, True]
 
 
-async def test_an_error_of_the_work_ends_the_campaign_unless_it_is_an_outage(other):
+async def test_exception_in_the_leaders_work_ends_the_campaign_unless_it_is_an_outage_error(other):
     errors = [REFUSED, KeyError("a bug")]
 
     async def work(_):
@@ -194,7 +194,7 @@ async def test_failed_fencing_check_ends_the_term_and_other_txn_errors_end_the_c
 # Registrations and keys
 
 
-async def test_a_service_is_registered_again_with_its_reported_status(link, other):
+async def test_externally_deregistered_service_is_reregistered_with_its_last_reported_status(link, other):
     async with link.client.services.registered("web") as registration:
         await registration.report("warning")
         await other.services.deregister("web")
@@ -272,7 +272,9 @@ async def test_an_idle_view_stays_fresh_without_warnings(link, has_streams, capl
 
 @both_ways
 @pytest.mark.parametrize("fault", [{"fault": REFUSED}, {"delay_seconds": 20}], ids=["outage", "backlog"])
-async def test_a_view_never_understates_its_staleness_and_converges(link, other, has_streams, fault):
+async def test_kv_view_never_understates_its_staleness_and_catches_up_after_an_outage_or_delay(
+    link, other, has_streams, fault
+):
     link.has_streams = has_streams
     written = {}
     async with link.client.kv_view("") as view:
@@ -304,7 +306,7 @@ async def test_a_view_reports_that_its_cluster_was_rebuilt(link, other, has_stre
     assert [each async for each in values] == []
 
 
-async def test_a_view_changes_to_blocking_queries_when_streams_are_gone(link, other):
+async def test_kv_view_falls_back_to_blocking_queries_when_the_stream_endpoint_disappears(link, other):
     async with link.client.kv_view("") as view:
         link.has_streams = False
         await outage(link, 20)

@@ -59,7 +59,7 @@ def test_write_to_an_unclean_path_is_refused_naming_the_path_it_would_redirect_t
     assert agent.requests == []
 
 
-def test_a_key_does_not_begin_with_a_slash(send: Send) -> None:
+def test_key_with_a_leading_slash_is_refused_with_the_corrected_key(send: Send) -> None:
     with pytest.raises(pyconsul.ClientError, match=r"^a key does not begin with a slash: .* write 'a'"):
         send("PUT", "/v1/kv//a")
 

@@ -64,7 +64,7 @@ def test_retrying_an_unreachable_agent_is_reported_once_within_a_second() -> Non
     run(Requests(Script(NO_LEADER, NO_LEADER, TRUE), tell=pytest.fail).read("/v1/kv/a"))  # as during an election
 
 
-def test_reads_are_always_sent_again() -> None:
+def test_read_is_retried_after_a_broken_connection_or_lost_leadership() -> None:
     script = Script(BROKEN, LOST_LEADER, Answer(404, {}, b""))
     assert run(AsyncKv(Requests(script, "dc2", 10.0, 15.0)).get("a")) is None
     assert script.calls[2].query == [("dc", "dc2")]
@@ -75,7 +75,7 @@ def test_status_403_raises_permission_denied() -> None:
         write(Script(Answer(403, {}, b"Permission denied")))
 
 
-def test_a_watch_waits_for_servers_as_long_as_it_takes() -> None:
+def test_running_watch_retries_through_a_long_outage_but_a_failed_first_request_raises() -> None:
     found = Answer(200, {"x-consul-index": "7"}, b'[{"Key":"a","Value":"MQ==","ModifyIndex":7}]')
     gone = Answer(404, {"x-consul-index": "8"}, b"")
     away: list[Answer | RequestError] = [REFUSED, BROKEN, NO_LEADER]
@@ -87,7 +87,7 @@ def test_a_watch_waits_for_servers_as_long_as_it_takes() -> None:
         run(AsyncKv(Requests(Script(REFUSED))).watch().__anext__())
 
 
-def test_a_watch_survives_a_server_that_lost_its_data() -> None:
+def test_watch_yields_the_differences_when_the_servers_index_goes_backwards() -> None:
     def pairs(index: int, **values: str) -> Answer:
         rows = ",".join(f'{{"Key":"{key}","Value":"{value}","ModifyIndex":{index}}}' for key, value in values.items())
         return Answer(200, {"x-consul-index": str(index)}, f"[{rows}]".encode())
@@ -102,7 +102,7 @@ def test_a_watch_survives_a_server_that_lost_its_data() -> None:
     assert indexes == [None, "50", None, None], "neither the read after an error waits, nor that after a lower index"
 
 
-def test_events_are_told_in_their_order() -> None:
+def test_new_user_events_are_yielded_in_the_order_in_which_the_agent_lists_them() -> None:
     rows = [f'{{"ID":"{number}","Payload":"{b64encode(str(number).encode()).decode()}"}}' for number in range(12)]
     answers = [
         Answer(200, {"x-consul-index": str(len(some))}, f"[{','.join(some)}]".encode()) for some in (rows[:1], rows)

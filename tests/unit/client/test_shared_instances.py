@@ -34,7 +34,7 @@ async def ports(link):
 
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (1, 2, 0)])
-async def test_only_the_last_worker_deregisters_and_removes_the_instances_file(link, tmp_path, order):
+async def test_only_the_last_worker_to_exit_deregisters_the_service_and_no_lock_file_is_left(link, tmp_path, order):
     workers = [await start(link) for _ in order]
     for number in order:
         assert await ports(link) == [80]
@@ -42,7 +42,7 @@ async def test_only_the_last_worker_deregisters_and_removes_the_instances_file(l
     assert await ports(link) == [] and [each.name for each in tmp_path.iterdir()] == [f"pyconsul-locks-{os.geteuid()}"]
 
 
-async def test_each_further_instance_takes_one_descriptor(link):
+async def test_each_additional_service_instance_uses_at_most_one_file_descriptor(link):
     blocks = [await start(link)]
     before = len(os.listdir("/dev/fd"))  # noqa: PTH208
     blocks += [await link.client.services.registered(f"shop{n}", port=80).__aenter__() for n in range(20)]
@@ -50,7 +50,7 @@ async def test_each_further_instance_takes_one_descriptor(link):
     await asyncio.gather(*[each.__aexit__(None) for each in blocks])
 
 
-async def test_workers_that_end_together_deregister(link):
+async def test_service_is_deregistered_when_all_its_workers_exit_at_the_same_time(link):
     await asyncio.gather(*[each.__aexit__(None) for each in [await start(link) for _ in range(3)]])
     assert await ports(link) == []
 
@@ -158,7 +158,7 @@ async def test_remaining_worker_reregisters_even_after_the_lock_files_were_delet
     await stays.__aexit__(None)
 
 
-async def test_the_same_id_at_another_agent_is_another_instance(link):
+async def test_same_service_id_at_another_agent_is_deregistered_independently(link):
     elsewhere = HostTransport(MemoryAgent())
     elsewhere.agent_address = "127.0.0.2:8500"
     async with link.client.services.registered("shop"):
@@ -166,7 +166,9 @@ async def test_the_same_id_at_another_agent_is_another_instance(link):
         assert await ports(elsewhere) == []
 
 
-async def test_without_a_usable_directory_each_worker_deregisters(link, tmp_path, monkeypatch):
+async def test_without_a_lock_directory_an_exiting_worker_deregisters_and_the_other_reregisters(
+    link, tmp_path, monkeypatch
+):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     old, new = await start(link), await start(link)
     await old.__aexit__(None)

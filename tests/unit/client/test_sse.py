@@ -32,7 +32,7 @@ def plainly(text: bytes) -> list[Message]:
 
 @settings(max_examples=40)
 @given(st.lists(st.sampled_from(PARTS), min_size=10).map(b"".join), st.lists(st.integers(0, 100)))
-def test_chunks_and_line_ends_make_no_difference(text: bytes, cuts: list[int]) -> None:
+def test_parsed_events_do_not_depend_on_chunk_boundaries_or_line_endings(text: bytes, cuts: list[int]) -> None:
     for places in ([0, *sorted(cuts), len(text) + 100], range(len(text) + 1)):
         parser = Parser()
         assert [each for begin, end in pairwise(places) for each in parser.feed(text[begin:end])] == plainly(text)

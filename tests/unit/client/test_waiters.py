@@ -98,7 +98,7 @@ async def test_a_timeout_of_zero_tries_once_although_another_waiter_is_ahead(lin
 
 
 @pytest.mark.virtual_time
-async def test_a_waiter_behind_another_raises_the_error_of_an_outage_after_retry_s(link, other):
+async def test_queued_lock_waiter_raises_request_error_after_retry_s_of_outage(link, other):
     async with other.lock("a"):
         first = asyncio.create_task(link.client.lock("a").acquire())
         await asyncio.sleep(1)

@@ -194,7 +194,7 @@ def test_config_files_flags_and_hcl_fragments_merge_in_order_of_precedence(write
     assert config.files == ("a.hcl", "b.json")
 
 
-def test_a_folder_is_read_in_name_order_and_other_files_are_skipped(write: Write, tmp_path: Path) -> None:
+def test_config_dir_is_read_in_name_order_skipping_files_that_are_not_hcl_or_json(write: Write, tmp_path: Path) -> None:
     write("d/20.json", '{"datacenter": "twenty"}')
     write("d/10.hcl", 'datacenter = "ten" node_name = "ten"')
     write("d/README", "no")
@@ -454,7 +454,7 @@ def test_an_oversized_file_is_refused(write: Write) -> None:
     assert refused("-config-file=big.hcl") == f"failed to parse big.hcl: larger than {FILE_BYTES_MAX} bytes"
 
 
-def test_an_invalid_template_is_reported_even_where_addresses_may_be_empty() -> None:
+def test_invalid_client_addr_template_is_refused_instead_of_counting_as_empty() -> None:
     text = refused("-client={{ Nope }}")
     assert text.startswith('1 error occurred:\n\t* client_addr: error parsing "{{ Nope }}": template: function "Nope"')
 
@@ -533,7 +533,7 @@ def test_join_addresses_may_be_names_and_templates() -> None:
     assert config.warnings == ("The flag '-join' is deprecated. Use the '-retry-join' flag instead.",)
 
 
-def test_an_empty_value_counts_as_unset() -> None:
+def test_empty_flag_value_counts_as_unset() -> None:
     config = agent("-node=", "-retry-join=", "-recursor=1.2.3.4 5.6.7.8", "-ui-content-path=")
     assert (config.node_name, config.join.retry, config.ui.content_path) == ("host1", (), "/ui/")
     assert config.dns.recursors == ("1.2.3.4", "5.6.7.8")
@@ -558,7 +558,7 @@ def test_hexadecimal_port_flag_is_refused_during_flag_parsing() -> None:
 
 @pytest.mark.parametrize("way", ["-retry-interval{flag}={value}", '-hcl=retry_interval{key} = "{value}"'])
 @pytest.mark.parametrize("value", ["0", "0s", "-1s", "1ms"])
-def test_a_retry_interval_that_would_spin_is_raised_with_a_warning(way: str, value: str) -> None:
+def test_retry_interval_below_100_ms_is_raised_to_100_ms_with_a_warning(way: str, value: str) -> None:
     config = agent(way.format(flag="", key="", value=value), way.format(flag="-wan", key="_wan", value=value))
     assert (config.join.retry_interval_seconds, config.join.retry_interval_wan_seconds) == (0.1, 0.1)
     assert [warning.partition(" ")[0] for warning in config.warnings] == ["retry_interval", "retry_interval_wan"]

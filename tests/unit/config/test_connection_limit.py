@@ -23,7 +23,7 @@ def allow_files(monkeypatch: pytest.MonkeyPatch, hard: int) -> None:
     ("files", "limit"),
     [(resource.RLIM_INFINITY, 6000), (65_536, 6000), (16_384, 5280), (4096, 1184), (1024, 248), (220, 200), (128, 200)],
 )
-def test_default_limit_follows_the_open_files_and_is_shown_by_agent_self(
+def test_default_connection_limit_scales_with_the_open_file_limit_and_is_in_debug_config(
     monkeypatch: pytest.MonkeyPatch, files: int, limit: int
 ) -> None:
     allow_files(monkeypatch, files)
@@ -41,7 +41,7 @@ def test_explicit_limit_applies_on_reload_and_removing_it_restores_the_default(
     assert changes(with_value, agent_config()).config.limits.http_max_conns_per_client == 248
 
 
-def test_set_limit_above_the_open_files_is_refused_even_if_it_equals_the_default(
+def test_explicit_connection_limit_of_6000_is_refused_if_the_open_file_limit_is_lower(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     allow_files(monkeypatch, 1024)

@@ -50,7 +50,7 @@ def test_zero_snapshot_threshold_or_trailing_logs_means_default_and_negative_unl
 
 
 @pytest.mark.access_control
-def test_a_reload_brings_new_tokens() -> None:
+def test_reload_applies_new_acl_tokens_but_enabling_acls_needs_a_restart() -> None:
     new = ["-hcl", 'acl { enabled = true tokens { agent = "a" } }']
     found = changes(agent("-server"), agent("-server", *new))
     assert found.config.acl.tokens.agent == "a" and not found.config.acl.enabled
@@ -63,7 +63,7 @@ def test_a_reload_without_changes_applies_nothing() -> None:
     assert changes(before, before).applied == () == changes(before, before).restart
 
 
-def test_a_bad_level_on_reload_keeps_the_old_one() -> None:
+def test_invalid_log_level_on_reload_keeps_the_old_level() -> None:
     before = agent()
     found = changes(before, read(["-data-dir=nowhere", "-log-level=loud"], network=HOST, hostname=lambda: "host1"))
     assert found.config.log.level == "INFO" and found.applied == () and found.restart == ("log",)

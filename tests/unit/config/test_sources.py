@@ -101,7 +101,7 @@ def test_json_in_an_hcl_file_may_have_trailing_commas() -> None:
 # What stands twice
 
 
-def test_a_file_that_is_named_twice_counts_once_at_its_last_place(folder: Path) -> None:
+def test_config_file_given_twice_is_merged_once_at_its_last_position(folder: Path) -> None:
     for name in "ab":
         (folder / f"{name}.hcl").write_text(f'node_name = "{name}"\nretry_join = ["{name}"]')
     sources = from_files([str(folder), "./conf/a.hcl"])

@@ -74,7 +74,7 @@ GLOBAL = 'include "flags" "global unicast"'
         ("(GetPrivateIP)", "10.0.0.7", None),
     ],
 )
-def test_templates_give_go_sockaddr_results_and_the_legacy_evaluator_keeps_its_own(
+def test_current_and_legacy_template_evaluators_each_give_their_expected_addresses(
     pipeline: str, now: str, before: str | None
 ) -> None:
     template = f"{{{{ {pipeline} }}}}"

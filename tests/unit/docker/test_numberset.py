@@ -16,7 +16,7 @@ NO_VXLAN_IDS = b64decode("AAAAAAD//wAAAAAAAP//AAAAAAAAAAAAAAf/+A==")
 """As engines wrote them: one id taken, and none."""
 
 
-def test_sets_recorded_from_docker_are_decoded_and_encoded() -> None:
+def test_number_sets_recorded_from_docker_decode_and_encode_to_the_same_bytes() -> None:
     taken = NumberSet.decode(VXLAN_IDS)
     assert (taken.size, taken.free, list(taken)) == (16776960, 16776959, [7])
     assert taken.encode() == VXLAN_IDS

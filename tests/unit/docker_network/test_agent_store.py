@@ -42,13 +42,13 @@ async def store(consul: TestServer) -> AsyncIterator[AgentStore]:
     await made.close()
 
 
-async def test_a_commit_makes_a_conflicting_one_fail(store: AgentStore) -> None:
+async def test_commit_that_conflicts_with_an_earlier_commit_fails(store: AgentStore) -> None:
     assert await store.commit(TRANSACTION)
     assert not await store.commit([RepairWrite(NETWORKS, 0, 0, None, b'{"networks": []}')])
     assert set((await store.read()).networks) == {7}
 
 
-async def test_a_change_whose_answer_is_lost_is_made_once(
+async def test_commit_that_is_retried_after_a_lost_response_succeeds_and_is_applied_once(
     store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def tries() -> int:

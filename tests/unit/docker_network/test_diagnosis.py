@@ -102,7 +102,7 @@ def test_advice_for_a_container_on_a_removed_network_is_start_create_connect_or_
     assert remedy in note
 
 
-def test_a_container_without_a_shared_network_is_never_a_problem():
+def test_stopped_container_is_not_reported_as_a_problem_if_no_shared_network_exists():
     stopped = container("db", error="network 0123456789ab not found", restart="always")
     assert not diagnose([stopped], View(()), {}).problems
 

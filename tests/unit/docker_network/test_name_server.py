@@ -201,7 +201,7 @@ def test_the_answer_for_a_long_name_fits_into_512_bytes():
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("waits", [3, 1000], ids=["decided-soon", "never-decided"])
-async def test_query_with_an_unsettled_answer_waits_a_bounded_time_and_gets_the_latest_address(waits):
+async def test_query_for_a_name_that_may_still_change_waits_a_bounded_time_for_the_latest_address(waits):
     asked, answers = [], asyncio.Queue()
 
     def is_undecided(client, name):

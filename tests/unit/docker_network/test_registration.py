@@ -42,7 +42,7 @@ async def store():
         await made.close()
 
 
-async def test_a_restarted_plugin_takes_over_the_session_of_its_record(store):
+async def test_restarted_plugin_reuses_the_session_that_locks_its_host_record(store):
     await HostRegistration(store, DataPlane()).renew(Host(PRESENT))
     _, session = await store.read_host()
     await HostRegistration(store, DataPlane()).renew(Host(PRESENT, "key"))
@@ -67,7 +67,7 @@ async def test_host_record_is_taken_over_only_if_its_address_is_silent_and_no_ot
     assert (registration.is_owner, registration.is_rival_alive) == (may_take, answers)
 
 
-async def test_a_record_is_taken_over_if_another_host_has_registered_with_its_former_address(store):
+async def test_plugin_updates_its_host_record_if_its_former_address_now_belongs_to_another_host(store):
     store.consul.client.kv.put("docker-network/hosts/docker1", msgspec.json.encode(Host(FORMER)))
     store.consul.client.kv.put("docker-network/hosts/docker2", msgspec.json.encode(Host(FORMER)))
     await HostRegistration(store, DataPlane(answers=True)).renew(Host(PRESENT))

@@ -70,7 +70,7 @@ def test_longer_messages_than_serf_allows_are_refused(bench: Bench) -> None:
     assert len(bench.core.serf.queues.events) == 0
 
 
-def test_events_that_were_forgotten_for_want_of_room_are_not_delivered_again(
+def test_user_events_evicted_from_the_full_buffer_are_not_delivered_again(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(user_events, "SIZE_MAX", 10_000)

@@ -56,7 +56,7 @@ def test_any_datagram_is_decoded_or_refused(data: bytes) -> None:
 
 
 @given(st.one_of(st.binary(max_size=500), damaged()), st.integers(1, 50))
-def test_any_stream_is_decoded_or_refused_whole_and_in_pieces(data: bytes, size: int) -> None:
+def test_any_stream_gives_the_same_result_whether_fed_whole_or_in_pieces(data: bytes, size: int) -> None:
     def outcome(step: int) -> object:
         decoder = StreamDecoder(plain(), initiator=True)
         try:
@@ -79,12 +79,12 @@ def test_any_serf_message_is_decoded_or_refused(kind: int, body: bytes) -> None:
 
 
 @given(st.binary(max_size=5000))
-def test_compression_round_trip(data: bytes) -> None:
+def test_decompression_restores_any_compressed_data(data: bytes) -> None:
     assert decompress(compress(data), 5000) == data
 
 
 @pytest.mark.parametrize("size", [4000, 30_000, 120_000])
-def test_compression_round_trip_over_table_resets(size: int) -> None:
+def test_decompression_restores_data_that_is_long_enough_to_reset_the_lzw_table(size: int) -> None:
     data = b"".join(index.to_bytes(3, "big") for index in range(size // 3))
     assert decompress(compress(data), size) == data
 
@@ -135,13 +135,13 @@ def test_wide_msgpack_integers_str8_and_unknown_keys_are_accepted() -> None:
     assert p.decode_packet(b"\0" + body, plain()).messages == [Ping("a", 7, source_address=b"\x7f\0\0\x01")]
 
 
-def test_versions_as_a_list_of_integers_are_accepted() -> None:
+def test_alive_message_with_its_protocol_versions_as_a_list_of_integers_is_accepted() -> None:
     body = pack({"Node": "n", "Vsn": [1, 5, 2, 2, 5, 4]})
     expected = Alive(0, "n", b"", 0, b"", b"\x01\x05\x02\x02\x05\x04")
     assert p.decode_packet(b"\x04" + body, plain()).messages == [expected]
 
 
-def test_a_cut_compound_yields_its_complete_parts() -> None:
+def test_truncated_compound_message_yields_its_complete_parts() -> None:
     whole = p.make_compound([Ping("a", 1).encode(), Ping("b", 2).encode()])
     assert p.decode_packet(whole[:-1], plain()).messages == [Ping("a", 1)]
 
@@ -203,7 +203,7 @@ INNER = bytes((COMPRESS,)) + pack({"Algo": 0, "Buf": clears(7_000)})
     [p.make_compound([INNER]), p.add_compression(INNER), p.add_compression(p.make_compound([INNER] * 2))],
     ids=["in a compound", "in compression", "in both"],
 )
-def test_compression_within_wrappers_is_refused(data: bytes) -> None:
+def test_compressed_message_inside_a_compound_or_compressed_message_is_refused(data: bytes) -> None:
     """A few bytes could otherwise unfold to many that make work, again and again."""
 
     def receive() -> None:
@@ -245,7 +245,7 @@ def test_a_large_state_is_sent_uncompressed() -> None:
     assert encode_stream(message, plain(), True, compression=True) == message
 
 
-def test_long_codec_work_pauses_in_between() -> None:
+def test_encoding_and_decoding_a_large_stream_call_the_pause_callback_regularly() -> None:
     rests: list[int] = []
     state = b"".join(index.to_bytes(3, "big") for index in range(20_000))
     data = encode_stream(encode_user_stream(state), plain(), True, compression=True, pause=lambda: rests.append(1))
@@ -255,7 +255,7 @@ def test_long_codec_work_pauses_in_between() -> None:
     assert len(rests) >= len(data) // 2048
 
 
-def test_errors_never_show_keys() -> None:
+def test_decryption_error_does_not_reveal_the_keys() -> None:
     data = p.encode_packet([b"\x08x"], sealed(), False, False)
     other = p.Security(nonce=bytes, ring=Keyring([bytes(16)]))
     with pytest.raises(DecodeError) as caught:

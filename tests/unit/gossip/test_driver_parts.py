@@ -162,7 +162,7 @@ def test_invalid_join_addresses_are_refused(text: str) -> None:
         with_default_port(text, 8301)
 
 
-async def test_localhost_is_resolved() -> None:
+async def test_join_address_localhost_resolves_to_a_loopback_address_with_its_port() -> None:
     try:
         socket.getaddrinfo("localhost", None)
     except socket.gaierror as error:

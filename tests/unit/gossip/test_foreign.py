@@ -46,7 +46,9 @@ def server(**options: object) -> Bench:
         ((agent(2, state=STATE_DEAD), agent(3, build=BUILD_TAG)), False),
     ],
 )
-def test_only_a_join_through_an_agent_of_consul_takes_two_exchanges(reply: tuple[NodeState], repeats: bool) -> None:
+def test_join_takes_a_second_push_pull_only_if_the_peer_is_a_consul_agent(
+    reply: tuple[NodeState], repeats: bool
+) -> None:
     bench = server()
     first = bench.core.open_join(bench.now, address_of(1), 8301, True)
     second = bench.core.stream_reply(bench.now, first.id, PushPull(True, reply))
@@ -56,7 +58,7 @@ def test_only_a_join_through_an_agent_of_consul_takes_two_exchanges(reply: tuple
         assert bench.core.stream_reply(bench.now, second.id, PushPull(True, reply)) is None
 
 
-def test_sentinel_in_a_push_pull_is_ignored_and_a_real_member_of_that_name_stays_alive() -> None:
+def test_mixed_cluster_sentinel_is_not_merged_and_a_real_member_of_its_name_stays_alive() -> None:
     told, bench = server().state(to_stranger=True), server()
     assert bench.core.serve(bench.now, told) == bench.core.swim.state(True)
     assert set(bench.core.swim.nodes) == {"me"}

@@ -32,7 +32,7 @@ def fail_all(bench: Bench) -> None:
     bench.forget()
 
 
-def test_members_are_not_encoded_again_for_each_that_joins(large: Bench) -> None:
+def test_serving_a_join_does_not_encode_all_members_again(large: Bench) -> None:
     assert steps_of(lambda: large.core.serve(large.now, PushPull(True, ()))) < 10 * MEMBERS
 
 
@@ -56,7 +56,7 @@ def test_push_pull_state_reflects_each_change_of_a_member(bench: Bench) -> None:
     assert told("me")[:2] == (8, STATE_ALIVE)
 
 
-def test_joining_a_large_pool_checks_each_member_in_few_steps() -> None:
+def test_merge_check_of_a_large_pool_does_little_work_per_member() -> None:
     serf, nodes = Bench(merge_check=lan_merge_check("me", "id", "dc1")).core.serf, crowd(MEMBERS).nodes
     assert serf.refuse_merge(nodes) is None
     assert steps_of(lambda: serf.refuse_merge(nodes)) < 25 * MEMBERS
@@ -75,7 +75,7 @@ def test_tags_with_invalid_utf8_nil_values_or_trailing_bytes_are_decoded(encoded
     assert decode_tags(b"\xff" + encoded) == {"a": value}
 
 
-def test_suspicions_that_end_together_are_handled_in_steps(large: Bench) -> None:
+def test_suspicions_that_expire_together_are_handled_in_batches(large: Bench) -> None:
     for number in range(MEMBERS):
         large.core.swim.suspect(Suspect(1, f"host-{number}", "other"))
     large.now += 600
@@ -94,7 +94,7 @@ def test_random_node_selection_finds_the_only_live_member_in_linear_time(large: 
     assert steps_of(lambda: swim.random_nodes(3, lambda node: node.alive)) < 6 * MEMBERS
 
 
-def test_members_are_reaped_in_steps_unless_they_come_back(large: Bench) -> None:
+def test_failed_members_are_reaped_in_batches_and_one_that_rejoins_meanwhile_is_kept(large: Bench) -> None:
     fail_all(large)
     serf, last = large.core.serf, large.node(f"host-{MEMBERS - 1}")
     large.now += LAN.reconnect_timeout + 1

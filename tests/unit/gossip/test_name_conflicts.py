@@ -25,7 +25,7 @@ def ack(bench: Bench) -> None:
     bench.hear(Ack(pings[-1].seq), source=66)
 
 
-def test_a_conflict_lasts_as_long_as_the_rival_acks(bench: Bench) -> None:
+def test_name_conflict_lasts_as_long_as_the_second_claimant_acks_pings(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(RIVAL)
     assert running(bench) == [], "the claim may be outdated"
@@ -46,7 +46,7 @@ def test_a_name_conflict_is_reported_to_the_servers_once(bench: Bench) -> None:
     assert [address for address, claim in bench.sent(Alive) if claim == RIVAL] == [address_of(9)]
 
 
-def test_the_leave_of_a_rival_does_not_remove_the_member(bench: Bench) -> None:
+def test_leave_of_a_second_claimant_of_a_name_does_not_remove_the_original_member(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(RIVAL)
     ack(bench)
@@ -57,7 +57,7 @@ def test_the_leave_of_a_rival_does_not_remove_the_member(bench: Bench) -> None:
     assert bench.member("p1").status == ALIVE and "member-leave" not in bench.kinds()
 
 
-def test_a_member_with_a_rival_can_still_leave(bench: Bench) -> None:
+def test_member_can_leave_while_another_agent_claims_its_name(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(RIVAL)
     ack(bench)

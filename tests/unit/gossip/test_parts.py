@@ -53,7 +53,7 @@ def test_independent_confirmations_shorten_the_suspicion_timeout() -> None:
     assert Suspicion("a", 0, 4.0, 24.0, now=0.0).deadline == 4.0
 
 
-def test_awareness_is_clamped() -> None:
+def test_local_health_awareness_score_is_clamped_to_its_range() -> None:
     awareness = Awareness(8)
     awareness.apply(-3)
     assert awareness.scale(1.0) == 1.0
@@ -141,7 +141,7 @@ def test_pruning_the_broadcast_queue_drops_the_most_transmitted_message() -> Non
 # --- coordinates ------------------------------------------------------------------------------------------------------
 
 
-def test_coordinates_learn_round_trip_times() -> None:
+def test_coordinate_distances_converge_to_the_observed_round_trip_times() -> None:
     """Three members in a line, 10 ms and 30 ms apart: estimates come close to the truth."""
     random = seeded_random(1)
     clients = [CoordinateClient(random) for _ in range(3)]
@@ -172,7 +172,7 @@ def test_impossible_round_trips_are_refused(seconds: float) -> None:
 
 
 @pytest.mark.parametrize("far", [1e5, 1e6, 1e200, 1e308])
-def test_an_absurd_coordinate_does_no_lasting_harm(far: float) -> None:
+def test_local_coordinate_recovers_after_a_peer_reports_an_extremely_distant_one(far: float) -> None:
     client = CoordinateClient(seeded_random(1))
     client.update("liar", VivaldiCoordinate((far,) + (0.0,) * 7, error=0.1), 0.1)
     for _ in range(3000):
@@ -270,7 +270,7 @@ def test_member_snapshot_file_keeps_complete_lines_and_drops_a_torn_last_line(tm
 # --- keys -------------------------------------------------------------------------------------------------------------
 
 
-def test_keys_are_installed_used_and_removed() -> None:
+def test_keyring_installs_and_switches_keys_but_refuses_a_short_key_or_removing_the_primary() -> None:
     ring = Keyring([b"a" * 16])
     ring.install(b"b" * 32)
     ring.install(b"b" * 32)

@@ -73,7 +73,7 @@ def test_an_ack_over_tcp_prevents_a_suspicion() -> None:
     assert bench.node(ping.node).alive
 
 
-def test_no_answer_at_all_is_a_suspicion() -> None:
+def test_probe_with_nacks_but_no_ack_suspects_the_target_without_lowering_local_health() -> None:
     bench, ping = probing(1, 2, 3)
     bench.advance(0.6)
     bench.hear(Nack(ping.seq), source=2)
@@ -153,7 +153,7 @@ def request(nack: bool) -> IndirectPing:
     return IndirectPing(77, address_of(2), 8301, "p2", nack, address_of(1), "p1", 8301)
 
 
-def test_an_indirect_ping_that_works_is_relayed(bench: Bench) -> None:
+def test_indirect_ping_relays_the_targets_ack_to_the_requester(bench: Bench) -> None:
     bench.forget()
     bench.hear(request(nack=True))
     ((address, ping),) = [(address, ping) for address, ping in bench.sent(Ping) if ping.node == "p2"]
@@ -165,7 +165,7 @@ def test_an_indirect_ping_that_works_is_relayed(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("nack", [True, False])
-def test_an_indirect_ping_that_fails_is_a_nack_if_wanted(bench: Bench, nack: bool) -> None:
+def test_unanswered_indirect_ping_sends_a_nack_only_if_requested(bench: Bench, nack: bool) -> None:
     bench.forget()
     bench.hear(request(nack))
     bench.advance(0.49)
@@ -175,7 +175,7 @@ def test_an_indirect_ping_that_fails_is_a_nack_if_wanted(bench: Bench, nack: boo
     assert not bench.sent(Ack)
 
 
-def test_relays_under_way_are_bounded(bench: Bench) -> None:
+def test_number_of_indirect_pings_in_flight_is_bounded(bench: Bench) -> None:
     bench.forget()
     for _ in range(1100):
         bench.hear(request(nack=False))
@@ -191,7 +191,7 @@ def test_tcp_ping_is_acked_only_if_addressed_to_the_local_node(bench: Bench) -> 
     assert bench.core.serve(bench.now, Ping("other", 4)) is None
 
 
-def test_broadcasts_ride_on_acks_to_members_only(bench: Bench) -> None:
+def test_broadcasts_are_piggybacked_only_on_acks_to_known_members(bench: Bench) -> None:
     bench.meet(1)
     bench.core.serf.fire_event("hello", b"")
     bench.forget()
@@ -201,7 +201,7 @@ def test_broadcasts_ride_on_acks_to_members_only(bench: Bench) -> None:
     assert bench.sent(UserMessage)
 
 
-def test_everybody_is_probed_once_per_round() -> None:
+def test_every_member_is_probed_once_per_round() -> None:
     bench = Bench(QUIET)
     bench.meet(*range(1, 9))
     probed: list[str] = []

@@ -80,7 +80,7 @@ def test_an_address_that_a_live_member_of_another_name_has_is_not_retried() -> N
     assert {(target.name, target.port) for target in targets} == {("port", 8302)}
 
 
-def test_the_own_former_address_is_not_retried() -> None:
+def test_restarted_member_does_not_reconnect_to_its_own_former_address() -> None:
     assert tried(restarted("alive: me 10.0.0.9:8301")) == set()
 
 
@@ -108,7 +108,7 @@ def test_the_snapshot_does_not_keep_reaped_members() -> None:
     assert bench.records == ["not-alive: p1"]
 
 
-def test_the_last_record_of_a_member_wins() -> None:
+def test_snapshot_replay_uses_the_last_record_of_each_member() -> None:
     lines = [f"alive: {P1}", f"failed: {P1}", f"failed: {P2}", f"alive: {P2}", f"failed: {P3}", "not-alive: p3"]
     assert replay(lines, False) == Restored({"p2": "10.0.0.2:8301"}, failed={"p1": "10.0.0.1:8301"}, gone={"p3"})
     assert replay([*lines, "leave"], False) == Restored({}, has_left=True)
@@ -159,7 +159,7 @@ def test_parse_endpoint_accepts_only_an_ip_address_with_a_valid_port(
     assert parse_endpoint(text) == endpoint
 
 
-def test_a_new_file_survives_a_power_cut_with_what_was_synced() -> None:
+def test_new_snapshot_file_keeps_its_fsynced_records_after_a_power_cut() -> None:
     files, path = MemoryFiles(), Path("/data/serf/local.snapshot")
     file, _ = MemberSnapshotFile.open(path, files)
     file.append([f"alive: {P1}"], sync=True)

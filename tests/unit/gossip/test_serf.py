@@ -20,7 +20,7 @@ from tests.unit.gossip.harness import Bench, address_of
 # --- intents ----------------------------------------------------------------------------------------------------------
 
 
-def test_dead_without_an_intent_is_failed(bench: Bench) -> None:
+def test_member_that_is_dead_without_a_leave_intent_is_marked_failed(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(Dead(1, "p1", "p1"))
     assert bench.member("p1").status == FAILED
@@ -44,7 +44,7 @@ def test_a_member_that_returns_soon_after_a_failure_counts_as_a_flap(
     assert (bench.events[-1].kind, bench.events[-1].flaps) == ("member-join", flaps)
 
 
-def test_dead_after_a_leave_intent_is_left(bench: Bench) -> None:
+def test_member_that_is_dead_after_a_leave_intent_is_marked_left(bench: Bench) -> None:
     bench.meet(1)
     bench.hear_serf(LeaveIntent(5, "p1"))
     assert bench.member("p1").status == LEAVING
@@ -53,7 +53,7 @@ def test_dead_after_a_leave_intent_is_left(bench: Bench) -> None:
     assert bench.kinds()[-1] == "member-leave"
 
 
-def test_a_failed_member_becomes_left_by_an_intent(bench: Bench) -> None:
+def test_leave_intent_marks_a_failed_member_as_left(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(Dead(1, "p1", "p2"))
     bench.hear_serf(LeaveIntent(5, "p1"))
@@ -61,7 +61,7 @@ def test_a_failed_member_becomes_left_by_an_intent(bench: Bench) -> None:
     assert list(bench.kinds())[-2:] == ["member-failed", "member-leave"]
 
 
-def test_old_intents_do_not_count(bench: Bench) -> None:
+def test_intent_that_is_not_newer_than_the_members_status_is_ignored(bench: Bench) -> None:
     bench.meet(1)
     bench.hear_serf(JoinIntent(9, "p1"))
     bench.hear_serf(LeaveIntent(9, "p1"))
@@ -110,7 +110,7 @@ def test_leave_intent_about_the_local_node_is_refuted(bench: Bench) -> None:
     assert not bench.sent_serf(LeaveIntent)
 
 
-def test_a_leave_intent_that_passed_us_by_is_refuted_when_states_are_exchanged(bench: Bench) -> None:
+def test_missed_leave_intent_about_the_local_node_is_refuted_after_a_push_pull(bench: Bench) -> None:
     """A member that was cut off has missed the intent. Unless it refutes it, the others count a running server as
     leaving, and do not add it to Raft again.
     """
@@ -126,7 +126,7 @@ def test_a_leave_intent_that_passed_us_by_is_refuted_when_states_are_exchanged(b
     assert {intent.ltime for intent in bench.sent_serf(JoinIntent)} <= {refutation.ltime}, "it is said once"
 
 
-def test_a_leave_whose_intent_was_overtaken_by_a_push_pull_is_no_failure(bench: Bench) -> None:
+def test_member_is_marked_left_even_if_a_push_pull_brought_its_leave_ltime_before_the_intent(bench: Bench) -> None:
     """A push/pull has the Lamport time of a leaving member's intent, but does not say that it is leaving. If the intent
     were then dropped as a duplicate, the member would fail, and in a pool of two nobody could correct that.
     """
@@ -141,7 +141,7 @@ def test_a_leave_whose_intent_was_overtaken_by_a_push_pull_is_no_failure(bench: 
 @pytest.mark.parametrize(
     ("join_ltime", "accuser"), [(17, "p2"), (18, "p1")], ids=["declared dead by another", "refuted since"]
 )
-def test_a_leave_intent_that_tied_does_not_turn_a_later_failure_into_a_leave(
+def test_leave_intent_with_an_already_known_ltime_does_not_turn_a_later_failure_into_a_leave(
     bench: Bench, join_ltime: int, accuser: str
 ) -> None:
     bench.meet(1, 2)
@@ -152,7 +152,7 @@ def test_a_leave_intent_that_tied_does_not_turn_a_later_failure_into_a_leave(
     assert bench.member("p1").status == FAILED
 
 
-def test_a_member_whose_leave_intent_was_overtaken_and_lost_does_not_stay_failed(bench: Bench) -> None:
+def test_failed_member_whose_leave_intent_was_lost_is_marked_left_by_a_later_push_pull(bench: Bench) -> None:
     bench.meet(1)
     merged(bench, SerfState(18, {"p1": 17}, (), 0, (), 0))
     bench.hear(Dead(1, "p1", "p1"))
@@ -165,7 +165,9 @@ def test_a_member_whose_leave_intent_was_overtaken_and_lost_does_not_stay_failed
 
 
 @pytest.mark.parametrize("ltime", [17, 20], ids=["before its join intent", "after its join intent"])
-def test_a_crash_stays_a_failure_when_a_peer_that_missed_the_return_says_left(bench: Bench, ltime: int) -> None:
+def test_rejoined_member_that_crashed_stays_failed_when_a_push_pull_repeats_its_old_leave(
+    bench: Bench, ltime: int
+) -> None:
     """Such a peer, of Consul or 0.5.0, sends the old leave with the latest Lamport time that it has heard of."""
     bench.meet(1, 2)
     bench.hear_serf(LeaveIntent(17, "p1"))
@@ -314,7 +316,7 @@ def test_a_graceful_leave_is_broadcast(bench: Bench) -> None:
     assert [intent.node for intent in bench.sent_serf(LeaveIntent)][:1] == ["me"]
 
 
-def test_a_join_during_the_leave_does_not_undo_it(bench: Bench) -> None:
+def test_local_node_that_is_leaving_stays_leaving_and_sends_no_join_intent(bench: Bench) -> None:
     bench.meet(1)
     bench.core.context.enter(bench.now)
     bench.core.serf.begin_leave()
@@ -342,7 +344,7 @@ def test_failed_and_left_members_are_reaped_after_their_timeouts(bench: Bench) -
     assert set(serf.members) == {"me"}
 
 
-def test_a_failed_member_is_tried_again(bench: Bench) -> None:
+def test_reconnect_opens_a_stream_to_a_failed_member(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(Dead(1, "p1", "p2"))
     bench.forget()
@@ -358,7 +360,7 @@ def merged(bench: Bench, state: SerfState, ignore: bool = False) -> None:
     bench.take()
 
 
-def test_the_serf_state_is_sent_and_merged(bench: Bench) -> None:
+def test_push_pull_merges_clocks_intents_and_user_events_into_the_local_serf_state(bench: Bench) -> None:
     bench.meet(1, 2)
     merged(bench, SerfState(50, {"p1": 7, "p2": 30}, ("p2",), 60, (EventSlot(59, (("e", b"x"),)),), 70))
     serf = bench.core.serf
@@ -371,19 +373,19 @@ def test_the_serf_state_is_sent_and_merged(bench: Bench) -> None:
     assert told.events == (EventSlot(59, (("e", b"x"),)),)
 
 
-def test_old_events_are_ignored_when_joining(bench: Bench) -> None:
+def test_join_that_ignores_old_user_events_delivers_only_newer_ones(bench: Bench) -> None:
     merged(bench, SerfState(1, {}, (), 60, (EventSlot(59, (("e", b"x"),)),), 1), ignore=True)
     assert "user" not in bench.kinds()
     bench.hear_serf(UserEventMessage(60, "new", b""))
     assert "user" in bench.kinds()
 
 
-def test_empty_clocks_are_not_witnessed(bench: Bench) -> None:
+def test_push_pull_with_lamport_time_0_does_not_advance_the_clock(bench: Bench) -> None:
     merged(bench, SerfState(0, {}, (), 0, (), 0))
     assert bench.core.serf.clock.time == 1
 
 
-def test_a_state_with_nil_slots_is_accepted(bench: Bench) -> None:
+def test_push_pull_with_nil_entries_in_its_event_buffer_is_accepted(bench: Bench) -> None:
     merged(bench, SerfState(2, {"me": 0}, (), 3, (None,) * 512, 4))
     assert bench.core.serf.clock.time == 2
 

@@ -44,7 +44,7 @@ def test_fired_event_is_delivered_locally_and_broadcast(bench: Bench) -> None:
     assert {event.ltime for event in bench.sent_serf(UserEventMessage)} == {1, 2}
 
 
-def test_an_event_is_delivered_once(bench: Bench) -> None:
+def test_duplicate_user_event_is_delivered_only_once(bench: Bench) -> None:
     for _ in range(3):
         bench.hear_serf(UserEventMessage(5, "a", b"1"))
     bench.hear_serf(UserEventMessage(5, "a", b"2"))
@@ -97,7 +97,9 @@ def test_a_query_is_acknowledged_once(bench: Bench) -> None:
         (b"", False),
     ],
 )
-def test_filters_choose_who_answers_and_never_stop_the_query(bench: Bench, item: bytes, passes: bool) -> None:
+def test_query_is_answered_only_if_its_filters_match_but_is_rebroadcast_either_way(
+    bench: Bench, item: bytes, passes: bool
+) -> None:
     bench.hear_serf(query(filters=(item,), flags=1))
     assert bool(bench.sent_serf(QueryResponse)) is passes
     assert len(bench.core.serf.queues.queries) == 1
@@ -114,7 +116,7 @@ def test_filters_choose_who_answers_and_never_stop_the_query(bench: Bench, item:
     ],
     ids=["programs", "filters", "names", "program", "categories"],
 )
-def test_a_query_whose_filters_are_too_much_work_is_refused_and_not_passed_on(
+def test_query_with_too_expensive_filters_is_neither_answered_nor_rebroadcast(
     bench: Bench, filters: tuple[bytes, ...]
 ) -> None:
     with pytest.raises(OverBudgetError):
@@ -124,13 +126,13 @@ def test_a_query_whose_filters_are_too_much_work_is_refused_and_not_passed_on(
     assert bench.sent_serf(QueryResponse) == []
 
 
-def test_a_query_may_forbid_to_be_passed_on(bench: Bench) -> None:
+def test_query_with_the_no_broadcast_flag_is_answered_but_not_rebroadcast(bench: Bench) -> None:
     bench.hear_serf(query(flags=3))
     assert len(bench.core.serf.queues.queries) == 0
     assert bench.sent_serf(QueryResponse)
 
 
-def test_answers_are_relayed_when_asked_for(bench: Bench) -> None:
+def test_query_response_is_relayed_through_as_many_members_as_the_relay_factor(bench: Bench) -> None:
     bench.meet(1, 2, 3)
     bench.forget()
     bench.hear_serf(query(relay_factor=2, flags=1))
@@ -183,7 +185,7 @@ def test_conflict_query_returns_the_known_member_unless_it_names_the_local_node(
     assert decode_serf(unknown.payload) == ConflictResponse(None)
 
 
-def test_a_name_conflict_is_only_logged_and_remembered(bench: Bench) -> None:
+def test_conflict_over_the_local_name_is_recorded_without_starting_a_resolution_query(bench: Bench) -> None:
     bench.hear(Alive(9, "me", address_of(66), 8301, b"\xff\x80", VERSIONS))
     assert not bench.core.serf.queries._open
     assert list(bench.core.serf.name_conflicts.rivals()) == [("me", f"{address_text(address_of(66))}:8301")]
@@ -233,7 +235,7 @@ def test_key_queries_without_encryption_are_refused(bench: Bench) -> None:
     assert key_answer(bench, "list-keys").message == "Keyring is empty (encryption not enabled)"
 
 
-def test_a_long_key_list_is_cut(bench: Bench) -> None:
+def test_list_keys_response_is_truncated_if_the_keyring_is_too_large(bench: Bench) -> None:
     bench.security.ring = Keyring([index.to_bytes(32, "big") for index in range(40)])
     listed = key_answer(bench, "list-keys")
     assert listed.result and 0 < len(listed.keys) < 40

@@ -48,7 +48,7 @@ def test_duplicate_alive_message_emits_no_event(bench: Bench) -> None:
     assert bench.kinds() == []
 
 
-def test_new_meta_with_a_higher_incarnation_is_an_update(bench: Bench) -> None:
+def test_alive_message_updates_tags_only_with_a_higher_incarnation(bench: Bench) -> None:
     bench.hear(alive(1, 1, b"\xff\x81\xa1a\xa11"))
     bench.hear(alive(1, 1, b"\xff\x81\xa1a\xa12"))
     assert bench.member("p1").tags == {"a": "1"}
@@ -58,13 +58,15 @@ def test_new_meta_with_a_higher_incarnation_is_an_update(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("versions", [b"\0\5\2\2\5\4", b"\1\0\2\2\5\4", b"\5\1\2\2\5\4", b"\1\5\2", b""])
-def test_bad_versions_are_dropped(bench: Bench, versions: bytes) -> None:
+def test_alive_message_with_invalid_protocol_versions_is_dropped(bench: Bench, versions: bytes) -> None:
     bench.hear(alive(1, versions=versions))
     assert "p1" not in bench.core.swim.nodes
 
 
 @pytest.mark.parametrize("changes", [{"address": b"\1\2\3"}, {"meta": b"\xff" + b"x" * 600}, {"meta": b"\xff\xc1"}])
-def test_bad_addresses_and_tags_are_dropped(bench: Bench, changes: dict[str, bytes]) -> None:
+def test_alive_message_with_an_invalid_address_or_invalid_tags_is_dropped(
+    bench: Bench, changes: dict[str, bytes]
+) -> None:
     bench.hear(alive(1, **changes))  # type: ignore[arg-type]
     assert "p1" not in bench.core.swim.nodes
 
@@ -74,7 +76,7 @@ def test_port_0_stands_for_the_local_gossip_port(bench: Bench) -> None:
     assert bench.node("p1").port == 8301
 
 
-def test_suspicion_needs_the_current_incarnation(bench: Bench) -> None:
+def test_suspect_message_with_an_old_incarnation_is_ignored(bench: Bench) -> None:
     bench.meet(1, 2, incarnation=5)
     bench.hear(Suspect(4, "p1", "p2"))
     assert bench.node("p1").state == STATE_ALIVE
@@ -94,7 +96,7 @@ def test_a_higher_incarnation_ends_a_suspicion(bench: Bench) -> None:
     assert bench.node("p1").state == STATE_ALIVE
 
 
-def test_a_suspicion_without_refutation_kills_after_its_time(bench: Bench) -> None:
+def test_suspect_member_is_declared_dead_after_the_timeout_without_a_refutation(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(Suspect(1, "p1", "p9"))
     bench.advance(3.9)
@@ -104,7 +106,7 @@ def test_a_suspicion_without_refutation_kills_after_its_time(bench: Bench) -> No
     assert bench.kinds()[-1] == "member-failed"
 
 
-def test_confirmations_shorten_a_suspicion_and_travel_on(bench: Bench) -> None:
+def test_confirmation_shortens_the_suspicion_timeout_and_is_rebroadcast(bench: Bench) -> None:
     bench.meet(1, 2, 3)  # with us four records: two confirmations wanted, 24 s down to 4 s
     bench.hear(Suspect(1, "p1", "p2"))
     start = bench.now
@@ -118,7 +120,7 @@ def test_confirmations_shorten_a_suspicion_and_travel_on(bench: Bench) -> None:
     assert any(claim.sender == "p3" for _, claim in bench.sent(Suspect))
 
 
-def test_we_refute_suspicion_death_and_false_claims_about_us(bench: Bench) -> None:
+def test_local_node_refutes_suspect_dead_and_false_alive_messages_about_itself(bench: Bench) -> None:
     bench.meet(1)
     swim = bench.core.swim
     bench.hear(Suspect(1, "me", "p1"))
@@ -135,14 +137,14 @@ def test_we_refute_suspicion_death_and_false_claims_about_us(bench: Bench) -> No
     assert refutations[0].meta == swim.nodes["me"].meta
 
 
-def test_old_claims_about_us_are_ignored(bench: Bench) -> None:
+def test_suspect_message_about_an_old_incarnation_of_the_local_node_is_not_refuted(bench: Bench) -> None:
     bench.core.serf.set_tags({"a": "b"})
     assert bench.core.swim.incarnation == 2
     bench.hear(Suspect(1, "me", "p1"))
     assert bench.core.swim.incarnation == 2
 
 
-def test_another_address_for_a_living_name_is_a_conflict(bench: Bench) -> None:
+def test_alive_message_does_not_change_the_address_or_port_of_a_live_member(bench: Bench) -> None:
     bench.meet(1)
     bench.hear(alive(1, 9, address=address_of(77)))
     assert bench.node("p1").address == address_of(1)
@@ -176,13 +178,13 @@ def test_ipv4_mapped_addresses_are_gossiped_unchanged(bench: Bench) -> None:
     assert mapped in {node.address for node in bench.state().nodes}
 
 
-def test_a_member_that_left_and_a_dead_one_have_different_states(bench: Bench) -> None:
+def test_dead_message_means_left_if_sent_by_the_member_itself_and_dead_otherwise(bench: Bench) -> None:
     bench.meet(1, 2)
     bench.hear(Dead(1, "p1", "p1"), Dead(1, "p2", "p1"))
     assert (bench.node("p1").state, bench.node("p2").state) == (STATE_LEFT, STATE_DEAD)
 
 
-def test_disallowed_addresses_are_dropped() -> None:
+def test_alive_message_about_or_from_an_address_outside_the_allowed_cidrs_is_dropped() -> None:
     bench = Bench(allowed=lambda address: address[3] < 50)
     bench.hear(alive(1))
     bench.hear(alive(60))
@@ -244,7 +246,7 @@ def test_push_pull_interval_grows_with_the_cluster(members: int, factor: int) ->
     assert push_pull_interval(30.0, members) == 30.0 * factor
 
 
-def test_an_accuser_that_missed_the_refutation_is_told_of_it(bench: Bench) -> None:
+def test_sender_of_an_already_refuted_dead_message_gets_the_newer_alive_message(bench: Bench) -> None:
     bench.meet(1, 2)
     bench.meet(2, incarnation=4)
     bench.forget()

@@ -186,7 +186,7 @@ def describe_stream(data: bytes, opaque: bool) -> dict[str, Any]:
 # --- tests --------------------------------------------------------------------------------------------------------
 
 
-def test_there_are_89_vectors() -> None:
+def test_all_89_recorded_vectors_are_loaded() -> None:
     assert len(VECTORS) == 89
 
 
@@ -244,7 +244,7 @@ def test_a_stream_vector_decodes_byte_by_byte(vector: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("vector", [vector for vector in UDP if "key" in vector], ids=by_name)
-def test_another_key_decrypts_no_vector(vector: dict[str, Any]) -> None:
+def test_encrypted_datagram_vector_is_refused_with_a_wrong_key(vector: dict[str, Any]) -> None:
     security = p.Security(nonce=bytes, ring=Keyring([bytes(32)]), label=security_of(vector).label)
     with pytest.raises(DecodeError, match="No installed keys could decrypt"):
         p.decode_packet(bytes.fromhex(vector["hex"]), security)

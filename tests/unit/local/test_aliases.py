@@ -30,7 +30,7 @@ def alias(check_id: str, of: str, service_id: str = "", **more: str) -> CheckDef
     return CheckDefinition(check_id=check_id, name=check_id, alias_service=of, service_id=service_id, **more)
 
 
-def test_an_alias_is_as_good_as_the_worst_check_of_its_service() -> None:
+def test_alias_check_has_the_worst_status_among_the_checks_of_its_service_and_node() -> None:
     here = state()
 
     def told(check_id: str = "a") -> tuple[str, str]:

@@ -55,7 +55,7 @@ async def test_alias_check_is_synced_together_with_its_targets_status_change() -
     assert replicated.statuses() == {"c": PASSING, "a": PASSING}
 
 
-async def test_an_alias_of_another_node_asks_the_catalog() -> None:
+async def test_alias_check_of_another_node_takes_its_status_from_the_catalog() -> None:
     replicated = Replicated()
     here = local(replicated)
     other = Node("", "there", "10.0.0.2", "dc1")
@@ -166,7 +166,7 @@ async def test_a_full_sync_reverts_foreign_changes_of_the_catalog() -> None:
     assert replicated.store.catalog.service("here", CONSUL_SERVICE) is not None
 
 
-async def test_tags_may_be_overridden_in_the_catalog() -> None:
+async def test_full_sync_adopts_the_catalogs_tags_if_tag_override_is_enabled() -> None:
     replicated = Replicated()
     here = local(replicated)
     mine = msgspec.structs.replace(service(tags=["old"]), enable_tag_override=True)
@@ -204,7 +204,7 @@ async def test_each_sync_step_reduces_the_pending_changes() -> None:
     assert not here.has_changes
 
 
-async def test_a_change_during_the_write_is_written_afterwards() -> None:
+async def test_service_that_changes_during_its_catalog_write_stays_marked_for_sync() -> None:
     replicated = Replicated()
     here = local(replicated)
     await here.register_service(service(), [])

@@ -96,7 +96,7 @@ async def test_renewal_is_retried_while_there_is_no_leader(refusing: FailingCa) 
     assert await refusing.requests_within(300) > 2
 
 
-async def test_a_refused_certificate_is_dropped_when_it_stays_unused(
+async def test_unused_certificate_whose_renewal_was_denied_is_dropped_from_the_cache(
     refusing: FailingCa, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(leaf_certificates, "UNUSED_SECONDS", 300)

@@ -54,7 +54,7 @@ async def test_the_roots_can_be_read_as_pem() -> None:
     assert refused == "The 'pem' query parameter must be a boolean value"
 
 
-async def test_the_first_request_creates_the_root() -> None:
+async def test_first_concurrent_ca_requests_create_exactly_one_root() -> None:
     agent = MemoryAgent()
     assert agent.backend.consensus.store.ca.current is None
     paths = ("connect/ca/roots", "agent/connect/ca/roots", "connect/ca/configuration", "agent/connect/ca/leaf/web")

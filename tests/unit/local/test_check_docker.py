@@ -69,7 +69,7 @@ async def engine(
 
 @pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize(("code", "status"), [("0", PASSING), ("1", WARNING), ("2", CRITICAL)])
-async def test_the_exit_code_is_the_status(code: str, status: str) -> None:
+async def test_docker_check_exit_code_0_is_passing_1_is_warning_and_2_is_critical(code: str, status: str) -> None:
     definition = CheckDefinition(docker_container_id="db 1", script_args=[code])
     assert await run_docker(definition, LONG_S) == (status, "out err")
 

@@ -40,13 +40,13 @@ async def test_http_2xx_passes_despite_a_malformed_body_or_a_long_header(method:
 
 
 @pytest.mark.virtual_time
-async def test_a_body_without_end_passes_with_what_came_in_time() -> None:
+async def test_http_check_whose_response_body_never_ends_passes_with_the_partial_output() -> None:
     async with serving(OK + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", hang_up=False) as (address, _):
         status, output = await run_http(CheckDefinition(http=f"http://{address}"), 1)
     assert (status, output) == (PASSING, f"HTTP GET http://{address}: 200 OK Output: abc")
 
 
-async def test_a_url_without_a_host_is_on_this_machine() -> None:
+async def test_http_check_url_without_a_host_connects_to_localhost() -> None:
     async with serving(OK + b"Content-Length: 0\r\n\r\n") as (address, asked):
         definition = CheckDefinition(http=f"http://:{address.partition(':')[2]}/up", method="POST", body="hello")
         assert (await run_http(definition, LONG_S))[0] == PASSING
@@ -54,7 +54,7 @@ async def test_a_url_without_a_host_is_on_this_machine() -> None:
     assert b"Content-Type:" not in asked[0], "nothing that nobody asked for"
 
 
-async def test_a_given_authorization_counts_more_than_the_credentials_in_the_url() -> None:
+async def test_authorization_header_overrides_the_credentials_in_the_url() -> None:
     async with serving(OK + b"Content-Length: 0\r\n\r\n") as (address, asked):
         definition = CheckDefinition(http=f"http://name:word@{address}", header={"authorization": ["Bearer x"]})
         assert (await run_http(definition, LONG_S))[0] == PASSING
@@ -100,7 +100,9 @@ async def test_unusual_http_responses_still_pass(response: bytes) -> None:
         (b"HTTP/1.1 302 Found\r\nLocation: /\r\n\r\n", "stopped after 10 redirects"),
     ],
 )
-async def test_the_output_names_the_cause_but_not_the_password(response: bytes, cause: str) -> None:
+async def test_output_of_a_failed_check_names_the_cause_but_not_the_password_in_the_url(
+    response: bytes, cause: str
+) -> None:
     async with serving(response) as (address, _):
         status, output = await run_http(CheckDefinition(http=f"http://u:secret@{address}/"), LONG_S)
     assert status == CRITICAL and output.endswith(f'{address}/": {cause}') and "secret" not in output
@@ -113,7 +115,9 @@ async def test_a_close_during_the_tls_handshake_is_critical() -> None:
 
 
 @pytest.mark.parametrize(("host", "code", "method"), [("127.0.0.1", 302, b"GET"), ("localhost", 307, b"PUT")])
-async def test_secrets_follow_a_redirect_on_the_same_host_only(host: str, code: int, method: bytes) -> None:
+async def test_authorization_and_cookie_headers_follow_a_redirect_only_to_the_same_host(
+    host: str, code: int, method: bytes
+) -> None:
     async with serving(OK + b"\r\n") as (there, asked):
         there = there.replace("127.0.0.1", host)
         async with serving(f"HTTP/1.1 {code} Moved\r\nLocation: http://{there}/\r\n\r\n".encode()) as (here, _):

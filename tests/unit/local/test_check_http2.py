@@ -109,7 +109,7 @@ async def test_a_grpc_check_reaches_a_unix_socket_in_the_working_directory(
 @pytest.mark.parametrize(
     ("given", "dialled"), [("[::1%25lo]:1", "[::1%lo]:1"), ("[::1%25]:1", "[::1%25]:1"), ("unix:1", "unix:1")]
 )
-async def test_a_grpc_check_decodes_a_zone_and_tells_a_port_from_a_socket_name(
+async def test_grpc_check_decodes_an_escaped_ipv6_zone_and_reads_unix_colon_number_as_host_and_port(
     monkeypatch: pytest.MonkeyPatch, given: str, dialled: str
 ) -> None:
     monkeypatch.setattr(check_http2, "connected", connected := Mock(side_effect=ConnectionRefusedError))

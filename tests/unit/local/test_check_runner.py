@@ -128,7 +128,7 @@ async def test_a_host_name_that_cannot_exist_is_critical(runner: CheckRunner, ki
         (0, 2, 4, "cpccccc", "cp-wwcc"),
     ],
 )
-def test_the_status_changes_only_after_the_threshold_of_results(
+def test_check_status_changes_only_after_the_configured_number_of_successes_or_failures(
     success: int, warning: int, critical: int, results: str, counting: str
 ) -> None:
     words = {"p": PASSING, "w": WARNING, "c": CRITICAL}

@@ -47,7 +47,7 @@ async def test_udp_check_passes_on_a_timeout_and_is_critical_on_connection_refus
     assert await run_udp(CheckDefinition(udp=address), FOR_EVER_S) == (CRITICAL, refused)
 
 
-async def test_an_address_without_a_host_is_on_this_machine(listener: socket.socket) -> None:
+async def test_udp_check_address_without_a_host_connects_to_localhost(listener: socket.socket) -> None:
     port = listener.getsockname()[1]
     check = asyncio.create_task(run_udp(CheckDefinition(udp=f":{port}"), FOR_EVER_S))
     loop = asyncio.get_running_loop()
@@ -56,7 +56,7 @@ async def test_an_address_without_a_host_is_on_this_machine(listener: socket.soc
     assert (asked, await check) == (b"", (PASSING, f"UDP connect :{port}: Success"))
 
 
-async def test_bad_addresses_are_critical() -> None:
+async def test_udp_check_with_a_missing_or_invalid_port_is_critical() -> None:
     assert (await run_udp(CheckDefinition(udp="no port"), FOR_EVER_S))[0] == CRITICAL
     assert (await run_udp(CheckDefinition(udp="127.0.0.1:99999"), FOR_EVER_S))[0] == CRITICAL
 
@@ -90,5 +90,5 @@ async def test_an_ipv6_address_that_is_not_link_local_may_have_a_zone(by_name: b
     assert targets == [(socket.AF_INET6, ("::1", 80, 0, index))]
 
 
-async def test_an_unknown_interface_counts_as_no_zone() -> None:
+async def test_ipv6_zone_that_names_an_unknown_interface_is_ignored() -> None:
     assert await addresses.resolve("[::1%unknown]:80") == [(socket.AF_INET6, ("::1", 80, 0, 0))]

@@ -59,7 +59,7 @@ async def agent(tmp_path: Path) -> AgentOnDisk:
     return made
 
 
-async def test_a_service_whose_check_is_lost_is_critical_until_it_is_registered(
+async def test_service_with_a_damaged_check_file_is_critical_until_it_is_registered_again(
     agent: AgentOnDisk, damage: Damage, caplog: pytest.LogCaptureFixture
 ) -> None:
     path = agent.file("checks", "of-web")
@@ -155,7 +155,7 @@ async def test_ttl_check_with_a_damaged_state_file_is_critical_until_the_next_up
     assert await agent.start() == {"web", "db"}
 
 
-async def test_a_newer_or_unreadable_file_stops_the_start_and_stays(agent: AgentOnDisk) -> None:
+async def test_unreadable_or_newer_format_check_file_fails_the_start_and_is_not_moved_aside(agent: AgentOnDisk) -> None:
     path = agent.file("checks", "of-web")
     failing = mock.patch.object(Files, "read", side_effect=OSError(errno.EIO, "Input/output error"))
     with failing, pytest.raises(StorageError, match="Input/output error"):
@@ -186,7 +186,7 @@ async def test_critical_status_and_maintenance_reach_the_catalog_despite_a_full_
 
 
 @pytest.mark.parametrize("service_id", ["", "web", "given"])
-async def test_maintenance_is_still_maintenance_after_a_restart_on_a_full_disk(
+async def test_maintenance_enabled_on_a_full_disk_is_restored_as_maintenance_without_its_reason(
     agent: AgentOnDisk, service_id: str
 ) -> None:
     given: list[tuple[Service, list[CheckDefinition]]] = [(service("given"), [])]
@@ -232,7 +232,7 @@ async def test_damaged_token_file_disables_the_configured_default_and_recovery_t
     assert tokens.default == "modest"
 
 
-def test_a_damaged_keyring_never_means_no_encryption(tmp_path: Path, damage: Damage) -> None:
+def test_damaged_keyring_falls_back_to_the_configured_key_or_fails_the_start(tmp_path: Path, damage: Damage) -> None:
     path, key = tmp_path / "local.keyring", bytes(range(32))
     save_keyring(path, [bytes(32)])
     damage(path)
@@ -245,7 +245,7 @@ def test_a_damaged_keyring_never_means_no_encryption(tmp_path: Path, damage: Dam
     assert open_keyring(path, [key], LOG) == open_keyring(path, [], LOG) == [key]
 
 
-def test_a_damaged_node_id_is_replaced_unless_raft_knows_it(tmp_path: Path, damage: Damage) -> None:
+def test_damaged_node_id_is_regenerated_unless_the_server_is_a_raft_member(tmp_path: Path, damage: Damage) -> None:
     file, warnings = TextFile(tmp_path / "node-id"), list[str]()
     first = setup_node_id("", str(tmp_path), file)
     damage(tmp_path / "node-id")
@@ -255,7 +255,7 @@ def test_a_damaged_node_id_is_replaced_unless_raft_knows_it(tmp_path: Path, dama
     assert first != second == file.read() and uuid_error(second) is None and "node-id.damaged" in warnings[0]
 
 
-def test_a_damaged_gossip_snapshot_is_begun_anew(tmp_path: Path, damage: Damage) -> None:
+def test_damaged_gossip_snapshot_is_moved_aside_and_replaced_by_an_empty_file(tmp_path: Path, damage: Damage) -> None:
     path = tmp_path / "local.snapshot"
     path.write_text("alive: a 10.0.0.1:8301\n")
     damage(path)

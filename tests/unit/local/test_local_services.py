@@ -23,7 +23,7 @@ from tests.releases import layouts
 from tests.unit.local.harness import Replicated, WallClock, local, service, ttl
 
 
-async def test_a_restarted_agent_has_its_services_and_the_status_of_checks(tmp_path: Path) -> None:
+async def test_services_and_check_statuses_are_restored_after_a_restart(tmp_path: Path) -> None:
     replicated = Replicated()
     here = local(replicated, LocalFiles(tmp_path))
     await here.register_service(service("w/1 ü"), [ttl(service_id="w/1 ü", seconds=1e6)])
@@ -43,7 +43,7 @@ async def test_a_restarted_agent_has_its_services_and_the_status_of_checks(tmp_p
     assert replicated.written == [], "nothing has changed"
 
 
-async def test_a_check_whose_service_went_is_not_brought_back(tmp_path: Path) -> None:
+async def test_persisted_check_whose_service_no_longer_exists_is_deleted_at_startup(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     files.save_check(SavedCheck(ttl(), PASSING, "", "ttl"))
     again = local(Replicated(), files)
@@ -52,7 +52,7 @@ async def test_a_check_whose_service_went_is_not_brought_back(tmp_path: Path) ->
     assert again.state.checks == {} and files.load() == ([], [])
 
 
-def test_the_files_of_all_versions_are_read(tmp_path: Path) -> None:
+def test_persisted_services_checks_and_tokens_in_every_released_layout_are_loaded(tmp_path: Path) -> None:
     kinds = {
         "services/*.json": SavedService,
         "checks/*.json": SavedCheck,
@@ -72,7 +72,7 @@ def test_the_files_of_all_versions_are_read(tmp_path: Path) -> None:
     assert (files.load_secrets(), list(files.load_reports())) == ({"id": "secret"}, ["check_id"])
 
 
-async def test_a_file_of_a_newer_version_is_not_taken_for_an_old_one(tmp_path: Path) -> None:
+async def test_check_file_of_a_newer_format_raises_storage_error(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     files.save_check(SavedCheck(ttl(), PASSING, "", "ttl", format=2))
     with pytest.raises(StorageError, match="start the newer version"):
@@ -136,7 +136,7 @@ async def test_new_registration_is_rolled_back_if_the_disk_is_full(
 
 
 @pytest.mark.virtual_time
-async def test_a_check_that_a_reload_takes_away_ends() -> None:
+async def test_check_removed_by_a_reload_stops_running() -> None:
     here, asked = local(Replicated()), asyncio.Event()
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -156,7 +156,7 @@ async def test_a_check_that_a_reload_takes_away_ends() -> None:
         await here.stop()
 
 
-def test_files_are_private_and_temporary_ones_are_ignored(tmp_path: Path) -> None:
+def test_service_files_have_mode_0600_and_leftover_temporary_files_are_ignored(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     files.save_service(service())
     [path] = (tmp_path / "services").iterdir()
@@ -238,7 +238,7 @@ async def test_a_stored_script_does_not_run_where_scripts_are_off(
     assert on.state.checks["s"].definition == script
 
 
-async def test_a_client_that_hangs_up_leaves_no_change_half_done(tmp_path: Path) -> None:
+async def test_cancelled_registration_leaves_no_file_after_the_service_is_deregistered(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     here = local(Replicated(), files)
     for _ in range(20):
@@ -329,7 +329,7 @@ async def test_full_sync_interval_grows_with_the_cluster_size() -> None:
     assert pauses == sorted(pauses) and pauses[0] == pauses[1] == 1 and pauses[3] >= 7
 
 
-async def test_the_log_tells_once_that_the_catalog_has_the_node(caplog: pytest.LogCaptureFixture) -> None:
+async def test_synced_node_info_is_logged_only_once_for_two_full_syncs(caplog: pytest.LogCaptureFixture) -> None:
     here = local(Replicated())
     with caplog.at_level(logging.INFO, "agent"):
         assert await here.sync.sync_full() and await here.sync.sync_full()

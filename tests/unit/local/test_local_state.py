@@ -31,7 +31,9 @@ def test_a_ttl_check_becomes_critical_when_it_is_not_renewed() -> None:
 @pytest.mark.parametrize(
     ("agents", "own", "kept"), [(10, 0, 10), (10, 20, 10), (10, 5, 5), (5000, 0, 5000), (4096, 5000, 4096)]
 )
-def test_the_smaller_limit_of_agent_and_check_applies_to_output(agents: int, own: int, kept: int) -> None:
+def test_check_output_is_truncated_to_the_smaller_of_the_agents_and_the_checks_limit(
+    agents: int, own: int, kept: int
+) -> None:
     here = LocalState("here", seeded_random(1), output_bytes_max=agents)
     here.add_service(service(), [ttl(output_max_bytes=own)], 0.0)
     check = here.update_ttl("c", PASSING, "x" * 6000, 1.0)
@@ -115,7 +117,7 @@ def test_removing_a_service_removes_its_checks_and_its_maintenance() -> None:
     assert here.remove_service("web") is None
 
 
-def test_replacing_checks_ends_maintenance() -> None:
+def test_reregistration_with_replace_checks_removes_the_maintenance_check() -> None:
     here = state()
     here.add_service(service(), [ttl("a"), ttl("b")], 0.0)
     here.set_maintenance("web", True, "", 0.0)
@@ -123,7 +125,7 @@ def test_replacing_checks_ends_maintenance() -> None:
     assert set(here.checks) == {"b"}
 
 
-def test_a_check_needs_its_service() -> None:
+def test_check_for_an_unknown_service_is_refused() -> None:
     with pytest.raises(CallerError, match='ServiceID "none" does not exist'):
         state().add_check(ttl(service_id="none"), 0.0)
 
@@ -150,7 +152,7 @@ def test_tags_by_service_is_keyed_by_service_id() -> None:
     assert here.tags_by_service() == {"1": ["a"], "2": ["b"]}
 
 
-def test_long_outputs_are_cut_at_bytes() -> None:
+def test_check_output_limit_counts_bytes_not_characters() -> None:
     assert cut_output("ä" * 4, 8) == "ä" * 4
     assert cut_output("ä" * 5, 8) == "ä" * 4 + " ... (captured 8 of 10 bytes)"
 
@@ -174,14 +176,14 @@ def test_an_invalid_check_definition_is_refused(definition: CheckDefinition, tex
         check_rules(definition)
 
 
-def test_scripts_are_off_unless_configured() -> None:
+def test_script_check_is_refused_unless_scripts_are_enabled() -> None:
     script = CheckDefinition(script_args=["true"], interval_ns=1)
     with pytest.raises(CallerError, match="Scripts are disabled"):
         must_be_runnable(script, scripts_enabled=False)
     must_be_runnable(script, scripts_enabled=True)
 
 
-def test_discarded_output_causes_no_writes() -> None:
+def test_output_change_needs_no_sync_if_check_output_is_discarded() -> None:
     here = state()
     here.discards_output = True
     here.add_service(service(), [ttl(seconds=10)], 0)

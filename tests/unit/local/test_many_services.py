@@ -73,7 +73,7 @@ async def test_configuring_and_syncing_many_services_yields_to_the_event_loop():
     assert len(configuring) > 10 and len(comparing) > 10
 
 
-async def test_checks_begin_to_run_some_at_a_time():
+async def test_many_checks_are_started_in_batches_over_several_loop_iterations():
     here, never = local(), 10**9 * SECOND
     await here.configure(many(tcp="127.0.0.1:1", interval_ns=never), [])
     async with turns() as new, asyncio.timeout(60):

@@ -118,7 +118,7 @@ async def test_the_node_is_written_before_its_services() -> None:
     assert isinstance(last, Register) and last.service is not None and last.skip_node_update
 
 
-def test_a_change_of_the_node_during_the_write_is_written_afterwards() -> None:
+def test_node_that_changes_during_its_catalog_write_stays_marked_for_sync() -> None:
     here = state()
     here.dirty_node = True
     mark_synced(here, Register(NODE), changed(meta={"rack": "2"}))

@@ -17,7 +17,7 @@ from tests.kit.memory import MemoryAgent
 pytestmark = pytest.mark.access_control
 
 
-async def test_a_persisted_token_is_readable_by_its_owner_only(tmp_path: Path) -> None:
+async def test_persisted_token_has_file_mode_0600_and_overrides_the_configured_token(tmp_path: Path) -> None:
     configured = AgentTokens(default="from the file", agent="agent")
     tokens = AgentTokenStore(configured, tmp_path)
     await tokens.set("default", "set")
@@ -63,7 +63,7 @@ def test_malformed_token_file_raises_an_error_with_its_name_but_no_secret(tmp_pa
     assert "secret" not in str(raised.value)
 
 
-async def test_the_recovery_token_is_known_to_this_agent_only() -> None:
+async def test_recovery_token_resolves_only_locally_and_grants_agent_write_and_node_read() -> None:
     agent = await MemoryAgent().with_acls()
     agent.caller.node = "here"
     assert agent.caller.resolve_token("").accessor_id == ANONYMOUS_ID

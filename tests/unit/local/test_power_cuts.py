@@ -75,7 +75,7 @@ def disk(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Wat
     return WatchedDisk()
 
 
-def test_a_power_cut_keeps_what_is_acknowledged_and_no_service_without_its_checks(disk: WatchedDisk) -> None:
+def test_power_cut_loses_no_acknowledged_change_and_leaves_no_service_without_its_checks(disk: WatchedDisk) -> None:
     files, moments = LocalFiles(DATA, disk), list[MemoryFiles]()
     disk.before = lambda step: moments.append(disk.copy())
     for changes, expected in [

@@ -95,7 +95,7 @@ async def host(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("stored", [PASSING, WARNING])
 @pytest.mark.parametrize("way", WAYS_DOWN)
-async def test_no_stored_status_counts_after_a_leave_or_a_reboot(host, way, stored):
+async def test_check_starts_critical_despite_its_persisted_status_after_a_leave_or_reboot(host, way, stored):
     host.result = stored
     await host.with_healthy(probed(failures_before_critical=3))
     host.result, host.probe_seconds = CRITICAL, 10.0
@@ -146,7 +146,7 @@ async def test_after_a_long_stop_a_check_keeps_its_status_until_its_startup_prob
     assert host.announced() == [CRITICAL]
 
 
-async def test_a_kept_status_ends_only_after_as_many_failures_as_the_check_needs(host):
+async def test_restored_passing_status_lasts_until_failures_before_critical_is_reached(host):
     await host.with_healthy(probed(failures_before_critical=3))
     host.result = CRITICAL
     await host.restart("quick stop")
@@ -208,7 +208,7 @@ async def test_missing_last_run_file_means_a_quick_restart_and_a_damaged_file_a_
     assert ("failed to read how the last run has ended" in caplog.messages) == (content is not None)
 
 
-async def test_a_full_disk_neither_stops_a_quick_restart_nor_hides_a_reboot(host):
+async def test_on_a_full_disk_check_status_is_still_kept_by_a_quick_restart_and_reset_by_a_reboot(host):
     await host.with_healthy(probed())
     with full_disk():
         await asyncio.sleep(2 * BRIEF_SECONDS)

@@ -109,7 +109,7 @@ async def test_deregistration_keeps_a_service_whose_id_differs_only_in_case() ->
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("new", ["new", "OLD"])
-async def test_a_refused_addition_delays_no_removal(new: str) -> None:
+async def test_registration_denied_by_acls_does_not_delay_the_removal_of_the_old_instance(new: str) -> None:
     here = local(catalog := WatchedCatalog())
     for id_ in ("old", new):
         await here.configure([(service(id_), [])], [])
@@ -119,7 +119,7 @@ async def test_a_refused_addition_delays_no_removal(new: str) -> None:
 
 
 @pytest.mark.access_control
-async def test_a_check_is_written_with_its_service_only_if_its_own_token_may() -> None:
+async def test_check_is_synced_with_its_service_only_if_its_own_token_has_service_write() -> None:
     async def may_write(secret: str, name: str) -> bool:
         return (secret, name) == ("writes", "web")
 
@@ -139,7 +139,7 @@ async def test_many_checks_are_synced_in_batches_with_the_failing_check_first() 
     assert catalog.seen == [set()] * 3 and not here.state.has_changes
 
 
-async def test_a_planned_removal_is_dropped_if_the_service_is_back() -> None:
+async def test_planned_deregistration_is_skipped_if_the_service_is_registered_again_meanwhile() -> None:
     def bring_back(command: Command[bool]) -> bool:
         here.state.add_service(service("old"), [], 0.0)
         return False
@@ -236,7 +236,7 @@ async def test_rate_limited_deregistration_waits_until_the_replacement_instance_
 
 
 @pytest.mark.parametrize(("before", "after"), [(10, 10), (10, 3), (3, 10)])
-async def test_under_a_rate_limit_replaced_ids_do_not_drain_a_service(before: int, after: int) -> None:
+async def test_rate_limited_replacement_of_all_instances_keeps_enough_of_them_passing(before: int, after: int) -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service(f"old{number}"), []) for number in range(before)], [])
     await here.sync.sync_changes()
@@ -248,7 +248,7 @@ async def test_under_a_rate_limit_replaced_ids_do_not_drain_a_service(before: in
     assert min(counts) >= min(before, after) and len(catalog.passing()) == after
 
 
-async def test_long_outputs_take_several_writes() -> None:
+async def test_checks_with_long_outputs_are_synced_in_several_catalog_writes() -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service(), [ttl(f"c{number}") for number in range(100)])], [])
     for check_id in here.state.checks:
@@ -280,7 +280,7 @@ async def test_a_removal_waits_for_one_new_healthy_instance_and_not_for_all() ->
     assert catalog.seen[3] == {"stays", "new0", "new1"}
 
 
-async def test_the_first_registration_after_a_restart_sets_tags_that_may_be_overridden() -> None:
+async def test_first_registration_after_a_restart_overwrites_catalog_tags_despite_tag_override() -> None:
     catalog = Replicated()
     for tag in ("v1", "v2"):
         await local(catalog).register_service(Service("here", "web", "web", [tag], enable_tag_override=True), [])

@@ -173,7 +173,7 @@ async def test_expired_token_is_reported_as_a_sync_error_until_the_catalog_is_in
 
 
 @pytest.mark.access_control
-async def test_services_sync_with_their_tokens_after_the_agents_has_expired(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_services_still_sync_after_the_agent_token_has_expired(monkeypatch: pytest.MonkeyPatch) -> None:
     async def read(mode: ReadMode) -> ReadMeta:
         raise EXPIRED
 

@@ -38,7 +38,7 @@ async def here(catalog: Replicated) -> AsyncIterator[LocalServices]:
 
 
 @pytest.mark.parametrize("error", [NoLeaderError(), LeadershipLostError(), NO_REPLY, NO_REPLY_TO_FOLLOWER], ids=repr)
-async def test_a_result_reaches_the_catalog_soon_after_an_outage(
+async def test_check_result_reaches_the_catalog_soon_after_a_server_outage_ends(
     here: LocalServices, catalog: Replicated, error: Exception
 ) -> None:
     with mock.patch.object(catalog, "write", side_effect=error):
@@ -60,14 +60,16 @@ async def test_a_sync_whose_caller_hangs_up_is_finished(here: LocalServices, cat
     assert catalog.statuses() == {"c": CRITICAL}
 
 
-async def test_a_new_ttl_expires_before_the_next_periodic_work(here: LocalServices, catalog: Replicated) -> None:
+async def test_new_check_with_a_short_ttl_expires_on_time(here: LocalServices, catalog: Replicated) -> None:
     await here.register_check(ttl("short", 1, status=PASSING))
     await asyncio.sleep(1.1)
     assert catalog.statuses()["short"] == CRITICAL
 
 
 @pytest.mark.parametrize("error", [LeaderRateLimitError(), OverloadedError("busy")], ids=repr)
-async def test_busy_servers_get_no_early_retries(here: LocalServices, catalog: Replicated, error: Exception) -> None:
+async def test_sync_backs_off_when_servers_are_rate_limiting_or_overloaded(
+    here: LocalServices, catalog: Replicated, error: Exception
+) -> None:
     with mock.patch.object(catalog, "write", side_effect=error) as write:
         await here.update_ttl("c", CRITICAL, "")
         await asyncio.sleep(10)
@@ -76,7 +78,7 @@ async def test_busy_servers_get_no_early_retries(here: LocalServices, catalog: R
 
 @pytest.mark.gate
 @pytest.mark.parametrize("error", [NoLeaderError(), LeaderRateLimitError()], ids=repr)
-async def test_a_long_backlog_is_not_planned_anew_for_each_change(
+async def test_large_sync_backlog_is_not_replanned_for_each_new_change(
     here: LocalServices, catalog: Replicated, error: Exception
 ) -> None:
     ids = [f"c{number}" for number in range(1000)]
@@ -97,7 +99,7 @@ async def test_a_long_backlog_is_not_planned_anew_for_each_change(
 
 
 @pytest.mark.parametrize("error", [NO_REPLY, NO_REPLY_TO_FOLLOWER], ids=repr)
-async def test_a_write_that_is_applied_after_a_newer_one_is_corrected(
+async def test_timed_out_write_that_is_applied_after_a_newer_one_is_soon_corrected(
     here: LocalServices, catalog: Replicated, error: Exception
 ) -> None:
     await here.update_ttl("c", CRITICAL, "")

@@ -24,7 +24,7 @@ async def register_with_own_token(deployment, name):
     return token
 
 
-async def test_the_operators_token_writes_the_maintenance_check_and_nothing_after_it(deployment):
+async def test_operators_token_syncs_the_maintenance_check_but_not_later_changes_of_the_service(deployment):
     """If it stayed in force, a service whose token is revoked would be written with the operator's permissions."""
     catalog = deployment.use("leader").consensus.store.catalog
     token = await register_with_own_token(deployment, "web")

@@ -105,7 +105,7 @@ def test_values_are_escaped_as_by_consul(value, shown):
 
 
 @pytest.mark.parametrize("line_of", [text_line, json_line])
-def test_long_texts_are_cut(line_of):
+def test_long_log_messages_and_values_are_truncated_with_their_length(line_of):
     text = "://a:" * 100_000 + "@"
     line = line_of(record(text, pairs={"one": text, "list": [text], "error": ValueError(text), "short": "x" * 8192}))
     assert line.count("… (500,001 characters)") == 4 and "x" * 8192 in line
@@ -132,7 +132,7 @@ def test_a_traceback_follows_its_line() -> None:
     assert "boom" in json.loads(json_line(made))["stacktrace"]
 
 
-def test_json_has_sorted_keys_and_microseconds() -> None:
+def test_json_log_line_has_sorted_keys_and_a_timestamp_in_microseconds() -> None:
     line = json_line(record("a <b> & c", logging.WARNING, {"z": 1, "list": ["a"], "path": Path("/x")}))
     assert "\\u003cb\\u003e \\u0026" in line
     fields = json.loads(line)
@@ -167,7 +167,9 @@ def test_lines_are_buffered_until_the_log_starts_and_lower_levels_are_dropped(
     ]
 
 
-def test_a_bad_level_is_refused_and_on_reload_ignored(logs: Callable[..., tuple[AgentLog, io.BytesIO]]) -> None:
+def test_invalid_log_level_is_refused_at_startup_and_ignored_on_reload(
+    logs: Callable[..., tuple[AgentLog, io.BytesIO]],
+) -> None:
     with pytest.raises(ConfigError) as caught:
         logs(level="loud")
     assert str(caught.value) == ("Invalid log level: loud. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]")
@@ -178,7 +180,9 @@ def test_a_bad_level_is_refused_and_on_reload_ignored(logs: Callable[..., tuple[
     assert logging.getLogger(ROOT).isEnabledFor(TRACE)
 
 
-def test_a_watcher_gets_lines_below_the_level_of_the_log(logs: Callable[..., tuple[AgentLog, io.BytesIO]]) -> None:
+def test_log_monitor_gets_lines_below_the_configured_log_level(
+    logs: Callable[..., tuple[AgentLog, io.BytesIO]],
+) -> None:
     one, output = logs(level="warn")
     logger = logging.getLogger(ROOT)
     woken: list[int] = []
@@ -197,7 +201,7 @@ def test_a_watcher_gets_lines_below_the_level_of_the_log(logs: Callable[..., tup
     assert b"seen" not in output.getvalue()
 
 
-def test_a_slow_watcher_loses_the_oldest_lines(logs: Callable[..., tuple[AgentLog, io.BytesIO]]) -> None:
+def test_slow_log_monitor_loses_the_oldest_lines(logs: Callable[..., tuple[AgentLog, io.BytesIO]]) -> None:
     one, _ = logs()
     watcher = one.watch(logging.INFO, lambda: None)
     for number in range(MONITOR_LINES_MAX + 3):
@@ -306,12 +310,12 @@ def test_log_file_write_failure_is_reported_once_and_later_writes_are_still_trie
     assert failures == []
 
 
-def test_an_unknown_facility_is_refused() -> None:
+def test_unknown_syslog_facility_is_refused() -> None:
     with pytest.raises(ConfigError, match="invalid syslog facility: nosuch"):
         AgentLog(log_config(syslog=True, syslog_facility="nosuch"), io.BytesIO(), root=ROOT)
 
 
-def test_syslog_gets_the_lines(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_line_is_sent_to_syslog_with_its_priority_and_facility(monkeypatch: pytest.MonkeyPatch) -> None:
     sent: list[tuple[int, str]] = []
     monkeypatch.setattr(syslog, "syslog", lambda priority, line: sent.append((priority, line)))
     one = AgentLog(log_config(syslog=True), io.BytesIO(), root=ROOT)
@@ -377,7 +381,7 @@ def test_log_files_created_at_the_same_instant_get_different_names(tmp_path: Pat
 @pytest.mark.parametrize(
     ("failures", "expected"), [(1, b"first"), (2, b"Log lines dropped: count=1 error=MemoryError")]
 )
-def test_the_writer_tries_a_batch_twice_and_goes_on_after_an_exception(
+def test_log_writer_retries_a_failed_write_once_then_drops_it_and_continues(
     monkeypatch: pytest.MonkeyPatch, failures: int, expected: bytes
 ) -> None:
     errors, written = [MemoryError()] * failures, threading.Event()

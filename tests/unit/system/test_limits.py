@@ -9,7 +9,7 @@ from pyconsul.system.limits import limit_reached
 from tests.support.paths import ROOT
 
 
-def test_each_limit_is_logged_once_in_an_interval_with_the_total(reached_limits, monkeypatch):
+def test_reached_limit_is_logged_once_per_interval_with_its_total_count(reached_limits, monkeypatch):
     now = [100.0]
     monkeypatch.setattr(limits, "monotonic", lambda: now[0])
     for name in ("a", "a", "b", "a"):

@@ -46,7 +46,9 @@ FORMS: dict[str, Callable[[bytes], bytes]] = {
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_pem_files_are_accepted_in_all_forms(form: str, authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
+def test_pem_files_are_accepted_in_each_supported_encoding_and_layout(
+    form: str, authority: KeyPair, made: KeyPair, tmp_path: Path
+) -> None:
     files = {"cert": made.certificate_pem, "key": made.key_pem, "ca": authority.certificate_pem}
     for name, pem in files.items():
         (tmp_path / name).write_bytes(FORMS[form](pem))
@@ -110,7 +112,9 @@ def test_leaf_certificate_is_used_even_if_it_follows_the_ca_in_the_file(
     assert client.getpeercert(True) == ssl.PEM_cert_to_DER_cert(made.certificate_pem.decode())
 
 
-def test_a_damaged_certificate_among_others_is_left_out(authority: KeyPair, tmp_path: Path) -> None:
+def test_damaged_certificate_in_a_ca_file_is_skipped_unless_it_is_the_only_one(
+    authority: KeyPair, tmp_path: Path
+) -> None:
     pem = authority.certificate_pem
     (tmp_path / "ca").write_bytes(pem.replace(b"MII", b"NII", 1) + pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

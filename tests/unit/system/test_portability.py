@@ -87,7 +87,7 @@ def test_unlimited_hard_file_limit_requests_only_10240_or_the_current_soft_limit
 
 
 @pytest.mark.parametrize(("platform", "clock"), [("linux", 7), ("darwin", time.CLOCK_MONOTONIC_RAW)])
-def test_the_client_reads_a_clock_that_runs_during_sleep(
+def test_client_uses_a_clock_that_keeps_running_during_system_suspend(
     monkeypatch: pytest.MonkeyPatch, platform: str, clock: int
 ) -> None:
     with monkeypatch.context() as patch:
@@ -97,7 +97,7 @@ def test_the_client_reads_a_clock_that_runs_during_sleep(
         assert runpy.run_path(transport.__file__)["now"]() == clock
 
 
-def test_refused_socket_options_fail_no_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tcp_connect_succeeds_even_if_socket_options_are_unsupported(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise OSError(errno.ENOPROTOOPT, "Protocol not available")
 
@@ -111,7 +111,7 @@ def refuse_hash(*_: object, **__: object) -> None:
     raise ValueError("[digital envelope routines] unsupported")
 
 
-def test_hashes_stay_the_same_where_hashlib_refuses_them(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_blake2b_fallback_gives_the_same_digest_when_hashlib_refuses_blake2b(monkeypatch: pytest.MonkeyPatch) -> None:
     expected = hashlib.blake2b(b"text", digest_size=32).digest()
     monkeypatch.setattr(hashlib, "blake2b", refuse_hash)
     assert runpy.run_path(blake2.__file__)["blake2b"](b"text", digest_size=32).digest() == expected

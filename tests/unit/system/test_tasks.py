@@ -79,7 +79,7 @@ async def test_a_supervised_task_is_restarted_with_backoff_until_it_returns(
     assert not failures
 
 
-async def test_a_broken_invariant_ends_a_supervised_task_and_reaches_the_owner() -> None:
+async def test_invariant_error_ends_a_supervised_task_without_a_restart_and_is_reported() -> None:
     failures: list[BaseException] = []
     error = InvariantError("two leaders")
     work = AsyncMock(side_effect=error)

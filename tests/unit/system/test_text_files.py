@@ -15,7 +15,7 @@ def test_read_text_drops_the_bom_and_carriage_returns_and_read_data_keeps_them(t
     assert read_data(file) == b"\xef\xbb\xbfa\r\n"
 
 
-def test_errors_name_the_file(tmp_path: Path) -> None:
+def test_read_text_error_includes_the_path_for_invalid_utf8_or_an_oversized_file(tmp_path: Path) -> None:
     file = tmp_path / "old.hcl"
     file.write_bytes(b"a = 1\nb = '\xfc'\n")
     with pytest.raises(ConfigError, match=rf"^failed to parse {file}: At 2:6: illegal UTF-8 encoding"):

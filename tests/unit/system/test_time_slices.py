@@ -32,7 +32,7 @@ async def test_a_time_slice_ends_when_its_budget_is_used() -> None:
     assert not time_slices.is_over()
 
 
-async def test_queued_work_runs_first_and_in_order() -> None:
+async def test_queued_work_runs_in_order_and_before_new_work() -> None:
     time = SetClock(0.0)
     time_slices, worker = TimeSlices(time), Worker(time, 0.1)
     for name in "abc":
@@ -55,7 +55,7 @@ async def test_queued_work_yields_to_the_event_loop_after_each_time_slice(part: 
 
 
 @pytest.mark.parametrize("queues", [1, 3])  # several share their time
-async def test_a_large_step_gets_a_whole_time_slice(queues: int) -> None:
+async def test_each_task_that_awaits_the_next_time_slice_gets_its_own_loop_iteration(queues: int) -> None:
     common = TimeSlices(SetClock(0.0))
     time_slices = [common] if queues == 1 else [TimeSlices(SetClock(0.0), common) for _ in range(queues)]
     steps: list[int] = []
@@ -82,7 +82,7 @@ async def test_time_slice_that_is_ended_early_stays_over_until_the_next_loop_ite
     assert not time_slices.is_over()
 
 
-async def test_held_work_waits_until_it_is_released() -> None:
+async def test_queued_work_does_not_run_between_hold_and_release() -> None:
     time = SetClock(0.0)
     time_slices, worker = TimeSlices(time), Worker(time, 0.1)
     time_slices.later(lambda: worker.work("a"))

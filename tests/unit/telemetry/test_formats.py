@@ -86,7 +86,7 @@ def test_idle_counters_of_a_gossip_pool_stay_in_prometheus() -> None:
     assert 'consul_serf_member_failed{network="lan"} 0' in as_prometheus(metrics).splitlines()
 
 
-def test_statsd_also_gets_the_released_name_of_a_metric_that_has_gained_a_label() -> None:
+def test_statsd_also_gets_a_lan_gossip_metric_under_its_former_name_without_the_label() -> None:
     metrics = Metrics()
     metrics.count(MEMBER_FAILED, "lan").total += 1
     metrics.count(MEMBER_FAILED, "wan").total += 2
@@ -103,7 +103,7 @@ def test_prometheus_has_the_gauges_of_the_last_interval() -> None:
     assert "consul_raft_peers 3" in as_prometheus(metrics).splitlines()
 
 
-def test_idle_labels_vanish_from_prometheus() -> None:
+def test_labelled_series_is_dropped_from_prometheus_after_several_idle_intervals() -> None:
     metrics = some()
     for number in range(3):
         metrics.end_interval(number * INTERVAL_SECONDS)

@@ -72,7 +72,7 @@ def test_value_added_with_a_repeat_count_has_that_weight_in_quantiles() -> None:
 
 
 @given(st.integers(1, 20_000))
-def test_a_bounded_sample_represents_all_values(count: int) -> None:
+def test_size_limited_sample_keeps_exact_count_and_max_and_approximate_quantiles(count: int) -> None:
     sample = Sample()
     for value in range(count):
         sample.add(float(value))

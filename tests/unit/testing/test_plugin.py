@@ -11,7 +11,7 @@ from pyconsul.client.http.errors import StatusError
 from pyconsul.testing import TestServer, server
 
 
-def test_each_test_gets_an_empty_server_that_clients_find(consul_server: TestServer) -> None:
+def test_consul_server_fixture_starts_empty_and_sets_consul_http_addr_for_clients(consul_server: TestServer) -> None:
     assert os.environ["CONSUL_HTTP_ADDR"] == consul_server.address
     with pyconsul.Client() as client:
         assert client.kv.keys() == []

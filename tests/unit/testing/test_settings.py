@@ -52,5 +52,5 @@ async def test_every_http_settings_field_has_an_effect_unless_exempt():
     assert {name for name, each in changed.items() if in_effect(each) == in_effect(usual)} == WITHOUT_EFFECT
 
 
-async def test_response_of_accepts_a_coroutine():
+async def test_response_of_helper_awaits_a_coroutine_and_returns_its_response():
     assert (await response_of(LocalApi().respond("GET", "/v1/kv/none"))).status == 404

@@ -75,7 +75,7 @@ def stored() -> Stored:
     return Stored()
 
 
-def test_a_network_is_created_used_and_removed(stored: Stored) -> None:
+def test_network_allocates_addresses_and_can_be_removed_only_once_it_has_no_endpoints(stored: Stored) -> None:
     network = stored.network()
     assert network == Network(FIRST_VNI, "10.77.0.0/24", "10.77.0.1", "docker1", "", "prod", False, {"team": "a"}, {})
     assert stored.endpoint(network.vni) == "10.77.0.2"
@@ -231,7 +231,7 @@ def test_a_host_that_others_reach_cannot_be_forgotten_unless_another_has_replace
     assert set(stored.view.hosts) == {"docker1", "renamed"}
 
 
-def test_a_subnet_that_a_host_keeps_for_stopped_containers_is_given_out_last(stored: Stored) -> None:
+def test_subnet_kept_by_a_host_for_stopped_containers_is_allocated_last(stored: Stored) -> None:
     stored.host("docker2", Host("192.0.2.2", kept_subnets=["10.77.0.0/24"]))
     assert stored.network().subnet == "10.77.1.0/24"
     _, last = changes.add_network(stored.view, "docker1", IPv4Network("10.77.0.0/23"), ("", ""), LAST_VNI)
@@ -297,7 +297,7 @@ SUBNETS = st.tuples(st.integers(0, 255), st.integers(24, 28)).map(
 
 
 @given(st.sets(SUBNETS), st.integers(24, 28))
-def test_the_free_subnet_is_the_first_that_overlaps_none(taken: set[IPv4Network], bits: int) -> None:
+def test_free_subnet_returns_the_lowest_subnet_that_overlaps_no_taken_one(taken: set[IPv4Network], bits: int) -> None:
     pool = IPv4Network("10.77.0.0/20")
     found = free_subnet(pool, bits, taken)
     free = [part for part in pool.subnets(new_prefix=bits) if not any(part.overlaps(one) for one in taken)]

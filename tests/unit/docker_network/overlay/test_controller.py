@@ -68,7 +68,9 @@ async def test_an_address_that_may_have_an_interface_is_not_given_to_another_con
 
 
 @pytest.mark.parametrize("attached", [[], ADDRESSES[:2]], ids=["no-interfaces", "two-interfaces"])
-async def test_a_full_network_frees_all_addresses_without_an_interface(host: QuietHost, attached: list[str]) -> None:
+async def test_adding_an_endpoint_to_a_full_network_frees_all_addresses_without_an_interface(
+    host: QuietHost, attached: list[str]
+) -> None:
     await fill_and_restart_plugin(host)
     host.interfaces[host.vni] = set(attached)
     address = await host.controller.add_endpoint(host.vni)

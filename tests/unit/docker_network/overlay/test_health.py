@@ -31,7 +31,7 @@ def test_a_healthy_overlay_has_no_problems() -> None:
     assert find_problems(view()) == []
 
 
-def test_a_closed_tunnel_is_reported() -> None:
+def test_tunnel_that_passes_no_packets_is_reported_with_the_udp_port_to_open() -> None:
     (problem,) = find_problems(view(a=["b"], b=["a", "c"], c=["a", "b"]))
     assert problem.startswith("No packets of networks get from a to c and back: UDP port 4789 must be open")
 
@@ -44,7 +44,7 @@ def test_dead_host_is_reported_once_with_the_forget_command() -> None:
     assert problem.endswith("forget 'b;date'")
 
 
-def test_a_host_without_a_session_that_others_reach_is_not_called_dead() -> None:
+def test_reachable_host_without_a_session_is_reported_as_cut_off_from_the_servers_not_dead() -> None:
     (problem,) = find_problems(view(a=["b"], b=None))
     assert problem.startswith("The plugin on b has no contact with the servers")
 

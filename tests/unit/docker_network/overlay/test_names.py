@@ -55,7 +55,7 @@ def test_a_container_resolves_the_names_in_its_own_network() -> None:
     assert find(1, "10.77.0.2", "example.com") is None
 
 
-def test_a_container_in_two_networks_gets_the_addresses_of_the_first_that_has_the_name() -> None:
+def test_name_that_exists_in_two_of_a_containers_networks_resolves_in_the_first_network() -> None:
     assert find(1, "10.77.0.3", "web") == find(2, "10.77.1.2", "web") == ["10.77.0.2"]
     assert find(1, "10.77.0.3", "web.test") == ["10.77.1.3"]
 

@@ -15,7 +15,7 @@ def entry(name: str, host: Host, session: str) -> KVEntry:
     return KVEntry(f"{HOSTS}{name}".encode(), msgspec.json.encode(host), 0, 1, 1, 0, session)
 
 
-def test_a_host_with_the_address_of_a_dead_one_takes_its_place() -> None:
+def test_live_host_replaces_a_dead_host_of_the_same_address_in_the_peer_list() -> None:
     view = View(
         [
             entry("docker1", Host("192.0.2.1", "first"), "s1"),

@@ -18,7 +18,7 @@ class WorkingClock(SystemClock):
         return self.time
 
 
-async def test_one_iteration_handles_part_of_the_backlog_and_keeps_the_order() -> None:
+async def test_backlog_is_handled_in_order_with_one_time_slice_per_loop_iteration() -> None:
     clock = WorkingClock()
     done: list[int] = []
 
@@ -38,7 +38,7 @@ async def test_one_iteration_handles_part_of_the_backlog_and_keeps_the_order() -
     assert done[-1] == 5
 
 
-async def test_a_full_backlog_drops_work() -> None:
+async def test_full_backlog_drops_new_items_unless_their_size_is_0() -> None:
     clock = WorkingClock()
     done: list[str] = []
 

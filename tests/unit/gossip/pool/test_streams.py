@@ -24,7 +24,9 @@ def reader_of(data: bytes) -> asyncio.StreamReader:
 
 
 @pytest.mark.parametrize("message", [Ping("a", 7), UserMessage(bytes(range(256)) * 400)], ids=["short", "long"])
-async def test_a_message_arrives_as_it_was_sent(message: Ping | UserMessage) -> None:
+async def test_stream_message_round_trips_and_its_buffered_bytes_are_released_on_close(
+    message: Ping | UserMessage,
+) -> None:
     streams = GossipStreams(SECURITY, compression=True)
     with streams.open(initiator=True) as ours, streams.open(initiator=False) as theirs:
         plain = encode_user_stream(message.payload) if isinstance(message, UserMessage) else message.encode()
