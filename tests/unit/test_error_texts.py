@@ -21,7 +21,7 @@ UUID = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"
         (DIVERGED, errors.CallerError, error_texts.DIVERGED),
     ],
 )
-def test_an_error_keeps_its_kind_over_two_hops(error, kind, text):
+def test_an_error_text_maps_to_the_same_exception_type_after_up_to_two_forwarding_hops(error, kind, text):
     for hops in range(3):
         sent = peer_errors.FORWARDED_PREFIX * hops + str(error)
         assert type(peer_errors.remote_error(sent)) is kind
@@ -38,12 +38,12 @@ def test_an_error_keeps_its_kind_over_two_hops(error, kind, text):
         ("GET", "/v1/kv/a?dc=nowhere", errors.NoPathError),
     ],
 )
-async def test_the_error_of_a_forwarded_request_is_recognised(method, target, kind):
+async def test_the_http_error_response_to_a_forwarded_request_maps_to_its_exception_type(method, target, kind):
     reply = await (await MemoryAgent().with_acls()).forward(method, target)
     assert peer_errors.kind_of_response(reply.status, reply.body) is kind
 
 
-async def test_a_missing_endpoint_is_recognised():
+async def test_the_response_for_an_unknown_http_path_is_recognised_as_a_missing_endpoint():
     reply = await MemoryAgent().forward("GET", "/v1/of-a-later-version")
     assert peer_errors.lacks_endpoint(reply.status, reply.body) and error_texts.NO_ENDPOINT.matches(reply.body)
 

@@ -9,7 +9,7 @@ from pyconsul.version import VERSION
 pytestmark = pytest.mark.storage
 
 
-def test_every_agent_states_its_format_and_version() -> None:
+def test_gossip_tags_of_servers_and_clients_carry_the_data_format_and_version() -> None:
     server = server_tags("id", "dc1", 8300, False, 3, None)
     client = client_tags("id", "dc1", 0)
     assert format_of(server) == format_of(client) == FORMAT == max(RELEASES)
@@ -19,5 +19,7 @@ def test_every_agent_states_its_format_and_version() -> None:
 
 
 @pytest.mark.parametrize(("tags", "number"), [({}, None), ({"format": "x"}, None), ({"format": "12"}, 12)])
-def test_a_member_may_state_no_format_or_a_newer_one(tags: dict[str, str], number: int | None) -> None:
+def test_format_of_gives_none_for_a_missing_or_invalid_tag_and_accepts_a_newer_format(
+    tags: dict[str, str], number: int | None
+) -> None:
     assert format_of(tags) == number

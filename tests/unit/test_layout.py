@@ -84,7 +84,7 @@ def direct_log_searches(text: str) -> Iterator[int]:
 
 
 @pytest.mark.parametrize("package", ["tests", "compat", "tests.support"])
-def test_a_package_imports_only_itself_and_the_support_code(package: str) -> None:
+def test_a_test_package_imports_only_itself_and_the_shared_support_code(package: str) -> None:
     """The benchmarks also use the simulator and the floods."""
     imports = [(path, name) for path, name in imports_of(package) if not path.startswith("compat/bench/")]
     assert imports
@@ -117,12 +117,12 @@ def test_no_unit_test_sleeps_or_reads_a_real_clock() -> None:
         (f"pytestmark = {MARK}\nasync def test_a():\n await asyncio.sleep(1)\n time.sleep(1)", [4]),
     ],
 )
-def test_real_time_is_told_apart_from_virtual_time(text: str, lines: list[int]) -> None:
+def test_the_real_time_detector_flags_real_clocks_and_sleeps_but_not_virtual_ones(text: str, lines: list[int]) -> None:
     assert list(uses_of_real_time(text)) == lines
 
 
 @pytest.mark.parametrize("package", ["tests", "compat"])
-def test_expected_log_lines_are_waited_for(package: str) -> None:
+def test_tests_wait_for_expected_log_lines_instead_of_searching_the_log_directly(package: str) -> None:
     """A thread writes an agent's log, so a line may be missing right after the action that causes it."""
     found = [f"{path}:{line}" for path, text in sources(package).items() for line in direct_log_searches(text)]
     assert not found, f"use wait_for_log of tests/kit/processes.py: {found}"
@@ -145,7 +145,7 @@ def test_expected_log_lines_are_waited_for(package: str) -> None:
         ("assert wait_for_log(lambda: agent.log()[before:], 'a').count('a') == 1", False),
     ],
 )
-def test_expected_log_lines_are_told_apart_from_forbidden_ones(text: str, is_refused: bool) -> None:
+def test_the_log_search_detector_flags_checks_for_presence_but_not_for_absence(text: str, is_refused: bool) -> None:
     assert any(direct_log_searches(text)) is is_refused
 
 

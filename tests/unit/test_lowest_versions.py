@@ -14,7 +14,7 @@ def pins(dependencies, **extras):
     return SCRIPT["lowest_versions"]({"dependencies": dependencies, "optional-dependencies": extras})
 
 
-def test_each_dependency_has_a_lower_bound_and_tests():
+def test_each_dependency_has_a_lower_bound_and_existing_tests_listed_for_it():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert SCRIPT["lowest_versions"](project).keys() == SCRIPT["TESTS"].keys()
     assert [path for paths in SCRIPT["TESTS"].values() for path in paths.split() if not (ROOT / path).exists()] == []

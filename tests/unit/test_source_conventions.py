@@ -37,7 +37,7 @@ def test_no_two_classes_share_a_name():
     assert [name for name, count in names.items() if count > 1] == []
 
 
-def test_internal_durations_end_in_seconds():
+def test_internal_names_of_durations_do_not_abbreviate_seconds_to_s():
     texts = [text for text in internal_sources().values() if re.search(r"_[sS]\b", text)]
     names = {name for text in texts for name in re.findall(r"\b\w+_[sS]\b", text)}
     assert [name for name in names if not RELEASED_DURATIONS.fullmatch(name)] == []

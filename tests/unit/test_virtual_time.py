@@ -22,7 +22,7 @@ async def test_a_sleep_moves_the_loop_and_the_system_clock_alike() -> None:
     assert clock.wall() - wall == pytest.approx(1e6)
 
 
-async def test_settle_runs_all_that_is_ready_and_no_timer() -> None:
+async def test_settle_runs_all_ready_tasks_but_fires_no_timer() -> None:
     async def many_steps() -> None:
         for _ in range(100):
             await asyncio.sleep(0)
@@ -39,12 +39,12 @@ async def test_the_clock_stands_still_while_a_worker_thread_runs() -> None:
     assert elapsed() == 0
 
 
-async def test_a_sleep_below_the_resolution_of_the_clock_still_moves_it() -> None:
+async def test_a_sleep_below_the_clocks_resolution_still_advances_the_clock() -> None:
     await asyncio.sleep(1e-15)
     assert elapsed() > 0
 
 
-async def test_until_fails_at_its_deadline() -> None:
+async def test_until_raises_assertion_error_if_its_condition_is_still_false_at_the_deadline() -> None:
     with pytest.raises(AssertionError, match="waited 2 s for a leader"):
         await until(lambda: False, "a leader", 2)
     assert elapsed() == 2

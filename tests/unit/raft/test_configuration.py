@@ -125,7 +125,7 @@ def test_4_1_membership_change_is_refused_while_another_is_uncommitted() -> None
     bench.raft.propose_configuration(AddVoter("e", "e:8300"))
 
 
-def test_4_1_no_change_before_an_entry_of_the_term_is_committed() -> None:
+def test_4_1_membership_change_is_refused_until_an_entry_of_the_leaders_term_is_committed() -> None:
     bench = Bench().lead(settle=False)
     with pytest.raises(RetryError, match="term"):
         bench.raft.propose_configuration(AddVoter("d", "d:8300"))
@@ -159,7 +159,7 @@ def test_removing_a_voter_is_refused_if_quorum_would_need_a_server_with_an_empty
     bench.raft.propose_configuration(change)
 
 
-def test_4_2_1_a_nonvoter_gets_entries_and_does_not_count() -> None:
+def test_4_2_1_a_nonvoter_gets_entries_but_does_not_count_for_their_commit() -> None:
     bench = Bench(entries=log_of(configuration=members("a", "b", "c", nonvoters=["n"]))).lead()
     bench.ack("n").raft.propose([b"x"])
     assert "n" in [message.to for message in bench.take(AppendRequest)]
@@ -232,7 +232,7 @@ def test_removing_a_voter_commits_entries_that_the_smaller_quorum_already_has() 
     assert bench.raft.commit_index == 3
 
 
-def test_after_a_restart_the_log_tells_the_configuration() -> None:
+def test_a_restarted_server_uses_the_newest_configuration_in_its_log() -> None:
     entries = [*log_of(), Entry(1, 2, CONFIG, encode_configuration(members("a", "b")))]
     bench = Bench(entries=entries)
     assert (bench.raft.configuration, bench.raft.configuration_index) == (members("a", "b"), 2)
@@ -376,6 +376,6 @@ def test_transfer_target_must_be_a_voter_and_cannot_be_demoted_during_the_transf
         {"heartbeat_ticks": 7},
     ],
 )
-def test_settings_that_do_not_fit_together_are_refused(settings: dict[str, object]) -> None:
+def test_invalid_or_inconsistent_raft_settings_raise_config_error(settings: dict[str, object]) -> None:
     with pytest.raises(ConfigError):
         RaftConfig(**{"id": "a", **settings})  # type: ignore[arg-type]

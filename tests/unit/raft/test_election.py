@@ -38,7 +38,7 @@ def test_3_3_term_advances_by_a_bounded_step_per_message() -> None:
         assert (bench.raft.term, bench.raft.leader_id) == (term, leader)
 
 
-def test_3_3_requests_of_an_earlier_term_are_refused_and_told_of_the_later() -> None:
+def test_3_3_requests_of_an_earlier_term_are_rejected_with_the_current_term() -> None:
     bench = Bench(state=HardState(term=5)).elapse()
     raft = bench.raft
     raft.step(AppendRequest("b", "a", 3, 0, 0, 0, [], 0))
@@ -96,7 +96,7 @@ def test_3_4_a_candidate_votes_for_itself_in_a_new_term_and_asks_all_voters() ->
         ("abc", "xyz", "", RaftRole.CANDIDATE),
     ],
 )
-def test_3_4_a_majority_of_voters_elects_and_a_majority_of_refusals_ends_it(
+def test_3_4_a_candidate_wins_with_a_majority_of_votes_and_gives_up_at_a_majority_of_refusals(
     voters: str, yes: str, no: str, role: RaftRole
 ) -> None:
     bench = Bench(entries=log_of(configuration=members(*voters)), pre_vote=False)
@@ -130,7 +130,7 @@ def test_3_4_a_split_vote_is_tried_again_in_the_next_term() -> None:
     assert (bench.raft.role, bench.raft.term) == (RaftRole.CANDIDATE, 3)
 
 
-def test_3_4_one_vote_a_term_first_come_first_served() -> None:
+def test_3_4_a_server_votes_only_for_the_first_candidate_of_a_term() -> None:
     bench = Bench().elapse()
     bench.raft.step(VoteRequest("b", "a", 2, 9, 1))
     bench.raft.step(VoteRequest("c", "a", 2, 9, 1))
@@ -162,7 +162,7 @@ def test_3_8_the_vote_is_on_disk_before_it_is_given_and_survives_a_restart() -> 
         ((3, 3, 3), 1, 4, True),
     ],
 )
-def test_3_6_1_votes_go_to_logs_at_least_as_complete(
+def test_3_6_1_a_vote_is_granted_only_if_the_candidates_log_is_at_least_as_up_to_date(
     own: tuple[int, ...], last_index: int, last_term: int, granted: bool
 ) -> None:
     bench = Bench(entries=log_of(*own)).elapse()
@@ -178,7 +178,7 @@ def test_3_6_2_a_new_leader_appends_an_entry_of_its_term() -> None:
     assert [message.entries for message in bench.take(AppendRequest)] == [bench.entries, bench.entries]
 
 
-def test_9_6_pre_vote_asks_without_a_new_term_and_stands_only_with_a_majority() -> None:
+def test_9_6_a_precandidate_keeps_its_term_until_a_majority_grants_its_pre_vote() -> None:
     bench = Bench(state=HardState(term=4, vote="c"))
     bench.raft.campaign()
     assert bench.take(PreVoteRequest) == [PreVoteRequest("a", "b", 5, 1, 1), PreVoteRequest("a", "c", 5, 1, 1)]
@@ -270,7 +270,7 @@ def test_6_2_a_leader_without_answers_steps_down_within_an_election_timeout() ->
     assert (bench.raft.role, bench.raft.term, bench.raft.leader_id) == (RaftRole.FOLLOWER, 2, "")
 
 
-def test_6_2_answers_of_a_majority_keep_a_leader() -> None:
+def test_6_2_a_leader_stays_leader_while_a_majority_answers() -> None:
     bench = Bench().lead()
     for _ in range(10):
         bench.tick(9)
@@ -278,7 +278,7 @@ def test_6_2_answers_of_a_majority_keep_a_leader() -> None:
     assert bench.raft.role is RaftRole.LEADER
 
 
-def test_6_2_answers_of_nonvoters_do_not_keep_a_leader() -> None:
+def test_6_2_a_leader_steps_down_if_only_nonvoters_answer() -> None:
     bench = Bench(entries=log_of(configuration=members("a", "b", "c", nonvoters=["n", "m"]))).lead()
     for _ in range(3):
         bench.tick(5)
@@ -299,7 +299,7 @@ def test_nonvoters_and_non_members_do_not_campaign() -> None:
         assert bench.drain().sent == []
 
 
-def test_4_2_2_a_server_votes_even_when_its_own_log_does_not_name_it() -> None:
+def test_4_2_2_a_server_votes_even_if_it_is_not_in_its_own_configuration() -> None:
     bench = Bench(entries=log_of(configuration=members("b", "c"))).elapse()
     bench.raft.step(VoteRequest("b", "a", 2, 9, 9))
     assert [reply.granted for reply in bench.take(VoteReply)] == [True]

@@ -175,11 +175,11 @@ def test_log_that_contradicts_the_snapshot_is_discarded_on_restart() -> None:
     assert (log.offset, log.last_index, log.last_term) == (9, 9, 3)
 
 
-def test_a_stored_commit_index_beyond_the_log_is_not_believed() -> None:
+def test_a_stored_commit_index_beyond_the_log_is_lowered_to_the_last_index() -> None:
     assert Log([entry(1, 1)], None, 5).commit == 1
 
 
-def test_a_gap_is_refused() -> None:
+def test_a_gap_in_the_indexes_of_the_log_raises_invariant_error() -> None:
     with pytest.raises(InvariantError, match="gap"):
         Log([entry(1, 1), entry(1, 3)], None, 0)
     with pytest.raises(InvariantError, match="missing"):
@@ -188,7 +188,7 @@ def test_a_gap_is_refused() -> None:
         Log([], None, 0).append([entry(1, 2)])
 
 
-def test_committed_entries_cannot_be_cut_and_unapplied_ones_not_dropped() -> None:
+def test_truncating_committed_entries_or_compacting_unapplied_ones_raises_invariant_error() -> None:
     log = Log([entry(1, 1), entry(1, 2), entry(1, 3)], None, 2)
     with pytest.raises(InvariantError, match="overwritten"):
         log.truncate(2)

@@ -74,7 +74,9 @@ def test_the_term_of_a_compacted_entry_is_an_invariant_error() -> None:
 @pytest.mark.parametrize(
     ("leaders", "position"), [((2, 2, 3, 3), 4), ((2, 2, 4, 4), 2), ((2, 2, 3, 4), 3), ((2, 2, 2), 2), ((4,), 0)]
 )
-def test_the_first_conflict_after_a_snapshot_is_found(leaders: tuple[int, ...], position: int) -> None:
+def test_find_conflict_returns_the_first_conflicting_entry_in_a_log_after_a_snapshot(
+    leaders: tuple[int, ...], position: int
+) -> None:
     assert Log(run(6, 2, 2, 3, 3), meta(5), 0).find_conflict(run(6, *leaders)) == position
 
 
@@ -213,7 +215,9 @@ def test_a_follower_that_lacks_just_the_last_compacted_entry_gets_the_snapshot()
 
 
 @pytest.mark.parametrize(("match", "prev_index"), [(4, 0), (5, 5)])
-def test_a_heartbeat_names_the_match_index_only_if_its_term_is_still_known(match: int, prev_index: int) -> None:
+def test_a_heartbeat_uses_the_match_index_as_prev_index_only_if_its_term_is_still_known(
+    match: int, prev_index: int
+) -> None:
     bench = sending_snapshot().ack("c", index=match)
     bench.raft.unreachable("c")
     (beat,) = [message for message in bench.forget().tick().take(AppendRequest) if message.to == "c"]
@@ -241,7 +245,7 @@ def test_a_late_report_of_an_installed_snapshot_changes_no_followers_state() -> 
 
 
 @pytest.mark.parametrize("offset", [0, 1])
-def test_a_transfer_continues_with_the_newer_snapshot_that_the_follower_names(offset: int) -> None:
+def test_a_snapshot_transfer_continues_with_the_newer_snapshot_that_the_follower_names(offset: int) -> None:
     bench = sending_snapshot()
     bench.raft.snapshot_saved(bench.raft.snapshot_meta(6))
     bench.raft.step(SnapshotReply("c", "a", 3, 6, offset, False))

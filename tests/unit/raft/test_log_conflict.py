@@ -140,7 +140,7 @@ LATE = {
 
 
 @pytest.mark.parametrize("name", LATE)
-def test_late_and_repeated_messages_are_answered_and_no_conflict(name: str) -> None:
+def test_a_recovered_server_answers_late_and_repeated_messages_without_reporting_a_conflict(name: str) -> None:
     bench = recovered()
     for _ in range(2):
         bench.raft.step(LATE[name])

@@ -37,7 +37,7 @@ def refuse(bench: Bench, read_round: int | None = None, first_missing: int = 1) 
     bench.raft.step(AppendReply("b", "a", bench.raft.term, False, 0, first_missing, 0, newest))
 
 
-def test_an_emptied_follower_gets_everything_again() -> None:
+def test_a_follower_that_lost_its_disk_is_sent_the_whole_log_again() -> None:
     bench = emptied()
     (request,) = [message for message in bench.take(AppendRequest) if message.to == "b"]
     assert (request.prev_index, [each.index for each in request.entries]) == (0, [1, 2, 3])
@@ -54,7 +54,7 @@ def test_a_follower_that_lost_the_tail_of_its_log_is_caught_up_from_there() -> N
     assert (request.prev_index, [each.index for each in request.entries]) == (2, [3, 4, 5])
 
 
-def test_an_emptied_follower_does_not_count_until_it_has_the_entries() -> None:
+def test_a_follower_that_lost_its_disk_counts_for_a_commit_only_once_it_has_the_entry() -> None:
     bench = emptied()
     bench.raft.propose([b"y"])
     bench.drain()
@@ -65,7 +65,7 @@ def test_an_emptied_follower_does_not_count_until_it_has_the_entries() -> None:
     assert bench.raft.commit_index == 4
 
 
-def test_acknowledgements_from_before_a_disk_loss_do_not_count() -> None:
+def test_acknowledgements_from_before_a_disk_loss_advance_neither_match_nor_commit_index() -> None:
     bench = Bench().lead()
     bench.raft.propose([b"x"])
     asked = bench.tick().drain().raft.rounds.newest

@@ -23,7 +23,7 @@ def test_only_an_acknowledgement_of_new_entries_advances_the_match_index() -> No
     assert (peer.match, peer.next) == (6, 7)
 
 
-def test_the_window_of_bytes_opens_by_the_size_of_each_acknowledged_append() -> None:
+def test_each_acknowledged_append_frees_its_size_in_the_window_of_inflight_bytes() -> None:
     peer = replicating()
     for index, size in ((6, 10), (7, 20), (8, 30)):
         peer.sent(index, size, 1)
@@ -49,7 +49,9 @@ def test_a_follower_that_rejects_acknowledged_entries_in_a_later_round_has_lost_
 
 
 @pytest.mark.parametrize(("hint", "read_round"), [(3, 1), (0, 2), (6, 2)])
-def test_a_rejection_that_is_stale_or_names_no_acknowledged_entry_keeps_the_match(hint: int, read_round: int) -> None:
+def test_a_rejection_that_is_stale_or_names_no_acknowledged_entry_keeps_the_match_index(
+    hint: int, read_round: int
+) -> None:
     peer = replicating()
     assert not peer.rejected(hint, read_round)
     assert (peer.state, peer.match, peer.next) == (SendState.PROBE, 5, 6)

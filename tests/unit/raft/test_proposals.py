@@ -28,7 +28,7 @@ def test_a_no_op_is_refused_by_a_follower_and_during_a_leadership_transfer() -> 
     assert raft.last_index == 2
 
 
-def test_a_proposal_counts_against_the_limit_until_its_last_entry_is_committed() -> None:
+def test_a_proposal_counts_as_uncommitted_bytes_until_its_last_entry_is_committed() -> None:
     bench = Bench(max_uncommitted_bytes=4).lead()
     bench.raft.propose([b"xx", b"yy"])
     bench.ack("b", index=3)

@@ -35,7 +35,7 @@ def test_6_4_pending_reads_share_one_heartbeat_round_and_later_reads_wait_for_th
     assert [state.context for state in bench.reads] == [1, 2, 3, 4]
 
 
-def test_a_read_does_not_wait_for_a_round_that_began_in_an_earlier_tick() -> None:
+def test_a_read_starts_a_new_heartbeat_round_if_the_pending_one_began_in_an_earlier_tick() -> None:
     bench = Bench().lead()
     bench.raft.read_index(1)
     bench.drain().tick().forget()
@@ -158,7 +158,7 @@ def test_a_read_index_request_without_a_reply_is_repeated_and_at_last_refused() 
     assert bench.raft.leader_id == "b"
 
 
-def test_a_read_index_reply_counts_once_although_it_is_several_election_timeouts_late() -> None:
+def test_a_very_late_read_index_reply_is_accepted_and_its_duplicate_is_ignored() -> None:
     bench = Bench()
     bench.append(1, (1, 1))
     bench.raft.read_index(1)
@@ -256,7 +256,7 @@ def test_process_pause_ends_the_lease_but_the_leader_does_not_step_down() -> Non
     assert bench.raft.has_lease()
 
 
-def test_a_leader_that_was_late_sends_its_heartbeat_with_the_next_tick() -> None:
+def test_a_leader_sends_a_heartbeat_with_the_first_tick_after_a_process_pause() -> None:
     bench = Bench(heartbeat_ticks=2).lead()
     bench.tick().tick().drain()
     bench.raft.paused_for(5)
@@ -266,7 +266,7 @@ def test_a_leader_that_was_late_sends_its_heartbeat_with_the_next_tick() -> None
     assert ready.messages
 
 
-def test_after_an_attempted_transfer_there_is_no_lease_in_the_term() -> None:
+def test_after_a_failed_leadership_transfer_the_leader_has_no_lease_for_the_rest_of_its_term() -> None:
     """The target stands without waiting for anybody's election timeout, and the request may arrive late."""
     bench = Bench().lead()
     bench.raft.transfer_leadership("b")

@@ -63,7 +63,7 @@ def test_10_2_1_majority_of_followers_commits_an_entry_before_the_leader_syncs()
     assert bench.committed[-1].index == 3
 
 
-def test_a_single_voter_commits_when_its_own_disk_has_it() -> None:
+def test_a_single_voter_commits_an_entry_only_after_syncing_it() -> None:
     bench = Bench(entries=log_of(configuration=members("a")))
     bench.raft.campaign()
     bench.raft.propose([b"x"])
@@ -73,7 +73,7 @@ def test_a_single_voter_commits_when_its_own_disk_has_it() -> None:
     assert bench.raft.commit_index == 3
 
 
-def test_3_6_2_entries_of_earlier_terms_are_not_committed_by_counting() -> None:
+def test_3_6_2_entries_of_earlier_terms_commit_only_with_an_entry_of_the_leaders_term() -> None:
     """Figure 3.7: (2, term 2) on a majority is not safe before an entry of the leader's own term is."""
     bench = Bench(entries=log_of(2, 2)).lead(settle=False).drain()
     assert bench.raft.term == 3
@@ -112,7 +112,7 @@ def test_10_2_2_entries_beyond_the_inflight_window_wait_and_go_in_one_batch() ->
     assert [[each.index for each in message.entries] for message in second] == [[5, 6, 7]]
 
 
-def test_10_2_2_the_window_is_bounded_in_bytes_too() -> None:
+def test_10_2_2_entries_beyond_the_limit_of_inflight_bytes_wait_for_an_acknowledgement() -> None:
     bench = followed(max_inflight_bytes=100)
     for _ in range(4):
         bench.raft.propose([b"x" * 60])
@@ -216,7 +216,7 @@ def test_an_unreachable_follower_is_probed() -> None:
     assert [each.index for each in probe.entries] == [3]
 
 
-def test_heartbeats_go_out_every_so_many_ticks() -> None:
+def test_a_leader_sends_heartbeats_once_per_heartbeat_interval() -> None:
     bench = followed(heartbeat_ticks=3)
     counts = [len(bench.tick().take(AppendRequest)) for _ in range(9)]
     assert counts == [0, 0, 2, 0, 0, 2, 0, 0, 2]
@@ -405,7 +405,7 @@ def test_sync_report_for_an_overwritten_entry_is_ignored() -> None:
     assert bench.raft.persisted_index == 3
 
 
-def test_committed_entries_come_in_pieces_of_bounded_size() -> None:
+def test_ready_hands_out_committed_entries_in_batches_of_bounded_size() -> None:
     bench = Bench(entries=log_of(*[1] * 9), max_committed_entries=4)
     bench.append(1, (10, 1), commit=10)
     sizes = []

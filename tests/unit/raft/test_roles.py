@@ -35,7 +35,7 @@ def test_a_vote_in_the_current_term_and_a_new_term_are_each_handed_out_for_stori
     assert bench.drain().states == [HardState(2), HardState(2, "b")]
 
 
-def test_a_restart_of_a_server_that_lost_its_disk_stores_nothing_anew() -> None:
+def test_a_server_that_has_recorded_its_disk_loss_has_nothing_to_persist_after_a_restart() -> None:
     assert Bench(state=HardState(2, "", 0, (2, 9))).raft.ready() is None
 
 
@@ -51,7 +51,7 @@ def test_without_check_quorum_a_follower_votes_although_it_has_just_heard_its_le
 
 
 @pytest.mark.parametrize(("term", "last"), [(2, (2, 2)), (3, (1, 1))])
-def test_a_pre_vote_for_no_later_term_or_a_shorter_log_is_refused_in_the_own_term(
+def test_a_pre_vote_without_a_later_term_or_with_a_shorter_log_is_rejected_with_the_voters_term(
     term: int, last: tuple[int, int]
 ) -> None:
     bench = Bench(entries=log_of(2)).elapse()
@@ -75,7 +75,7 @@ def test_a_leader_whose_removal_is_committed_knows_no_leader() -> None:
     assert (bench.raft.role, bench.raft.leader_id) == (RaftRole.FOLLOWER, "")
 
 
-def test_a_deposed_leader_that_is_elected_again_serves_reads_and_has_no_transfer() -> None:
+def test_a_leader_deposed_during_a_leadership_transfer_ends_it_and_serves_reads_when_reelected() -> None:
     bench = Bench().lead()
     bench.raft.transfer_leadership("b")
     bench.append(3, (2, 2))

@@ -22,7 +22,7 @@ from tests.unit.raft.harness import members
         ({"election_ticks": 4}, "an election timeout of 4 ticks leaves no lease"),
     ],
 )
-def test_a_setting_out_of_range_is_refused_by_name(settings: dict[str, Any], message: str) -> None:
+def test_a_setting_out_of_range_raises_an_error_that_names_it(settings: dict[str, Any], message: str) -> None:
     with pytest.raises(ConfigError, match=f"^raft: {message}"):
         RaftConfig(**{"id": "a", **settings})
 

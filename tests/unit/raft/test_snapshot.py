@@ -45,14 +45,14 @@ def chunk(offset: int, data: bytes, total: int = 6, meta: SnapshotMeta = META, s
 # ---- compaction
 
 
-def test_5_1_the_log_is_dropped_up_to_a_snapshot_but_for_trailing_entries() -> None:
+def test_5_1_compaction_drops_the_log_up_to_the_snapshot_except_for_trailing_entries() -> None:
     bench = compacted()
     assert bench.raft.first_index == 9
     assert bench.raft.snapshot_meta(10) == SnapshotMeta(10, 1, members("a", "b", "c"), 1)
     assert bench.raft.last_index == 11
 
 
-def test_5_1_nothing_is_dropped_that_no_snapshot_covers() -> None:
+def test_5_1_compacting_entries_that_no_snapshot_covers_raises_invariant_error() -> None:
     bench = Bench(entries=log_of(1, 1), state=HardState(1, "", 3)).drain()
     with pytest.raises(InvariantError):
         bench.raft.compact(2)
@@ -61,7 +61,7 @@ def test_5_1_nothing_is_dropped_that_no_snapshot_covers() -> None:
     bench.raft.compact(0)
 
 
-def test_5_1_a_restart_goes_on_from_snapshot_and_log() -> None:
+def test_5_1_a_restarted_server_applies_only_the_committed_entries_after_its_snapshot() -> None:
     entries = [entry(3, index) for index in range(6, 12)]
     bench = Bench(entries=entries, state=HardState(3, "", 10), snapshot=META).drain()
     assert [each.index for each in bench.committed] == [10]
@@ -104,7 +104,7 @@ def test_a_silent_follower_is_sent_no_chunk_until_it_answers_again() -> None:
     assert [request.offset for request in bench.chunk_requests] == [0, 100, 100]
 
 
-def test_heartbeats_go_on_beside_a_snapshot() -> None:
+def test_heartbeats_continue_during_a_snapshot_transfer() -> None:
     bench = compacted().forget()
     bench.tick()
     (beat,) = [message for message in bench.take(AppendRequest) if message.to == "c"]
@@ -122,7 +122,7 @@ def test_follower_that_lost_its_partial_snapshot_restarts_with_the_newest_snapsh
     assert [(request.index, request.offset) for request in bench.chunk_requests] == [(10, 0), (10, 100), (11, 0)]
 
 
-def test_a_newer_snapshot_takes_over_and_answers_about_the_older_are_ignored() -> None:
+def test_a_transfer_switches_to_a_newer_snapshot_and_ignores_replies_about_the_older_one() -> None:
     bench = compacted()
     bench.raft.step(SnapshotReply("c", "a", 2, 11, 50, False))
     bench.raft.step(SnapshotReply("c", "a", 2, 10, 400, False))
@@ -243,7 +243,7 @@ def test_a_damaged_snapshot_is_fetched_again() -> None:
     assert bench.raft.applied_index == 9
 
 
-def test_each_failed_snapshot_makes_the_next_pause_twice_as_long() -> None:
+def test_a_follower_doubles_its_backoff_after_each_failed_snapshot_transfer_up_to_a_limit() -> None:
     """Without backoff, a follower that has no room for the snapshot would keep the network busy fetching it."""
     bench = Bench()
     taken = []
@@ -288,7 +288,7 @@ def test_installing_a_snapshot_that_was_never_received_raises_invariant_error() 
         Bench().raft.snapshot_installed(META)
 
 
-def test_the_configuration_of_a_snapshot_is_in_force() -> None:
+def test_a_follower_adopts_the_configuration_of_an_installed_snapshot() -> None:
     meta = SnapshotMeta(9, 3, members("a", "d"), 7)
     bench = Bench()
     bench.raft.step(chunk(0, b"abcdef", meta=meta))

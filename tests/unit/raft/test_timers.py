@@ -71,12 +71,12 @@ def test_a_new_leader_has_no_lease_until_a_round_is_confirmed() -> None:
     assert bench.ack("b").raft.has_lease()
 
 
-def test_a_leader_that_hears_nobody_remembers_a_limited_number_of_rounds() -> None:
+def test_a_leader_without_replies_keeps_a_bounded_number_of_heartbeat_rounds() -> None:
     rounds = Bench(check_quorum=False).lead().tick(2000).raft.rounds
     assert len(rounds.begun) == rounds.LIMIT
 
 
-def test_a_pause_starts_no_election_at_a_follower() -> None:
+def test_process_pause_of_a_follower_starts_no_election() -> None:
     bench = Bench()
     bench.raft.paused_for(100)
     assert bench.tick().raft.role is RaftRole.FOLLOWER

@@ -93,7 +93,7 @@ async def test_a_new_leader_resets_the_rules_of_a_built_in_policy_but_keeps_its_
     assert (policy.name, policy.description, policy.rules) == ("renamed", "mine", BUILT_IN[0].rules)
 
 
-async def test_expired_tokens_are_deleted_an_hour_later(consensus: LocalConsensus) -> None:
+async def test_tokens_are_deleted_an_hour_after_they_expire(consensus: LocalConsensus) -> None:
     """A clock that is wrong at the start, and set soon after, costs nobody a token."""
     clock, wall = SetClock(NOW), SetClock(NOW)
     clock.wall = lambda: wall.now  # type: ignore[method-assign]

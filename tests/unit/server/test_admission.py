@@ -65,7 +65,7 @@ async def test_no_new_server_is_added_until_the_other_cluster_is_gone(cluster: C
     await until(lambda: peers(new) == {one.config.node_id, new.config.node_id}, "the new server is added", 15)
 
 
-async def test_the_check_of_an_unreachable_leader_outside_the_configuration_is_retried(cluster: Cluster) -> None:
+async def test_a_leader_outside_the_configuration_is_accepted_once_it_becomes_reachable(cluster: Cluster) -> None:
     leader, away = await cluster.lose_a_follower()
     may_follow, away_id = leader.raft.peers.may_follow, cluster._configs[away].node_id
     for _ in range(2):
@@ -76,7 +76,7 @@ async def test_the_check_of_an_unreachable_leader_outside_the_configuration_is_r
 
 
 @pytest.mark.parametrize("multiplier", [1, 5, 10])
-async def test_a_non_member_candidate_is_accepted_from_its_second_request_for_a_limited_time(
+async def test_a_non_member_candidate_is_ignored_at_first_and_then_accepted_for_a_limited_time(
     cluster: Cluster, multiplier
 ) -> None:
     """Its first request is dropped. From multiplier 5 on, all others were too, and a majority elected no leader."""

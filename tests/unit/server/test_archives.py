@@ -152,7 +152,7 @@ async def test_a_lost_piece_aborts_the_restore() -> None:
     assert isinstance(log.batches[-1][-1], RestoreEnd) and log.store.restoring is None and keys_in(log) == 0
 
 
-async def test_nothing_is_logged_before_the_last_record_is_validated() -> None:
+async def test_a_restore_with_an_invalid_last_record_appends_nothing_to_the_raft_log() -> None:
     log = BatchingLog()
     with pytest.raises(DecodeError):
         await restore(log, bytes([kinds.TOMBSTONE]) + msgpack.packb({"Key": 5, "ModifyIndex": 1}))
@@ -198,7 +198,7 @@ async def test_a_failed_write_to_the_temporary_file_fails_the_restore(disk: Scra
 @pytest.mark.parametrize(
     ("primary", "bootstrap_index", "gets_root"), [("dc2", 3, True), ("dc2", 0, False), ("", 3, False)]
 )
-async def test_restored_acls_get_a_ca_root_if_another_primary_would_replace_them(
+async def test_restoring_bootstrapped_acls_creates_a_ca_root_only_in_a_secondary_datacenter(
     primary: str, bootstrap_index: int, gets_root: bool
 ) -> None:
     record = bytes([kinds.LEGACY_BOOTSTRAP]) + msgpack.packb({"ModifyIndex": bootstrap_index})
@@ -206,7 +206,7 @@ async def test_restored_acls_get_a_ca_root_if_another_primary_would_replace_them
     assert (log.store.ca.current is not None) == gets_root
 
 
-async def test_a_datacenter_with_its_own_data_gets_a_new_ca_root_only_if_the_archive_has_none() -> None:
+async def test_a_restore_in_a_secondary_datacenter_creates_a_ca_root_only_if_the_archive_has_none() -> None:
     config = agent_config(primary_datacenter="dc2")
     archive = (DATA / "consul116.snap").read_bytes()
     [ca] = contents_of(archive).rows[CA]

@@ -75,7 +75,9 @@ class TestHealth:
         ("kind", "promoted"),
         [(DISK_FULL, "c"), (OUT_OF_SERVICE, "c"), (DISK_STALLED, "cb"), (STARVED, "cb"), (BEHIND, "cb")],
     )
-    def test_a_slow_newcomer_is_promoted_after_healthy_ones_and_a_broken_one_is_not(self, kind, promoted) -> None:
+    def test_a_slow_new_server_is_promoted_last_and_a_full_or_out_of_service_one_not_at_all(
+        self, kind, promoted
+    ) -> None:
         autopilot, problems = Autopilot(0), {"b": [Problem(kind, "sick", WALL)]}
         autopilot.update(0, WALL, [LEADER, newcomer("b"), newcomer("c")], POLICY, problems)
         assert autopilot.promotions(0, POLICY) == list(promoted)
@@ -90,7 +92,7 @@ class TestHealth:
         edge = follower("b", last_contact_ns=SECOND // 5, last_index=750)
         assert Autopilot(0).update(0, WALL, [LEADER, edge], POLICY).healthy
 
-    def test_non_voters_do_not_count_for_the_tolerance(self) -> None:
+    def test_non_voters_do_not_count_for_the_failure_tolerance(self) -> None:
         state = Autopilot(0).update(0, WALL, [LEADER, follower("b"), newcomer(id="c")], POLICY)
         assert state.failure_tolerance == 0
 

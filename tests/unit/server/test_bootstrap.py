@@ -52,14 +52,14 @@ def test_a_server_without_bootstrap_expect_is_no_conflict() -> None:
 
 
 @pytest.mark.parametrize("status", [FAILED, LEAVING, LEFT])
-def test_a_server_that_is_gone_neither_counts_nor_votes_nor_blocks(status: int) -> None:
+def test_a_failed_leaving_or_left_server_is_ignored_for_bootstrap_expect(status: int) -> None:
     gone = msgspec.structs.replace(server("c"), status=status)
     assert decide(2, [server("a"), gone]) == Wait(missing=1)
     without_it = decide(2, [server("a"), server("b")])
     assert decide(2, [server("a"), server("b"), msgspec.structs.replace(gone, expect=5)]) == without_it
 
 
-def test_a_failed_server_in_bootstrap_mode_blocks_until_force_leave() -> None:
+def test_a_failed_server_in_bootstrap_mode_is_a_conflict_until_force_leave() -> None:
     failed = msgspec.structs.replace(server("c", expect=0, bootstrap=True), status=FAILED)
     decision = decide(2, [server("a"), server("b"), failed])
     assert isinstance(decision, Conflict) and decision.why.endswith("pyconsul force-leave c")

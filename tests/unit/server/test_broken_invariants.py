@@ -24,7 +24,7 @@ def raft() -> Mock:
     return Mock(core=Mock(configuration=configuration, propose_configuration=Mock(side_effect=InvariantError)))
 
 
-async def test_a_duty_with_a_broken_invariant_is_not_retried() -> None:
+async def test_a_leader_task_that_raises_invariant_error_is_not_retried() -> None:
     with pytest.raises(InvariantError):
         await Retry(LOG, "waiting").repeat(AsyncMock(side_effect=[InvariantError, AssertionError]), 0)
 

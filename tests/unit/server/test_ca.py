@@ -80,7 +80,7 @@ async def test_a_new_leaf_ttl_keeps_the_root_and_a_new_key_size_rotates_it(setti
 
 @pytest.mark.parametrize(("years", "trusts_the_old_one"), [(9.5, True), (11, False), (-30, False)])
 @pytest.mark.virtual_time
-async def test_the_root_is_rotated_near_its_expiry_or_after_a_wrong_clock(
+async def test_the_root_is_rotated_when_the_clock_is_near_its_expiry_or_outside_its_validity(
     setting: Setting, years: float, trusts_the_old_one: bool
 ) -> None:
     authority, consensus, clock = setting
@@ -201,7 +201,9 @@ async def test_numeric_settings_are_accepted_as_int_float_or_string(setting: Set
     "stored",
     [{"PrivateKeyBits": 256.0}, {"IntermediateCertTTL": "100000h"}, {"LeafCertTTL": "30m", "SkipValidate": True}],
 )
-async def test_a_configuration_that_consul_stored_signs_and_can_be_replaced(setting: Setting, stored: Any) -> None:
+async def test_a_ca_configuration_stored_by_consul_allows_signing_and_can_be_replaced(
+    setting: Setting, stored: Any
+) -> None:
     authority, consensus, _ = setting
     first = current(consensus)
     await consensus.write(AuthoritySet(replace(first, config=stored), first.modify_index))
@@ -249,7 +251,7 @@ async def test_signing_with_an_expired_root_fails_with_root_expired(setting: Set
         await authority.certify("web", new_csr()[1])
 
 
-async def test_an_operators_root_is_accepted_in_any_form(setting: Setting) -> None:
+async def test_a_supplied_root_and_key_are_accepted_with_leading_text_or_escaped_newlines(setting: Setting) -> None:
     authority, consensus, _ = setting
     made = create_ca(3650, "consul", "ours", "", [])
     whole, key = made.certificate_pem.decode(), made.key_pem.decode()

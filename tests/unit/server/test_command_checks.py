@@ -50,7 +50,7 @@ REFUSED: dict[str, c.Command[Any]] = {
 
 
 @pytest.mark.parametrize("why", REFUSED)
-def test_a_command_that_servers_cannot_apply_alike_is_refused(why: str) -> None:
+def test_a_command_that_not_every_server_could_apply_identically_is_refused(why: str) -> None:
     with pytest.raises(CallerError, match=why):
         as_logged(c.encode(REFUSED[why]))
 
@@ -60,13 +60,13 @@ def test_a_command_with_a_field_of_the_wrong_type_is_refused() -> None:
         as_logged(c.encode(c.TombstoneReap("1")))  # type: ignore[arg-type]
 
 
-def test_the_deepest_json_body_can_be_stored() -> None:
+def test_a_command_with_json_nested_200_levels_deep_is_accepted() -> None:
     value = json.decode(b"[" * 200 + b"]" * 200)
     command = c.Txn([c.ServiceOp("set", Service("n", "s", "s", proxy={"Upstreams": [{"Config": {"a": value}}]}))])
     assert as_logged(c.encode(command)) == command
 
 
-async def test_the_leader_logs_no_forwarded_command_that_would_stop_it(cluster: Cluster) -> None:
+async def test_the_leader_refuses_forwarded_commands_that_would_stop_it_and_keeps_running(cluster: Cluster) -> None:
     leader, _ = await cluster.lose_a_follower()
     follower = next(server for server in cluster.running if server is not leader)
     for why, command in REFUSED.items():

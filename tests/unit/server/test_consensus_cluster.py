@@ -84,7 +84,9 @@ async def test_a_huge_term_in_a_message_does_not_break_the_cluster(cluster: Clus
     assert await value(cluster.running[0], b"after") == b"that"
 
 
-async def test_two_expected_servers_elect_and_the_third_becomes_a_voter(cluster: Cluster) -> None:
+async def test_with_bootstrap_expect_2_three_servers_all_become_voters_and_serve_reads_and_writes(
+    cluster: Cluster,
+) -> None:
     cluster.configure(rpc_hold_seconds=0.5)
     await cluster.start(0)
     cluster.configure(rpc_hold_seconds=HOLD_SECONDS)
@@ -132,7 +134,7 @@ async def test_a_lone_server_confirms_reads_itself_until_there_is_another_voter(
     assert await value(first, b"k", ReadMode.CONSISTENT) is None
 
 
-async def test_a_lost_leader_is_replaced_and_comes_back_by_a_snapshot(cluster: Cluster) -> None:
+async def test_a_stopped_leader_is_replaced_and_catches_up_from_a_snapshot_after_its_restart(cluster: Cluster) -> None:
     old = await cluster.start_voters()
     number, known = cluster.servers.index(old), old.raft.core.last_index
     await cluster.stop(number)
@@ -263,7 +265,7 @@ async def test_without_a_majority_writes_fail_and_stale_reads_go_on(cluster: Clu
     assert await value(follower, b"kept", ReadMode.STALE) == b"v"
 
 
-async def test_a_leader_counts_as_in_contact_for_as_long_as_it_leads(cluster: Cluster) -> None:
+async def test_the_last_contact_time_of_a_leader_advances_while_it_leads(cluster: Cluster) -> None:
     """Once deposed, it would otherwise report its data as older than its election."""
     for number in range(3):
         await cluster.start(number)
@@ -273,7 +275,7 @@ async def test_a_leader_counts_as_in_contact_for_as_long_as_it_leads(cluster: Cl
 
 
 @pytest.mark.gate
-async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
+async def test_a_snapshot_transfer_completes_although_newer_snapshots_are_taken(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If a newer snapshot stalled the transfer, the follower would stay behind."""
@@ -320,7 +322,9 @@ async def test_a_leader_replaces_its_damaged_snapshot_when_a_follower_refused_it
     assert not damaged.exists()
 
 
-async def test_reads_and_renewals_are_confirmed_one_by_one_after_a_transfer_that_failed(cluster: Cluster) -> None:
+async def test_reads_and_session_renewals_succeed_without_a_lease_after_a_failed_leadership_transfer(
+    cluster: Cluster,
+) -> None:
     leader = await cluster.start_voters()
     await leader.consensus.write(KVSet(b"a", b"1"))
     leader.raft.core.lease_given_up = True  # the target did not take over; its election might still come
@@ -419,7 +423,7 @@ async def test_the_last_server_that_leaves_refuses_requests_at_once(cluster: Clu
     assert await value(server, b"99", ReadMode.STALE) == b"x"
 
 
-async def test_a_read_on_its_way_is_answered_when_the_last_server_leaves(cluster: Cluster) -> None:
+async def test_a_pending_read_fails_instead_of_hanging_when_the_last_server_leaves(cluster: Cluster) -> None:
     cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     raft = (await cluster.start(0)).raft
     await cluster.leader()

@@ -26,7 +26,9 @@ async def start_successor(cluster: Cluster, number: int):
     return await cluster.start(number)
 
 
-async def test_a_replaced_identity_loses_its_vote_although_leaders_last_only_seconds(cluster: Cluster) -> None:
+async def test_a_replaced_server_id_is_removed_from_the_voters_despite_frequent_leader_changes(
+    cluster: Cluster,
+) -> None:
     cluster.configure(autopilot={"MinQuorum": 3})
     leader, away = await cluster.lose_a_follower()
     await start_successor(cluster, away)
@@ -92,7 +94,7 @@ async def test_a_replacement_is_ready_if_autopilot_settings_keep_its_predecessor
     assert await why_not_a_voter(new, is_starting=True) == ""
 
 
-async def test_a_voter_that_is_a_client_agent_now_loses_only_its_vote(cluster: Cluster) -> None:
+async def test_a_voter_that_returns_as_a_client_agent_loses_its_vote_but_stays_in_the_catalog(cluster: Cluster) -> None:
     leader, away = await cluster.lose_a_follower()
     name, node_id = cluster._configs[away].node_name, cluster._configs[away].node_id
     cluster.gossip.announce(name, client_tags(node_id, "dc1", 0))
@@ -102,7 +104,7 @@ async def test_a_voter_that_is_a_client_agent_now_loses_only_its_vote(cluster: C
     assert leader.consensus.store.catalog.node(name) is not None
 
 
-async def test_a_voter_that_may_only_be_late_keeps_its_vote_for_the_grace_period(cluster: Cluster) -> None:
+async def test_a_voter_unknown_to_gossip_is_removed_only_after_the_grace_period(cluster: Cluster) -> None:
     leader, away = await cluster.lose_a_follower()
     await until(lambda: leader.consensus.store.catalog.node(f"n{away}"), "its node")
     del cluster.gossip.known[f"n{away}"]

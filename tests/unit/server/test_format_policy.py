@@ -97,7 +97,7 @@ async def test_the_format_is_not_raised_if_its_preparatory_writes_fail() -> None
     assert leader.store.format == FORMAT_2
 
 
-async def test_all_servers_of_a_new_cluster_have_one_timeline_also_after_a_failover(cluster: Cluster) -> None:
+async def test_all_servers_of_a_new_cluster_share_one_timeline_id_even_after_a_failover(cluster: Cluster) -> None:
     await cluster.start_voters()
     await until(lambda: all(each.consensus.store.timeline.is_set for each in cluster.running), "a timeline")
     first = await cluster.leader()

@@ -122,7 +122,7 @@ async def test_excluded_keys_are_forgotten_while_a_server_is_too_old_to_exclude_
 
 
 @pytest.mark.parametrize("prefix", ["", "/", "secret/*", "secret/ "])
-def test_a_prefix_that_would_not_exclude_what_it_seems_to_is_refused(prefix: str) -> None:
+def test_an_empty_root_wildcard_or_space_padded_exclude_prefix_is_refused(prefix: str) -> None:
     with pytest.raises(ConfigError, match=r"key_history\.exclude_prefixes"):
         agent_config(key_history={"exclude_prefixes": [prefix]})
 
@@ -195,7 +195,7 @@ async def test_changes_with_a_wrong_time_neither_hasten_nor_delay_the_expiry_of_
     assert leader.changes(b"a") == 0
 
 
-async def test_the_only_change_stays_although_the_clock_was_behind_at_its_time() -> None:
+async def test_a_lone_change_recorded_while_the_clock_was_behind_does_not_expire_early() -> None:
     leader = FakeLeader()
     duty = leader.duty()
     await leader.lead(duty, 50 * DAY)
@@ -207,7 +207,9 @@ async def test_the_only_change_stays_although_the_clock_was_behind_at_its_time()
 
 
 @pytest.mark.parametrize(("number", "changes"), [(FORMAT_4, 10), (FORMAT_5, 11)])
-async def test_a_change_after_the_clock_was_set_back_is_not_coalesced(number: int, changes: int) -> None:
+async def test_from_format_5_a_change_after_the_clock_was_set_back_is_not_merged_with_earlier_ones(
+    number: int, changes: int
+) -> None:
     leader = FakeLeader()
     await leader.duty().check()
     leader.store.use_format(number)
@@ -265,7 +267,7 @@ async def test_the_number_of_prefixes_with_a_history_gap_is_bounded(monkeypatch:
     assert leader.changes(b"prod/") == 1
 
 
-async def test_a_folder_deleted_by_mistake_is_not_taken_for_churn() -> None:
+async def test_a_large_folder_delete_stays_undoable_when_the_history_is_trimmed_to_its_size_limit() -> None:
     leader, random = FakeLeader(), Random(1)
     duty = leader.duty(max_bytes=LIMIT)
     await duty.check()

@@ -96,7 +96,7 @@ async def test_a_leader_on_a_full_disk_goes_on_and_writes_the_first_configuratio
     assert machine.store.catalog.node("c1") is not None
 
 
-async def test_a_server_of_another_cluster_at_a_voters_former_address_does_not_replace_it() -> None:
+async def test_a_server_of_another_cluster_at_a_voters_former_address_does_not_replace_the_voter() -> None:
     """After a restart, it has the address that a server of ours had before."""
     ours = Configuration((Server("s1-id", "10.0.0.1:8300", True), Server("s2-id", "10.0.0.2:8300", True)))
     info = ServerInfo("s2", "s2-id", "dc1", "10.0.0.12", 8300, 0, False, False, "3", "1.16.1", ALIVE)
@@ -122,7 +122,7 @@ async def test_a_server_of_another_cluster_at_a_voters_former_address_does_not_r
     assert changes == [AddVoter("s2-id", "10.0.0.12:8300")]
 
 
-async def test_a_member_that_failed_before_the_election_gets_a_grace_period() -> None:
+async def test_a_member_that_failed_before_the_election_turns_critical_only_after_a_grace_period() -> None:
     """Servers that restart after an outage count as failed for a moment: their sessions must outlive that."""
     machine = StateMachine(Store())
     members = {name: msgspec.structs.replace(CLIENT, name=name, id=f"{name}-id") for name in ("before", "later")}

@@ -177,7 +177,7 @@ def test_a_server_that_has_not_said_whether_it_has_a_cluster_is_named_with_its_p
     assert "There is no response from b at 10.0.0.98:8300" in str(found)
 
 
-def test_a_failed_server_is_still_awaited_and_in_bootstrap_mode_needs_force_leave() -> None:
+def test_a_failed_server_is_explained_as_missing_or_if_in_bootstrap_mode_as_needing_force_leave() -> None:
     assert "waits for 1 more" in str(explain(NEW, [server("a"), server("b"), server("c", 5, FAILED)], 3, HERE))
     founder = server("c", 0, FAILED, bootstrap=True)
     assert str(explain(NEW, [server("a"), founder], 3, HERE)).endswith("pyconsul force-leave c")

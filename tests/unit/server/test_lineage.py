@@ -62,7 +62,7 @@ def test_a_leader_recognizes_the_servers_of_another_cluster(leader: Lineage, ans
     assert "".join(each.id for each in foreign_servers(leader, answers, outsiders)) == foreign
 
 
-def test_a_recovered_server_does_not_follow_the_cluster_from_before() -> None:
+def test_a_recovered_server_does_not_follow_a_leader_of_its_cluster_from_before_the_recovery() -> None:
     assert not may_lead(server("x", "axy", "one", "x", term=9), RECOVERY)
 
 
@@ -83,7 +83,9 @@ LEFT_OUT = server("x", "axy", "one", "x", term=5)
         pytest.param({}, {"peers": ["a", "x"]}, False, id="includes this server"),
     ],
 )
-def test_a_server_is_superseded_only_if_every_condition_holds(own: dict, other: dict, stops: bool) -> None:
+def test_a_server_is_superseded_only_if_one_of_its_voters_leads_a_recovered_cluster_without_it(
+    own: dict, other: dict, stops: bool
+) -> None:
     replace = msgspec.structs.replace
     assert is_superseded(replace(LEFT_OUT, **own), replace(RECOVERY, **other)) is stops
 
@@ -109,12 +111,12 @@ def test_both_sides_agree_on_whether_a_recovery_has_split_them(one: Lineage, oth
     assert are_split_by_recovery(one, other) is are_split_by_recovery(other, one) is are_split
 
 
-def test_a_cluster_can_elect_if_most_of_its_voters_are_there() -> None:
+def test_a_cluster_can_elect_if_it_has_a_leader_or_a_majority_of_its_voters_is_present() -> None:
     assert can_elect(server("x", "xyz"), "xy") and can_elect(server("x", "xyz", leader="y"), "x")
     assert not can_elect(server("x", "xyz"), "x")
 
 
-def test_a_restore_begins_another_timeline_of_the_same_origin() -> None:
+def test_a_restore_changes_the_timeline_id_but_keeps_the_clusters_origin_id() -> None:
     timeline, random_id = Timeline(), "22222222-2222-4222-8222-222222222222"
     assert (timeline.origin, timeline.after_restore(random_id)) == ("", random_id)
     timeline.set("11111111-1111-4111-8111-111111111111")
@@ -125,7 +127,7 @@ def test_a_restore_begins_another_timeline_of_the_same_origin() -> None:
 
 
 @pytest.mark.parametrize("is_older_release", [False, True])
-def test_only_the_restore_of_an_older_release_may_lose_the_origin(is_older_release: bool) -> None:
+def test_only_a_restore_by_an_older_release_marks_the_origin_id_as_possibly_lost(is_older_release: bool) -> None:
     machine, random_id = StateMachine(Store()), "22222222-2222-4222-8222-222222222222"
     machine.store.use_format(FORMAT_5)
     machine.store.timeline.set("11111111-1111-4111-8111-111111111111")

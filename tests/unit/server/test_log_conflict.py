@@ -46,7 +46,7 @@ async def prepare_recovery(cluster: Cluster, root: Path, later_terms: int) -> No
 @pytest.mark.gate
 @pytest.mark.parametrize("writes", [1, 2 * UNCONFIRMED], ids=["shorter log at the leader", "longer log at the leader"])
 @pytest.mark.parametrize("later_terms", [0, 1, 5])
-async def test_the_late_server_serves_no_read_and_stops_until_its_log_is_moved_away(
+async def test_a_late_recovered_server_with_a_conflicting_log_stops_until_its_log_is_moved_away(
     cluster: Cluster, tmp_path: Path, writes: int, later_terms: int
 ) -> None:
     await prepare_recovery(cluster, tmp_path, later_terms)

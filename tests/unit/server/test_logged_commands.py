@@ -38,7 +38,7 @@ async def test_the_leader_applies_what_followers_decode_and_refuses_what_they_ca
     assert not cluster.fatal
 
 
-def test_a_state_can_be_saved_after_an_old_log_has_restored_the_largest_index() -> None:
+def test_a_snapshot_round_trips_after_a_logged_restore_with_the_largest_possible_index() -> None:
     (rows,) = encode_rows([(b"old", b"", 0, 1, 1)])
     machine = state_after(c.RestorePiece("a", 0, KEYS, rows), c.RestoreEnd("a", 1, 2**64 - 1), c.KVSet(b"new", b""))
     copy = StateMachine(Store())

@@ -49,7 +49,7 @@ STATES = {
 
 
 @pytest.mark.parametrize(("commands", "primary"), STATES.values(), ids=STATES)
-def test_the_stored_state_decides_whether_the_primary_datacenter_is_in_force(commands, primary):
+def test_an_unconfirmed_primary_datacenter_is_ignored_if_the_state_has_data_from_an_old_release(commands, primary):
     machine, compacted = StateMachine(Store()), StateMachine(Store())
     for index, command in enumerate(commands, 2):
         assert not isinstance(machine.apply(index, command), Exception)

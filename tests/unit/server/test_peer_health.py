@@ -16,7 +16,7 @@ from pyconsul.testing.clocks import SetClock
 
 
 @pytest.mark.parametrize(("seconds", "reasons"), [(1.0, [LATE]), (0.0, [])])
-async def test_a_report_that_times_out_is_a_problem_until_one_arrives_and_a_broken_connection_is_none(seconds, reasons):
+async def test_a_health_poll_timeout_is_a_problem_until_the_next_reply_but_a_broken_connection_is_not(seconds, reasons):
     clock, replies = SetClock(), [HealthReport()]
     core = SimpleNamespace(
         id="a", is_in_contact=lambda peer: True,

@@ -99,7 +99,7 @@ async def refusal_of(server: ConsensusServer, command: Command[Any]) -> str:
     return ""
 
 
-async def test_the_quota_refuses_growth_before_the_log_until_data_is_deleted(cluster: Cluster) -> None:
+async def test_growth_over_the_quota_is_refused_without_a_log_entry_until_data_is_deleted(cluster: Cluster) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
     leader, (follower, _) = await filled(cluster)
     for server in (leader, follower):
@@ -189,7 +189,7 @@ async def test_keys_at_the_limit_do_not_block_new_service_instances_or_tokens(
 
 @LIMITS
 @pytest.mark.parametrize(("leaked", "other"), [(instance, token), (token, instance)], ids=["instances", "tokens"])
-async def test_a_leak_of_instances_or_tokens_is_stopped_without_blocking_the_other_kind(
+async def test_runaway_growth_of_instances_or_tokens_is_stopped_without_blocking_the_other_kind(
     cluster: Cluster, set_disks: SetDisks, space: Space | None, leaked: Any, other: Any
 ) -> None:
     leader = await at_the_limit(cluster, set_disks, space)
@@ -199,7 +199,7 @@ async def test_a_leak_of_instances_or_tokens_is_stopped_without_blocking_the_oth
     assert await refusal_of(leader, other("other")) == ""
 
 
-async def test_changes_of_the_leader_let_a_leak_of_instances_grow_by_little(cluster, set_disks):
+async def test_leader_changes_at_the_size_limit_give_new_service_instances_little_extra_room(cluster, set_disks):
     leader = await at_the_limit(cluster, set_disks, DEDICATED)
     await leak(leader, instance)
     grown = 0
@@ -213,7 +213,9 @@ async def test_changes_of_the_leader_let_a_leak_of_instances_grow_by_little(clus
     assert 0 < grown < STATE_BYTES / 10
 
 
-async def test_a_restore_at_the_limit_gives_a_leak_no_room_of_the_former_catalog(cluster, set_disks, monkeypatch):
+async def test_after_a_restore_at_the_size_limit_new_instances_cannot_grow_to_the_former_catalogs_size(
+    cluster, set_disks, monkeypatch
+):
     """If the ceilings outlived the restore, instances could grow to their former size beside the restored keys."""
     leader = await at_the_limit(cluster, set_disks, DEDICATED)
     monkeypatch.setattr(quota.Quota, "_restore_fits", lambda *_: True)
@@ -224,7 +226,9 @@ async def test_a_restore_at_the_limit_gives_a_leak_no_room_of_the_former_catalog
     assert 0 < await leak(leader, instance) < STATE_BYTES / 3
 
 
-async def test_a_burst_of_instances_gets_no_more_room_than_a_slow_leak(cluster: Cluster, set_disks: SetDisks) -> None:
+async def test_at_the_size_limit_only_a_few_of_many_concurrent_service_registrations_are_accepted(
+    cluster: Cluster, set_disks: SetDisks
+) -> None:
     leader = await at_the_limit(cluster, set_disks, DEDICATED)
     refusals = await asyncio.gather(*(refusal_of(leader, instance(f"leak-{number}")) for number in range(100)))
     assert 0 < refusals.count("") < 10
@@ -239,7 +243,9 @@ async def test_instances_at_the_quota_still_leave_room_for_a_few_keys(cluster: C
 
 
 @pytest.mark.parametrize(("primary", "is_refused"), [("", True), ("dc2", False)], ids=["primary", "secondary"])
-async def test_only_replicated_tokens_pass_the_quota(cluster: Cluster, primary: str, is_refused: bool) -> None:
+async def test_only_global_tokens_in_a_secondary_datacenter_are_exempt_from_the_quota(
+    cluster: Cluster, primary: str, is_refused: bool
+) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES), primary_datacenter=primary)
     leader = await cluster.start_voters()
     await leader.consensus.write(token("large", STATE_BYTES))
@@ -247,7 +253,7 @@ async def test_only_replicated_tokens_pass_the_quota(cluster: Cluster, primary: 
     assert "its tokens alone" in await refusal_of(leader, token("local"))
 
 
-async def test_disks_that_cannot_be_measured_refuse_nothing_and_make_no_server_sick(
+async def test_unmeasurable_disk_space_causes_a_warning_but_no_refused_write_or_health_problem(
     cluster: Cluster, set_disks: SetDisks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def gone(*_: object) -> None:
@@ -291,7 +297,7 @@ async def test_growth_is_refused_unless_a_majority_has_disk_space(
     assert await leader.consensus.write(KVSet(b"large", b"y"))
 
 
-async def test_a_server_that_is_down_neither_refuses_growth_nor_counts_as_room(
+async def test_a_stopped_server_counts_neither_as_short_of_disk_space_nor_as_having_space(
     cluster: Cluster, set_disks: SetDisks
 ) -> None:
     leader, (first, second) = await filled(cluster)
@@ -318,7 +324,7 @@ async def test_a_small_state_is_not_limited_by_a_nearly_full_disk(cluster: Clust
 
 
 @pytest.mark.parametrize("leads", [False, True])
-async def test_the_last_room_of_a_majority_of_dedicated_disks_is_kept_for_deletes(
+async def test_only_deletes_are_accepted_when_a_majority_of_dedicated_disks_is_exhausted(
     cluster: Cluster, set_disks: SetDisks, leads: bool
 ) -> None:
     leader, (first, second) = await filled(cluster)
@@ -388,7 +394,9 @@ async def test_a_lock_can_be_released_or_deleted_on_exhausted_disks(
     assert [entry.session for entry in kv.under(b"lock")] == ([] if "delete" in verb else [""])
 
 
-async def test_a_restore_passes_the_quota_but_may_not_fill_the_disk(cluster: Cluster, set_disks: SetDisks) -> None:
+async def test_a_restore_is_exempt_from_the_quota_but_is_refused_if_it_would_fill_the_disk(
+    cluster: Cluster, set_disks: SetDisks
+) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
     leader, _ = await filled(cluster)
     [rows] = encode_rows([leader.consensus.store.kv.get(b"large")])

@@ -75,7 +75,7 @@ async def test_reads_of_one_iteration_and_mode_share_a_read_index() -> None:
     assert [type(answer) for answer in answers.values()] == [ReadMeta] * 3
 
 
-async def test_a_read_after_a_sent_read_index_request_gets_its_own() -> None:
+async def test_a_read_that_arrives_after_a_read_index_request_was_sent_waits_for_a_new_request() -> None:
     raft, consensus, answers = site()
     ask(consensus, answers, "before", ReadMode.DEFAULT)
     [first] = raft.begin()
@@ -101,7 +101,7 @@ async def test_reads_whose_read_index_was_refused_are_held_and_retried() -> None
     assert list(answers) == ["a", "b"]
 
 
-async def test_a_read_that_comes_after_a_refusal_in_the_same_turn_is_not_lost() -> None:
+async def test_a_read_right_after_a_refused_read_index_gets_a_new_request_and_is_answered() -> None:
     """Nothing has begun yet, but what waited was answered: as when the server stops and starts to refuse."""
     raft, consensus, answers = site()
     ask(consensus, answers, "a", ReadMode.DEFAULT)

@@ -103,7 +103,7 @@ async def test_all_servers_apply_entries_with_the_semantics_of_the_oldest(mixed:
     assert [(server.consensus.store.format, services(server)) for server in mixed.running] == [(FORMAT_2, ["a"])] * 3
 
 
-async def test_a_departed_server_counts_with_its_last_announced_format(mixed: Cluster) -> None:
+async def test_a_departed_servers_last_announced_format_still_blocks_newer_commands(mixed: Cluster) -> None:
     await mixed.stop(2)
     del mixed.gossip.known["n2"]
     for server in mixed.running:

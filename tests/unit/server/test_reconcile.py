@@ -56,7 +56,7 @@ def own_record(machine: StateMachine) -> tuple[dict[str, str] | None, dict[str, 
     return node.tagged_addresses, node.meta
 
 
-def test_the_node_of_a_member_follows_its_renamed_datacenter() -> None:
+def test_a_members_catalog_node_is_updated_when_its_datacenter_is_renamed() -> None:
     made = machine()
     take(made, actions(made, member()))
     renamed = msgspec.structs.replace(member(), datacenter="prod")
@@ -145,7 +145,7 @@ def after_a_restart(*starts: tuple[str, str, str]) -> Hosts:
     return hosts
 
 
-def test_a_name_with_a_new_id_takes_the_place_of_the_former_node() -> None:
+def test_a_server_that_returns_with_a_new_id_replaces_its_old_id_in_the_catalog_and_in_raft() -> None:
     hosts = after_a_restart(("s2", "old", "10.0.0.2"), ("s2", "new", "10.0.0.2"))
     node = hosts.machine.store.catalog.node("s2")
     assert node is not None and node.id == "new"

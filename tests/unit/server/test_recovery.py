@@ -174,7 +174,7 @@ def test_a_server_without_a_log_has_nothing_to_recover(tmp_path: Path) -> None:
         open_storage(opener(folder), LOGGER, "a")
 
 
-def test_a_recovery_uses_the_present_log_even_after_a_disk_loss(path: Path) -> None:
+def test_a_recovery_clears_the_record_of_an_earlier_disk_loss(path: Path) -> None:
     storage = open_storage(opener(path), LOGGER, "a")
     storage.save(HardState(2, "a", 3, (2, 900)), ())
     storage.close()

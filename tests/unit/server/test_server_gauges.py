@@ -31,7 +31,7 @@ async def stop(cluster: Cluster, server: ConsensusServer) -> None:
     await cluster.stop(cluster.servers.index(server))
 
 
-async def test_every_server_reports_that_a_follower_is_lost(cluster: Cluster) -> None:
+async def test_every_servers_autopilot_gauges_report_unhealthy_after_a_follower_stops(cluster: Cluster) -> None:
     leader = await cluster.start_voters()
     await until(lambda: autopilot(cluster) == {(1, 1)}, "a healthy cluster")
     await stop(cluster, next(each for each in cluster.running if each is not leader))
@@ -64,7 +64,9 @@ async def test_followers_report_no_health_under_a_leader_that_sends_none(
     await until(lambda: autopilot(cluster) == {(1, 1), (None, None)}, "the followers forget the summary")
 
 
-async def test_only_the_leader_reports_its_batches_and_every_server_its_sessions(cluster: Cluster) -> None:
+async def test_only_the_leader_sets_the_raft_log_gauges_but_every_server_sets_the_session_gauge(
+    cluster: Cluster,
+) -> None:
     leader = await cluster.start_voters()
     for server in cluster.running:
         found = gauges(server, names.RAFT_COMMIT_LOGS, names.RAFT_DISPATCH_LOGS, names.RAFT_OLDEST_LOG)

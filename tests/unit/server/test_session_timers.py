@@ -99,7 +99,7 @@ def test_a_lock_delay_applies_only_to_its_keys_and_expires() -> None:
     assert len(delays) == 0
 
 
-def test_a_lock_delay_is_at_most_a_minute_and_none_below_zero() -> None:
+def test_a_lock_delay_is_capped_at_a_minute_and_a_zero_or_negative_one_has_no_effect() -> None:
     delays = LockDelays()
     delays.start([b"a"], 3_600_000_000_000, 0.0)
     delays.start([b"b"], 0, 0.0)
@@ -127,7 +127,7 @@ def restarted(monkeypatch: pytest.MonkeyPatch) -> SessionTimers:
     return timers
 
 
-def test_a_new_leader_sets_many_timers_in_steps_that_all_count_from_its_start(restarted: SessionTimers) -> None:
+def test_a_new_leader_sets_timers_in_batches_and_counts_all_ttls_from_its_takeover(restarted: SessionTimers) -> None:
     assert (len(restarted), restarted.next_deadline(), restarted.last_deadline()) == (2, 100.0, 200.0)
     assert [(restarted.expired(119.0), len(restarted)) for _ in range(3)] == [([], 4), ([], 5), ([], 6)]
     assert restarted.expired(120.0) == list("abcde") and restarted.expired(200.0) == ["long"]
@@ -139,7 +139,7 @@ def test_a_timer_that_is_set_late_undoes_no_renewal_and_revives_no_session(resta
     assert restarted.remaining(110.0) == {"a": 15.0, "c": 10.0, "d": 10.0, "e": 10.0, "long": 90.0}
 
 
-def test_sessions_without_a_timer_yet_are_resumed_and_cleared(restarted: SessionTimers) -> None:
+def test_resume_and_clear_also_cover_sessions_whose_timer_is_not_yet_set(restarted: SessionTimers) -> None:
     restarted.resume({"a": 1.0}, 100.0)
     assert restarted.expired(101.0) == ["a"]
     restarted.restart([session(id_, "10s") for id_ in "abcde"], 100.0)

@@ -70,7 +70,9 @@ async def test_a_leader_with_a_stalled_disk_is_ready_while_writes_are_committed(
 
 
 @pytest.mark.parametrize(("is_reelected", "seconds_left"), [(True, 50), (False, 60)])
-async def test_only_another_leader_restarts_the_ttl_of_a_session(cluster: Cluster, is_reelected, seconds_left) -> None:
+async def test_a_session_ttl_restarts_under_a_new_leader_but_not_if_the_same_leader_is_reelected(
+    cluster: Cluster, is_reelected, seconds_left
+) -> None:
     leader = await cluster.start_voters()
     await until_readiness(leader, "", node="n0")
     await leader.consensus.write(

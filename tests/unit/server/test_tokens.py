@@ -87,7 +87,7 @@ def test_tokens_are_resolved_from_a_replaced_state_at_once(server: AclState) -> 
     assert server.resolver.resolve("secret").accessor_id == "u"
 
 
-def test_a_restored_policy_with_the_same_index_has_its_own_rules(server: AclState) -> None:
+def test_a_restored_policys_rules_apply_although_its_index_equals_that_of_the_old_policy(server: AclState) -> None:
     other = AclState()
     other.policy('key "a" { policy = "deny" }')
     other.apply(AclSet(Token("t", "secret", policies=["p"])))

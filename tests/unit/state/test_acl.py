@@ -17,7 +17,7 @@ def acl() -> AclTables:
     return Store().acl
 
 
-def test_a_record_keeps_the_index_of_its_creation(acl: AclTables) -> None:
+def test_an_updated_policy_keeps_its_create_index(acl: AclTables) -> None:
     acl.set(5, Policy("p", "one"))
     acl.set(7, Policy("p", "two"))
     assert acl.policies.get("p") == Policy("p", "two", create_index=5, modify_index=7)
@@ -76,7 +76,7 @@ def test_deleting_an_auth_method_deletes_its_binding_rules_and_tokens(acl: AclTa
     assert acl.index(AUTH_METHODS) == acl.index(BINDING_RULES) == acl.index(TOKENS) == 9
 
 
-def test_bootstrapping_again_needs_the_index_of_the_last_time(acl: AclTables) -> None:
+def test_a_second_acl_bootstrap_succeeds_only_with_the_reset_index(acl: AclTables) -> None:
     acl.bootstrap(5, Token("a", "s"), 0)
     with pytest.raises(ApplyError, match=r"ACL bootstrap no longer allowed \(reset index: 5\)"):
         acl.bootstrap(6, Token("b", "t"), 0)

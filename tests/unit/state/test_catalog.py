@@ -31,7 +31,7 @@ def test_a_changed_node_keeps_its_create_index(driver: Any) -> None:
 
 
 @pytest.mark.parametrize("others", [0, 50])
-def test_instances_are_sorted_however_many_rows_there_are(driver: Any, others: int) -> None:
+def test_service_instances_are_sorted_by_node_whatever_the_size_of_the_catalog(driver: Any, others: int) -> None:
     names = [f"n{number * 7 % 11:02}" for number in range(11)]
     for name in [*names, *(f"m{number}" for number in range(others))]:
         driver.do(c.Register(node(name), Service(name, "s", "web" if name in names else "other")))
@@ -227,7 +227,9 @@ def test_an_invalid_registration_is_refused_as_a_whole(driver: Any, command: Any
         ("k" * 128, "é" * 256, None),
     ],
 )
-def test_service_metadata_is_validated(driver: Any, key: str, value: str, reason: str | None) -> None:
+def test_service_metadata_with_an_invalid_reserved_or_overlong_key_or_overlong_value_is_refused(
+    driver: Any, key: str, value: str, reason: str | None
+) -> None:
     driver.node("n")
     result = driver.service("n", "w", meta={key: value})
     if reason is None:

@@ -29,7 +29,7 @@ def store() -> Store:
     ("near", "order"),
     [("c", "c b a unknown"), ("A", "a b c unknown"), ("unknown", "a b c unknown"), ("nobody", "a b c unknown")],
 )
-def test_nodes_instances_and_checks_are_sorted(store: Store, near: str, order: str) -> None:
+def test_nodes_instances_and_checks_are_sorted_nearest_first(store: Store, near: str, order: str) -> None:
     nodes = store.catalog.nodes()
     assert " ".join(node.node for node in nearest_first(store.catalog, near, nodes)) == order
     instances = [Instance(node, Service(node.node, "w", "w")) for node in nodes]

@@ -30,7 +30,7 @@ def apply(machine: StateMachine, *commands: Command[Any]) -> None:
         machine.apply(machine.applied_index + 1, command)
 
 
-def test_each_entry_that_changes_the_service_is_one_event() -> None:
+def test_each_log_entry_that_changes_a_subscribed_service_yields_one_event() -> None:
     machine = StateMachine(Store())
     apply(machine, register("web", 0))
     topic = followed(machine, "web")

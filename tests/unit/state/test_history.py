@@ -105,7 +105,9 @@ def test_the_history_reproduces_every_former_state(steps: list[tuple[Any, int, b
 
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.tuples(edits | locks, pauses, st.booleans()), max_size=30))
-def test_the_history_reports_only_true_former_values(steps: list[tuple[Any, int, bool]]) -> None:
+def test_former_values_are_correct_even_for_locked_or_frequently_rewritten_keys(
+    steps: list[tuple[Any, int, bool]],
+) -> None:
     """Of what changed quickly, or under a lock, it need not know everything."""
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
@@ -320,7 +322,7 @@ def test_an_undo_restores_a_deleted_folder(server: HistoryMachine, small: None) 
     assert server.content() == {**before, b"elsewhere": (b"1", 0)}
 
 
-def test_an_undo_leaves_locked_keys(server: HistoryMachine) -> None:
+def test_an_undo_skips_locked_keys(server: HistoryMachine) -> None:
     server.do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
     made = server.do(c.KVSet(b"leader", b"1"), HOUR)
@@ -352,7 +354,7 @@ def test_lookup_by_time_does_not_reveal_changes_of_keys_that_the_reader_may_not_
     }
 
 
-def test_old_changes_are_dropped(server: HistoryMachine, small: None) -> None:
+def test_changes_beyond_the_age_or_size_limit_are_dropped_from_the_history(server: HistoryMachine, small: None) -> None:
     indexes = [server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR) for n in range(50)]
     assert expired(server.store.history, BEGUN, BEGUN + 999 * HOUR, FOREVER) is None
     assert excess(server.store.history, 1 << 20, False) is None
@@ -428,7 +430,7 @@ def test_excluded_key_is_not_recorded_when_its_folder_is_deleted(
     assert not server.store.history.purges and not holds(server, b"hunter2")
 
 
-def test_a_failed_transaction_leaves_no_trace(server: HistoryMachine) -> None:
+def test_a_failed_transaction_records_no_change(server: HistoryMachine) -> None:
     server.do(c.Txn([c.KVOp("set", b"a"), c.KVOp("delete-tree", b""), c.KVOp("check-index", b"b", b"", 0, 7)]))
     assert server.past().changes(10) == ([], None)
 

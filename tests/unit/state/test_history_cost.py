@@ -34,7 +34,7 @@ def reads(monkeypatch: pytest.MonkeyPatch) -> list[Page]:
 
 
 @pytest.mark.parametrize("recurse", [False, True])
-def test_the_cost_of_a_cleanup_step_does_not_grow_with_the_purges(recurse: bool) -> None:
+def test_the_cost_of_a_cleanup_step_does_not_grow_with_the_number_of_pending_purges(recurse: bool) -> None:
     longest = []
     for count in (20, 1000):
         server = filled(4)

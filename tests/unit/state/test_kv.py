@@ -31,7 +31,7 @@ def test_an_empty_store_has_index_1(driver: Any) -> None:
     assert driver.kv.list(b"") == [] and driver.kv.keys(b"") == []
 
 
-def test_a_change_keeps_the_create_index(driver: Any) -> None:
+def test_overwriting_a_key_keeps_its_create_index(driver: Any) -> None:
     created = driver.set(b"k", b"1")
     changed = driver.set(b"k", b"2", flags=2**64 - 1)
     assert driver.kv.get(b"k") == KVEntry(b"k", b"2", 2**64 - 1, created, changed)
@@ -188,7 +188,7 @@ def test_tombstone_of_a_second_delete_survives_the_reaping_of_the_first(driver: 
 # Locks
 
 
-def test_acquire_creates_with_lock_index_1(locked: Any) -> None:
+def test_acquire_creates_a_missing_key_with_lock_index_1(locked: Any) -> None:
     entry = locked.kv.get(b"k")
     assert (entry.session, entry.lock_index, entry.create_index) == (SID, 1, locked.index)
     assert locked.sessions.keys_of(SID) == [b"k"]
@@ -209,7 +209,7 @@ def test_the_holder_can_acquire_its_lock_again(locked: Any) -> None:
     assert (entry.value, entry.lock_index, entry.modify_index) == (b"new", 1, locked.index)
 
 
-def test_release_writes_and_keeps_the_lock_index(locked: Any) -> None:
+def test_release_stores_the_value_and_flags_and_keeps_the_lock_index(locked: Any) -> None:
     assert locked.unlock(b"k", OTHER) is False
     assert locked.unlock(b"none", SID) is False
     assert locked.unlock(b"k", SID, b"", 3) is True

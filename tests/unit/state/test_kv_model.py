@@ -187,7 +187,7 @@ def test_frozen_view_is_unaffected_by_later_commands(
     assert got + list(entries) == expected
 
 
-def test_a_view_stays_unchanged_while_all_keys_change(new_driver: Any) -> None:
+def test_frozen_view_stays_unchanged_while_keys_change_during_its_iteration(new_driver: Any) -> None:
     driver = new_driver()
     for n in range(3000):
         driver.set(b"%05d" % (2 * n))

@@ -33,7 +33,9 @@ def name_of(key: bytes, prefix: bytes, separator: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_page_is_a_slice_of_the_sorted_list(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_page_of_keys_equals_the_matching_slice_of_the_sorted_readable_keys(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 4)
     monkeypatch.setattr(sorted_map, "GROUP_BLOCKS", 2)
     chance, rows, model = random.Random(seed), SortedMap[KVEntry](attrgetter("modify_index")), dict[bytes, int]()

@@ -80,7 +80,7 @@ def test_the_map_behaves_like_a_sorted_dict(commands: list[tuple[str, bytes]]) -
 
 
 @given(st.lists(st.tuples(names, st.integers(1, 99))))
-def test_a_map_is_built_from_rows(given_rows: list[tuple[bytes, int]]) -> None:
+def test_a_map_built_from_rows_has_the_same_contents_as_a_dict_of_them(given_rows: list[tuple[bytes, int]]) -> None:
     rows = SortedMap(int, given_rows)
     check(rows.under(b""), under(dict(given_rows), b""))
     assert rows.newest_under(b"") == max(dict(given_rows).values(), default=0)

@@ -37,7 +37,7 @@ def register(status: str, node: str = "N1", output: str = "") -> c.Register:
     return c.Register(Node("", node, "10.0.0.1", "dc1"), Service(node, "db", "db"), [check])
 
 
-def test_neither_a_new_output_nor_a_rolled_back_transaction_is_a_change() -> None:
+def test_neither_a_new_check_output_nor_a_rolled_back_transaction_records_a_status_change() -> None:
     log = TimedLog()
     log.apply(1, register(PASSING))
     log.apply(2, register(WARNING))
@@ -57,7 +57,7 @@ def test_the_newest_changes_are_kept_until_the_check_is_removed() -> None:
     assert not log.history.checks.rows and not log.history.losses.rows
 
 
-def test_a_check_from_an_older_format_has_no_time_until_it_changes() -> None:
+def test_a_check_from_an_older_format_has_no_status_history_until_its_status_changes() -> None:
     log = TimedLog(FORMAT_4)
     log.apply(1, register(CRITICAL))
     log.apply(2, c.FormatSet(FORMAT_5, "0.4.0"))

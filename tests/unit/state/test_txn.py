@@ -156,7 +156,7 @@ def test_precheck_refuses_a_lock_on_a_key_under_lock_delay(driver: Any) -> None:
     assert precheck(ops) == []
 
 
-def test_writes_without_change_show_the_old_index(ready: Any) -> None:
+def test_writes_of_an_identical_value_return_the_old_modify_index(ready: Any) -> None:
     ready.set(b"a", b"1")
     index = ready.index
     result = ready.do(c.Txn([kv("set", b"a", b"1"), kv("cas", b"a", b"1", index=index)]))
@@ -317,7 +317,9 @@ all_ops = st.lists(st.one_of(kv_ops, node_ops, service_ops, check_ops), min_size
 
 
 @given(all_ops, all_ops)
-def test_a_refused_transaction_leaves_no_mark(new_driver: Any, before: list[Any], ops: list[Any]) -> None:
+def test_a_failed_transaction_changes_no_state_and_fires_no_watch(
+    new_driver: Any, before: list[Any], ops: list[Any]
+) -> None:
     driver = new_driver()
     driver.node("n", Check("", "c", "c", status="passing"), node_id="11111111-1111-4111-8111-111111111111")
     driver.session(1, behavior="delete", checks=("c",))

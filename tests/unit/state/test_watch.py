@@ -97,7 +97,7 @@ def test_a_cancelled_watch_does_not_fire(driver: Any) -> None:
     assert len(driver.watches) == 0
 
 
-def test_a_watch_can_be_cancelled_in_the_round_in_which_it_would_fire(driver: Any) -> None:
+def test_a_watch_cancelled_by_an_earlier_callback_for_the_same_change_does_not_fire(driver: Any) -> None:
     watches = Watches()
     fired: list[str] = []
 

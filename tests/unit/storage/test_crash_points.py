@@ -219,7 +219,9 @@ def test_crash_before_any_file_operation_recovers_the_old_or_the_new_state(
 
 
 @pytest.mark.parametrize("forgotten", ["sync", "sync_dir", "reset", "hard state", "supersede"])
-def test_a_deliberate_durability_bug_is_detected(forgotten: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_crash_point_checks_detect_a_planted_durability_bug(
+    forgotten: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The tests above have teeth: each of these deliberate faults fails them."""
 
     class Forgetful(StoppingFiles):

@@ -52,7 +52,7 @@ def test_an_empty_save_does_no_io() -> None:
 
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EDQUOT])
 @pytest.mark.parametrize("short", [None, 1, 17, 60])
-def test_a_full_disk_changes_nothing_and_can_be_tried_again(code: int, short: int | None) -> None:
+def test_a_save_on_a_full_disk_changes_nothing_and_can_be_retried(code: int, short: int | None) -> None:
     files, storage = opened()
     before = whole_disk(files)
     for attempt in range(3):
@@ -223,7 +223,7 @@ def test_io_error_on_close_is_raised_and_the_lock_is_released() -> None:
     assert RaftStorage.open(ROOT, files).recovered.entries == small_entries(1, 2)
 
 
-def test_a_removal_that_fails_ends_all_writing() -> None:
+def test_a_failed_file_removal_during_compaction_marks_the_storage_as_failed() -> None:
     files, storage = opened(segment_bytes=100)
     storage.save(None, small_entries(3, 9))
     storage.snapshots.create(SnapshotMeta(9, 1, Configuration())).commit()

@@ -23,7 +23,7 @@ def filled(closed: bool = True) -> tuple[MemoryFiles, RaftStorage]:
     return files, storage
 
 
-def test_everything_is_listed_while_an_agent_holds_the_lock() -> None:
+def test_inspect_lists_all_records_and_changes_nothing_while_an_agent_holds_the_lock() -> None:
     files, _ = filled(closed=False)
     before = {path: files.contents(path) for path in files._names}
     handles = dict(files._handles)
@@ -45,7 +45,7 @@ def test_everything_is_listed_while_an_agent_holds_the_lock() -> None:
     assert [one.index for one in found if isinstance(one, RecordFound) and one.kind == "continue"] == [0, 3, 6]
 
 
-def test_offsets_are_those_in_the_file() -> None:
+def test_reported_record_offsets_match_the_positions_in_the_segment_file() -> None:
     files, _ = filled()
     for one in inspect(ROOT, files):
         if isinstance(one, RecordFound) and one.kind == "entry":
@@ -76,7 +76,7 @@ def test_torn_last_write_is_reported_as_torn_not_as_corruption() -> None:
     assert problem.offset == size - 5 - storage.recovered.torn_bytes
 
 
-def test_damage_is_shown_and_the_rest_is_still_listed() -> None:
+def test_a_damaged_segment_is_reported_and_the_other_segments_are_still_listed() -> None:
     files, _ = filled()
     segments = [one for one in inspect(ROOT, files) if isinstance(one, SegmentFound)]
     files.damage(segments[1].path, 200, b"??")

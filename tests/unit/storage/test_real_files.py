@@ -37,7 +37,7 @@ def test_log_and_snapshot_on_a_real_disk_survive_a_reopening(tmp_path: Path) -> 
     storage.close()
 
 
-def test_nobody_else_can_read_the_files(tmp_path: Path) -> None:
+def test_raft_files_and_directories_are_accessible_only_to_their_owner(tmp_path: Path) -> None:
     path = tmp_path / "data" / "raft"
     storage = RaftStorage.open(path)
     storage.snapshots.create(SnapshotMeta(0, 0, Configuration())).commit()
@@ -75,7 +75,7 @@ def test_opening_a_file_as_the_raft_directory_raises_an_error_with_its_path(tmp_
         RaftStorage.open(path)
 
 
-def test_a_large_save_takes_several_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_large_save_is_split_into_several_synced_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Counting(Files):
         syncs = 0
 
@@ -123,7 +123,9 @@ def test_permission_error_advises_fixing_ownership_and_io_error_blames_the_disk(
 
 
 @pytest.mark.parametrize("number", [errno.ENOSYS, errno.EPERM, errno.ENODEV])
-def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+def test_storage_works_on_file_systems_without_directory_sync_or_preallocation(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int
+) -> None:
     """Shared folders of virtual machines cannot sync a folder, and sandboxes cannot reserve room."""
     sync = os.fsync
 
@@ -146,7 +148,7 @@ def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: p
 
 
 @pytest.mark.parametrize("entries", [20_000, pytest.param(1000 * scaled(1000), marks=pytest.mark.soak)])
-def test_small_entries_are_read_back_with_little_work(tmp_path: Path, entries: int) -> None:
+def test_opening_a_log_of_small_entries_takes_a_bounded_number_of_steps_per_entry(tmp_path: Path, entries: int) -> None:
     storage = RaftStorage.open(tmp_path)
     for start in range(1, entries + 1, 1000):
         storage.save(None, [Entry(1, index, 0, b"x" * 40) for index in range(start, start + 1000)])

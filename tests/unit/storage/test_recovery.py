@@ -136,7 +136,7 @@ def test_corruption_of_the_last_batch_before_a_restart_is_refused() -> None:
         RaftStorage.open(ROOT, files)
 
 
-def test_a_file_of_a_newer_version_is_not_called_damaged() -> None:
+def test_a_segment_of_a_newer_version_is_refused_but_not_reported_as_corruption() -> None:
     files = written()
     [path] = segments(files)
     header = bytearray(files.contents(path)[:HEADER_BYTES])
@@ -162,7 +162,7 @@ def test_damage_with_only_a_torn_batch_after_it_is_refused() -> None:
             RaftStorage.open(ROOT, files)
 
 
-def test_a_cut_file_with_a_later_segment_is_refused() -> None:
+def test_a_truncated_segment_that_is_not_the_last_is_refused_as_corruption() -> None:
     files = written(segment_bytes=300)
     paths = segments(files)
     assert len(paths) > 1
@@ -283,7 +283,7 @@ def test_leftover_temporary_files_are_removed() -> None:
     assert not [name for name in files.names(ROOT) + files.names(ROOT / "snapshots") if name.endswith(".tmp")]
 
 
-def test_progress_counts_up_to_the_total() -> None:
+def test_progress_reported_while_opening_the_storage_counts_up_to_the_total() -> None:
     files = MemoryFiles()
     storage = RaftStorage.open(ROOT, files)
     storage.save(HardState(1, "", 0), entries(1, 1, 200, size=10_000))

@@ -76,7 +76,7 @@ def test_a_segment_has_the_byte_layout_of_the_design_page() -> None:
 
 
 @given(st.data())
-def test_any_changed_byte_is_noticed(data: st.DataObject) -> None:
+def test_any_changed_byte_of_a_segment_raises_segment_damage(data: st.DataObject) -> None:
     whole, _ = file_of([Entry(1, 7, 0, b"first")], [Entry(1, 8, 0, b"second"), Entry(2, 9, 1, b"")])
     at = data.draw(st.integers(0, len(whole) - 1))
     changed = bytearray(whole)
@@ -123,7 +123,7 @@ def test_a_frame_missing_inside_a_batch_is_noticed() -> None:
         list(read_batches(stale, HEADER))
 
 
-def test_a_huge_length_is_refused_before_memory_is_taken() -> None:
+def test_a_frame_with_a_huge_length_field_is_refused_as_damage() -> None:
     data = HEADER.encode() + struct.pack("<IIBQQ", 0, 2**32 - 1, 16, 1, 7) + b"x" * 100
     with pytest.raises(SegmentDamage, match="4294967295 bytes does not fit"):
         list(read_batches(data, HEADER))

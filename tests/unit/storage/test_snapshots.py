@@ -53,7 +53,7 @@ def names(files: MemoryFiles) -> list[str]:
     return files.names(ROOT / "snapshots")
 
 
-def test_a_snapshot_is_there_after_a_crash() -> None:
+def test_a_committed_snapshot_survives_a_crash() -> None:
     files, storage = opened()
     pieces = [b"a" * 70_000, b"", b"b" * 3, b"c" * 2_000_000]
     writer = storage.snapshots.create(meta(10))
@@ -71,14 +71,14 @@ def test_a_snapshot_is_there_after_a_crash() -> None:
     assert [entry.index for entry in storage.recovered.entries] == list(range(11, 21))
 
 
-def test_an_empty_state_is_a_snapshot_too() -> None:
+def test_a_snapshot_of_an_empty_state_survives_a_crash() -> None:
     files, storage = opened()
     storage.snapshots.create(meta(1)).commit()
     files.crash()
     assert list(RaftStorage.open(ROOT, files).snapshots.state(1)) == []
 
 
-def test_the_newest_two_are_kept() -> None:
+def test_only_the_newest_two_snapshots_are_kept() -> None:
     files, storage = opened()
     for index in (3, 5, 9):
         take(storage, index)
@@ -133,7 +133,7 @@ def test_abort_after_commit_does_nothing() -> None:
     assert len(names(files)) == 1
 
 
-def test_a_large_snapshot_is_synced_on_the_way() -> None:
+def test_a_large_snapshot_is_synced_repeatedly_while_it_is_written() -> None:
     class Counting(MemoryFiles):
         syncs = 0
 
@@ -189,7 +189,7 @@ def test_a_snapshot_is_transferred_in_chunks() -> None:
     assert RaftStorage.open(ROOT, files).recovered.entries == entries(1, 16, 16)
 
 
-def test_a_transfer_goes_on_where_it_stopped() -> None:
+def test_a_transfer_ignores_out_of_order_chunks_and_resumes_at_its_last_offset() -> None:
     _, source = opened()
     sent = take(source, 15, state=b"much state " * 100)
     _, target = opened(last=0)
@@ -238,7 +238,7 @@ def test_a_damaged_transfer_is_refused_and_replaces_nothing() -> None:
     target.save(HardState(1, "me", 20), entries(1, 21, 21))
 
 
-def test_a_transfer_that_says_it_is_another_snapshot_is_refused() -> None:
+def test_a_received_snapshot_whose_index_differs_from_the_announced_one_is_refused() -> None:
     _, source = opened()
     take(source, 15)
     newest = source.snapshots.newest()
@@ -294,7 +294,7 @@ def test_appends_between_compaction_steps_are_durable() -> None:
 
 
 @pytest.mark.parametrize("restarted", [False, True])
-def test_segments_of_overwritten_entries_are_deleted_early(restarted: bool) -> None:
+def test_compaction_also_deletes_segments_whose_later_entries_were_overwritten(restarted: bool) -> None:
     files, storage = opened()
     storage.save(HardState(2, "", 11), entries(2, 12, 12))
     take(storage, 11)
@@ -311,7 +311,9 @@ def test_segments_of_overwritten_entries_are_deleted_early(restarted: bool) -> N
 
 @pytest.mark.parametrize("restarted", [False, True])
 @pytest.mark.parametrize("last", [20, 21])  # the last segment is full, or it is not
-def test_segments_from_before_a_reset_are_deleted_early(last: int, restarted: bool) -> None:
+def test_compaction_deletes_all_segments_from_before_an_installed_snapshot_reset_the_log(
+    last: int, restarted: bool
+) -> None:
     files, storage = with_received(15, last)
     storage.compact(15)
     assert logs(files) > 1, "entries after 15 are void only once the log says so"
@@ -347,7 +349,7 @@ def test_saves_from_before_and_after_a_snapshot_install_can_be_merged() -> None:
     assert storage.last_index == 33
 
 
-def test_a_snapshot_older_than_the_log_changes_nothing() -> None:
+def test_receiving_a_snapshot_older_than_the_compacted_log_changes_nothing() -> None:
     _, source = opened()
     sent = take(source, 2)
     files, storage = opened()

@@ -13,7 +13,7 @@ from pyconsul.storage.terms import UNKNOWN, Terms
 
 @pytest.mark.gate
 @given(st.data())
-def test_terms_agree_with_a_dictionary(data: st.DataObject) -> None:
+def test_the_term_lookup_agrees_with_a_dict_after_random_appends_drops_and_resets(data: st.DataObject) -> None:
     terms, model, base = Terms(), {0: 0}, 0
     for _ in range(data.draw(st.integers(1, 25))):
         last = max(model)

@@ -25,7 +25,7 @@ def test_text_file_reads_as_none_until_written_and_then_as_the_last_write(tmp_pa
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_blanks_around_the_text_do_not_count(tmp_path: Path) -> None:
+def test_whitespace_around_the_text_is_stripped_on_reading(tmp_path: Path) -> None:
     (tmp_path / "x").write_text(" a\n")
     assert TextFile(tmp_path / "x").read() == "a"
 

@@ -73,7 +73,7 @@ def test_log_truncated_after_a_clean_stop_is_refused_until_the_operator_accepts_
         assert_goes_on(storage, files)
 
 
-def test_the_loss_of_nothing_but_the_closing_batch_is_harmless() -> None:
+def test_a_log_that_lost_only_its_clean_shutdown_marker_opens_with_all_entries() -> None:
     files = written(closed=True)
     [path] = segments(files)
     data = files.contents(path)

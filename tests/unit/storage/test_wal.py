@@ -155,7 +155,7 @@ def test_preallocation_that_failed_is_not_tried_again_in_the_same_segment() -> N
     assert files.calls == ["write", "sync"]
 
 
-def test_large_commands_are_returned_with_data_that_is_read_from_the_newest_segment() -> None:
+def test_append_returns_only_large_commands_as_entries_whose_data_is_read_from_disk() -> None:
     _, wal = written(TINY)
     sizes = {3: LARGE_BYTES, 4: LARGE_BYTES - 1, 5: LARGE_BYTES + 7}
     added = [Entry(2, index, NORMAL, bytes([index]) * size) for index, size in sizes.items()]

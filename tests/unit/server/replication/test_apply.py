@@ -107,7 +107,7 @@ def test_the_apply_error_of_a_noop_entry_says_that_it_has_no_command(monkeypatch
 
 
 @pytest.mark.parametrize("entry", [Entry(1, 3, 7, b""), Entry(1, 3, NORMAL, msgspec.msgpack.encode([200, "new"]))])
-def test_an_entry_of_a_newer_version_is_never_dropped(entry: Entry) -> None:
+def test_an_entry_of_a_newer_version_raises_storage_error_even_in_a_replay(entry: Entry) -> None:
     machine = StateMachine(Store())
     with pytest.raises(StorageError, match=r"entry 3 .* start the newer version"):
         EntryApplier(LOGGER, replayed_to=3).apply(machine, entry)
@@ -117,7 +117,7 @@ def test_an_entry_of_a_newer_version_is_never_dropped(entry: Entry) -> None:
 # Logs of the releases
 
 
-def test_an_entry_that_raises_in_a_replayed_log_of_format_4_is_dropped_with_the_effect_it_had(
+def test_an_entry_that_raises_in_a_replay_of_format_4_is_skipped_and_keeps_its_partial_effect(
     cluster: ReplicaSet, plant: Plant, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = start(cluster, number=FORMAT_4)
@@ -143,7 +143,9 @@ def test_an_entry_that_raises_in_a_replay_stops_the_server_in_format_5_or_on_a_m
     assert type(server.failure()) is InvariantError and server.value(b"after") is None
 
 
-def test_the_first_entry_after_a_replayed_log_of_format_4_is_not_dropped(cluster: ReplicaSet, plant: Plant) -> None:
+def test_a_new_entry_that_raises_after_a_replay_of_format_4_stops_the_servers(
+    cluster: ReplicaSet, plant: Plant
+) -> None:
     leader, follower = start(cluster, "ab", FORMAT_4)
     follower.restart()
     plant(KeyError)
@@ -154,7 +156,7 @@ def test_the_first_entry_after_a_replayed_log_of_format_4_is_not_dropped(cluster
 # raft_skip_entries
 
 
-def test_a_skipped_entry_has_no_effect_and_stays_skipped_without_the_setting(
+def test_a_skipped_entry_has_no_effect_and_stays_skipped_after_raft_skip_entries_is_unset(
     cluster: ReplicaSet, plant: Plant, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = start(cluster)
@@ -190,7 +192,7 @@ def test_the_writer_of_a_skipped_entry_gets_an_error(cluster: ReplicaSet) -> Non
     assert server.value(KEY) is None and server.raft.machine.applied_index == server.core.last_index
 
 
-def test_one_snapshot_follows_a_skipped_entry(cluster: ReplicaSet, plant: Plant) -> None:
+def test_a_skipped_entry_triggers_exactly_one_snapshot(cluster: ReplicaSet, plant: Plant) -> None:
     [server] = start(cluster)
     plant(KeyError)
     server.restart((stop_at_entry(server),))
@@ -216,7 +218,7 @@ def test_a_snapshot_that_began_before_a_skipped_entry_is_followed_by_another(clu
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_a_lagging_follower_without_the_setting_gets_the_snapshot_instead_of_the_skipped_entry(
+def test_a_lagging_follower_without_raft_skip_entries_gets_a_snapshot_instead_of_the_skipped_entry(
     cluster: ReplicaSet, plant: Plant, restarts: bool
 ) -> None:
     leader, second, lagging = start(cluster, "abc")

@@ -56,7 +56,7 @@ def test_a_later_write_to_the_same_node_does_not_overtake_a_queued_cascade(leade
     assert [each.status for each in leader.raft.machine.store.catalog.checks_of_node("x")] == [PASSING]
 
 
-def test_sessions_that_are_created_meanwhile_end_in_entries_of_their_own(leader: Replica) -> None:
+def test_sessions_created_during_a_cascading_delete_are_also_destroyed_in_separate_entries(leader: Replica) -> None:
     leader.propose(Deregister("x"))
     leak(leader, "x", SESSIONS)
     leader.disk.release()
@@ -64,12 +64,12 @@ def test_sessions_that_are_created_meanwhile_end_in_entries_of_their_own(leader:
     assert len({each.id for each in logged if isinstance(each, SessionDestroy)}) == 2 * SESSIONS
 
 
-def test_waiting_commands_count_as_pending_writes(leader: Replica) -> None:
+def test_queued_cascading_deletes_count_towards_the_limit_of_pending_writes(leader: Replica) -> None:
     leader.raft.proposals_max = 3
     assert len(leader.propose(*[Deregister("x")] * 5)) == 2
 
 
-def test_all_waiting_commands_are_answered_when_the_leader_steps_down(leader: Replica) -> None:
+def test_queued_cascading_deletes_all_fail_when_the_leader_steps_down(leader: Replica) -> None:
     outcomes = leader.propose(Deregister("x"), Deregister("y"))
     leader.call(leader.raft.resign)
     assert types(outcomes) == [LeadershipLostError, NotLeaderError] and not leader.raft.is_writing

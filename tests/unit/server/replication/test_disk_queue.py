@@ -63,7 +63,7 @@ def test_merged_batches_have_no_gap_where_a_snapshot_came_in_between(
     assert [entry.index for entry in entries] == expected
 
 
-def test_only_the_batches_between_two_jobs_are_saved_together(disk: Recorder) -> None:
+def test_consecutive_batches_are_saved_together_but_never_across_a_queued_job(disk: Recorder) -> None:
     queued: list[Item] = [disk.batch(1), disk.batch(2), disk.job("job"), disk.batch(3), disk.job("last job")]
     assert disk.writer.work(queued) is None and queued == []
     assert disk.events == [[1, 2], "saved [1]", "saved [2]", "job", [3], "saved [3]", "last job"]

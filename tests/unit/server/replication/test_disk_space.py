@@ -115,7 +115,7 @@ def test_a_large_delete_frees_its_disk_space_within_a_few_ticks(cluster: Replica
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.EACCES, errno.ESTALE, errno.EIO])
 @pytest.mark.parametrize("at_start", [False, True])
-def test_a_failed_measurement_is_logged_once_and_retried_and_stops_nothing(
+def test_a_failure_to_measure_free_space_is_logged_once_and_retried_and_blocks_no_writes(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, number: int, at_start: bool
 ) -> None:
     """It stopped every server whose data directory was removed, and with them the last copy of the data."""
@@ -154,7 +154,7 @@ def test_overwrites_never_fill_a_disk_that_has_room_for_two_snapshots(cluster: R
     assert all(write_all_keys(server, byte) == [True] * KEYS for byte in range(6))
 
 
-def test_a_tiny_state_outlasts_any_number_of_writes_on_a_nearly_full_disk(cluster: ReplicaSet) -> None:
+def test_a_server_with_a_tiny_state_keeps_accepting_overwrites_on_a_nearly_full_disk(cluster: ReplicaSet) -> None:
     server = alone_on(cluster, 20_000)
     for number in range(300):
         assert server.write(b"k", value=b"%100d" % number) == [True]
@@ -190,7 +190,7 @@ def test_writes_wait_while_space_is_reclaimed_for_a_snapshot_that_does_not_fit_y
     assert outcome == [True] and not server.snapshots.space.is_below(Level.NO_SNAPSHOT)
 
 
-def test_writes_that_outpace_the_snapshots_wait_and_do_not_take_their_room(cluster: ReplicaSet) -> None:
+def test_writes_wait_rather_than_use_the_disk_space_that_a_running_snapshot_needs(cluster: ReplicaSet) -> None:
     server = alone_on(cluster, 3 * STATE_BYTES)
     write_all_keys(server)
     server.executor.hold()
@@ -203,7 +203,7 @@ def test_writes_that_outpace_the_snapshots_wait_and_do_not_take_their_room(clust
     assert server.snapshots.last_index > index and outcomes == [[True]] * 4 * KEYS
 
 
-def test_a_delete_does_not_give_the_room_of_a_running_snapshot_to_the_log(cluster: ReplicaSet) -> None:
+def test_a_running_snapshot_keeps_its_reserved_disk_space_when_a_delete_shrinks_the_state(cluster: ReplicaSet) -> None:
     """The room was kept for the state as it is, but the snapshot has the larger one from before."""
     server = alone_on(cluster, 3 * STATE_BYTES)
     write_all_keys(server)
@@ -339,7 +339,9 @@ def test_back_to_back_snapshots_fit_on_a_small_disk_while_an_older_snapshot_is_b
     assert not logged(caplog, "failed to take snapshot")
 
 
-def test_a_follower_whose_own_snapshot_ends_after_the_leaders_deletes_its_own(cluster: ReplicaSet) -> None:
+def test_a_follower_short_of_space_deletes_its_own_late_snapshot_and_keeps_the_leaders_newer_one(
+    cluster: ReplicaSet,
+) -> None:
     """The older one counted as the newest. So both stayed, no third one fitted, and the log filled the disk."""
     leader, _, follower = cluster.start()
     write_all_keys(leader)
@@ -360,7 +362,7 @@ def test_a_follower_whose_own_snapshot_ends_after_the_leaders_deletes_its_own(cl
 
 
 @pytest.mark.parametrize("has_collided", [False, True])
-def test_a_transfer_that_the_next_leader_replaces_by_its_log_gives_its_room_back(
+def test_a_partial_snapshot_frees_its_disk_space_when_the_next_leader_sends_its_log_instead(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, has_collided: bool
 ) -> None:
     """The core still waited for its next chunk, so its file stayed in the room for the follower's own snapshots."""
@@ -382,7 +384,7 @@ def test_a_transfer_that_the_next_leader_replaces_by_its_log_gives_its_room_back
 
 
 @pytest.mark.parametrize("needs_snapshot", [False, True])
-def test_a_backlog_before_the_next_tick_does_not_take_the_room_of_the_next_snapshot(
+def test_a_follower_that_catches_up_right_after_a_restart_keeps_disk_space_for_its_next_snapshot(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, needs_snapshot: bool
 ) -> None:
     """After a start the log had no limit yet, and after the leader's snapshot still that for the former state."""

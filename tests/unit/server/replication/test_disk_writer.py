@@ -24,7 +24,7 @@ def stored(log: list[Entry], more: Sequence[Entry]) -> list[Entry]:
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.integers(0, 4)), max_size=8))
-def test_one_save_of_merged_batches_leaves_what_saving_each_would(steps: list[tuple[int, int]]) -> None:
+def test_saving_merged_batches_gives_the_same_log_as_saving_them_one_by_one(steps: list[tuple[int, int]]) -> None:
     log: list[Entry] = entries(1, 3, 1)
     batches = []
     one_by_one = list(log)

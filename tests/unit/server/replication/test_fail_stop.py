@@ -185,7 +185,7 @@ def test_a_message_that_violates_the_protocol_is_refused(cluster: ReplicaSet) ->
     assert leader.write(b"k") == [True]
 
 
-def test_an_exception_in_the_callback_of_a_request_concerns_that_request_alone(cluster: ReplicaSet) -> None:
+def test_an_exception_in_the_callback_of_a_request_does_not_affect_other_requests(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     command, error, outcomes = KVSet(b"k", b"v"), KeyError(), []
 
@@ -233,7 +233,7 @@ def test_an_error_that_was_raised_on_purpose_is_described_by_its_text() -> None:
     assert describe(StorageError("check the disk")) == "check the disk"
 
 
-def test_a_write_whose_batch_fails_and_a_read_after_the_failure_are_answered(cluster: ReplicaSet) -> None:
+def test_a_write_whose_batch_raises_and_a_later_read_both_fail_instead_of_hanging(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.raft.on_applied = raising(MemoryError())
     assert types(server.write(b"k")) == [LeadershipLostError]

@@ -76,14 +76,14 @@ def test_a_follower_that_gets_no_entries_is_behind_and_later_refuses_stale_reads
     assert following.staleness_seconds >= (DETECTION_TICKS + FAR_BEHIND_TICKS) * TICK
 
 
-def test_a_follower_whose_requests_do_not_reach_the_leader_keeps_its_stale_reads(cluster, three):
+def test_a_follower_whose_read_index_requests_are_lost_is_behind_but_still_serves_stale_reads(cluster, three):
     _, _, _, following = three
     cluster.hold(lambda message: type(message) is ReadIndexRequest)
     cluster.tick(2 * FAR_BEHIND_TICKS)
     assert kinds(following) == (BEHIND, None) and ReadMode.STALE not in refused(following)
 
 
-def test_a_follower_stays_behind_until_it_has_kept_up_for_a_while(cluster, three):
+def test_a_follower_is_reported_as_behind_until_it_has_kept_up_for_the_recovery_period(cluster, three):
     leader, follower, _, following = three
     starve(cluster, leader, follower)
     cluster.tick(DETECTION_TICKS)
@@ -122,7 +122,7 @@ def test_a_follower_that_was_behind_a_slow_leader_is_healthy_as_soon_as_the_next
     assert kinds(following) == (None, None)
 
 
-def test_a_follower_is_not_behind_a_leader_that_it_has_just_found(cluster, three):
+def test_a_cut_off_follower_is_reported_as_healthy_as_soon_as_it_finds_a_leader(cluster, three):
     _, follower, _, following = three
     cluster.isolate(follower)
     cluster.until(lambda: following.is_cut_off)
@@ -145,7 +145,7 @@ def test_a_server_that_is_cut_off_refuses_all_but_stale_reads_until_it_has_a_lea
     cluster.until(lambda: kinds(following) == (None, None))
 
 
-def test_a_pause_of_the_process_counts_as_staleness_but_not_as_sickness(cluster, three):
+def test_a_process_pause_adds_to_staleness_but_is_no_health_problem(cluster, three):
     _, _, leading, following = three
     cluster.block(10)
     assert leading.staleness_seconds >= 10 and following.staleness_seconds >= 10
@@ -153,7 +153,9 @@ def test_a_pause_of_the_process_counts_as_staleness_but_not_as_sickness(cluster,
 
 
 @pytest.mark.parametrize(("share", "gaps", "kind"), [(0.01, 4, STARVED), (0.01, 1, None), (0.3, 40, None)])
-def test_late_ticks_are_starvation_only_if_they_recur_and_the_process_hardly_runs(cluster, share, gaps, kind):
+def test_late_ticks_count_as_cpu_starvation_only_if_they_recur_and_the_process_gets_little_cpu(
+    cluster, share, gaps, kind
+):
     [server] = cluster.start("a")
     server.process.cpu = lambda: share * server.process.monotonic()
     health = health_of(server)
@@ -176,7 +178,7 @@ def test_a_restarted_follower_reports_an_unknown_age_until_it_has_caught_up(clus
     cluster.until(lambda: following.staleness_seconds < 1)
 
 
-def test_a_hung_disk_is_stalled_and_the_leader_still_serves_reads(cluster, three):
+def test_a_leader_with_a_hung_disk_reports_it_as_stalled_and_still_serves_reads(cluster, three):
     leader, _, leading, _ = three
     leader.disk.hold()
     leader.write(b"key")
@@ -210,7 +212,7 @@ def test_the_error_names_a_full_disk_rather_than_the_lag_that_it_causes(cluster,
     assert str(following.error()) == "No cluster leader: this server's disk is full"
 
 
-def test_a_server_out_of_service_refuses_every_mode_with_its_reason(cluster, three):
+def test_a_server_out_of_service_refuses_reads_in_every_consistency_mode_and_says_why(cluster, three):
     _, follower, _, following = three
     follower.call(follower.raft.take_out_of_service, "its state differs")
     cluster.tick()
@@ -218,7 +220,7 @@ def test_a_server_out_of_service_refuses_every_mode_with_its_reason(cluster, thr
     assert str(following.error()) == "No cluster leader: its state differs"
 
 
-def test_a_delay_around_the_threshold_does_not_flap():
+def test_a_threshold_stays_exceeded_while_the_delay_oscillates_around_it():
     threshold, states = Threshold(10), []
     for delay in [9, 10, *[0, 9, 10] * RECOVERY_TICKS]:
         threshold.tick(delay)
@@ -226,7 +228,7 @@ def test_a_delay_around_the_threshold_does_not_flap():
     assert states == [False] + [True] * (len(states) - 1)
 
 
-def test_a_delay_that_stays_just_below_the_threshold_ends_the_problem():
+def test_a_threshold_is_no_longer_exceeded_once_the_delay_stays_just_below_it():
     threshold = Threshold(10)
     for delay in [10, *[9] * RECOVERY_TICKS]:
         threshold.tick(delay)

@@ -122,7 +122,7 @@ def test_one_job_at_a_time_writes_a_batch_of_pages_or_a_share_of_a_backlog(
     assert len(jobs) == 2
 
 
-def test_a_series_of_failed_writes_is_logged_once_and_a_new_one_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_each_series_of_failed_page_writes_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     files = FaultyFiles()
     server = PagedServer(files)
     for series in (1, 2):

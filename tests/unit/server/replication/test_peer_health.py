@@ -46,7 +46,9 @@ def test_the_leader_lists_its_own_problems_with_the_cause_first(cluster: Replica
     assert kinds(peers) == {leader.id: [DISK_FULL, OUT_OF_SERVICE]} and peers.successor() is None
 
 
-def test_a_silent_server_keeps_its_problem_and_does_not_delay_the_report_of_another(cluster: ReplicaSet) -> None:
+def test_the_leader_keeps_a_silent_peers_last_problem_and_reports_another_peers_without_delay(
+    cluster: ReplicaSet,
+) -> None:
     leader, silent, other = cluster.start()
     disks = Disks(cluster)
     silent.call(silent.on_full, True)

@@ -47,7 +47,7 @@ def test_a_non_members_message_is_ignored_while_there_is_a_leader_or_if_it_is_of
     assert leader.core.term == follower.core.term == 2
 
 
-def test_a_server_without_a_vote_forgets_a_leader_that_is_gone(cluster: ReplicaSet) -> None:
+def test_a_non_voter_forgets_a_leader_that_has_crashed(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     new = cluster.add("b")
     new.raft.peers.known_addresses["a"] = address("a")
@@ -140,7 +140,7 @@ def test_the_connections_to_removed_servers_that_are_silent_are_closed_each_afte
     assert leader.connections == set(map(address, "bc"))
 
 
-def test_connections_are_not_reviewed_while_the_set_of_peers_stays_the_same(cluster: ReplicaSet) -> None:
+def test_unused_connections_are_pruned_only_when_the_set_of_peers_changes(cluster: ReplicaSet) -> None:
     leader, _, removed = cluster.start()
     cluster.isolate(removed)
     change(leader, RemoveServer(removed.id))
@@ -159,7 +159,9 @@ def test_a_new_address_in_the_configuration_replaces_the_connection_and_is_annou
     assert seen == [{address("b"), "moved:8300"}]
 
 
-def test_a_leader_stays_without_a_lease_while_a_quorum_receives_large_messages(cluster: ReplicaSet) -> None:
+def test_a_leader_keeps_leading_but_has_no_lease_while_a_quorum_is_receiving_large_messages(
+    cluster: ReplicaSet,
+) -> None:
     leader, *_ = cluster.start()
     cluster.hold(lambda message: True)
     for _ in range(3 * ELECTION_TICKS):

@@ -29,7 +29,7 @@ class Measured:
         return {(metric, *labels): each.totals for (metric, labels), each in samples if each.totals[0]}
 
 
-def test_changes_of_access_control_are_measured() -> None:
+def test_applied_acl_commands_are_recorded_in_the_acl_metrics() -> None:
     metrics, times = Metrics(), iter((1.0, 1.25, 1.5))
     measured = RaftMetrics(metrics, lambda: next(times))
     measured.role_changed(LEADER)

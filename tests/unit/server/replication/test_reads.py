@@ -62,7 +62,9 @@ def test_a_leased_read_that_is_handled_before_an_overdue_tick_needs_a_quorum(clu
 
 
 @pytest.mark.parametrize("ticks", [1, 2, 5])
-def test_a_leader_counts_the_ticks_of_a_pause_and_a_follower_does_not(cluster: ReplicaSet, ticks: int) -> None:
+def test_a_leader_counts_the_ticks_missed_in_a_process_pause_and_a_follower_does_not(
+    cluster: ReplicaSet, ticks: int
+) -> None:
     """The lease runs out meanwhile. A follower that was paused has no reason to start an election."""
     leader, follower, _ = cluster.start()
     before = leader.core.ticks, follower.core.ticks
@@ -145,7 +147,9 @@ def test_a_read_at_a_follower_waits_until_it_has_applied_the_leaders_commit_inde
     assert outcomes == [True] and follower.value(b"k") == b"v"
 
 
-def test_a_follower_has_one_request_for_the_lease_in_flight_and_later_reads_share_the_next(cluster: ReplicaSet) -> None:
+def test_a_follower_has_one_lease_read_request_in_flight_and_later_reads_share_the_next_request(
+    cluster: ReplicaSet,
+) -> None:
     _, follower, _ = cluster.start()
     cluster.hold(lambda message: type(message) is ReadIndexReply)
     reads = [follower.read(lease=True), follower.read(lease=True), follower.read(lease=True), follower.read()]
@@ -156,7 +160,7 @@ def test_a_follower_has_one_request_for_the_lease_in_flight_and_later_reads_shar
     assert reads == [[True]] * 4 and len(cluster.sent_by(follower, ReadIndexRequest)) == 3
 
 
-def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_is_repeated(cluster: ReplicaSet) -> None:
+def test_a_lost_lease_read_request_is_repeated_and_delays_later_reads_by_only_one_tick(cluster: ReplicaSet) -> None:
     _, follower, _ = cluster.start()
     cluster.hold(lambda message: type(message) is ReadIndexRequest)
     lost, later = follower.read(lease=True), follower.read(lease=True)
@@ -239,7 +243,7 @@ def has_key_whenever_it_has_state(server, key: bytes) -> list[bool]:
 
 @pytest.mark.parametrize("observed", range(3))
 @pytest.mark.parametrize("all_restart", [False, True])
-def test_a_restarted_server_has_no_state_until_it_has_applied_its_own_log(
+def test_a_restarted_server_cannot_serve_its_state_until_it_has_applied_its_own_log(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, observed: int, all_restart: bool
 ) -> None:
     """The stored commit index lacks the last write, and so does that of a leader that has just restarted."""
@@ -255,7 +259,9 @@ def test_a_restarted_server_has_no_state_until_it_has_applied_its_own_log(
     assert all(seen)
 
 
-def test_a_restarted_server_does_not_wait_for_entries_that_it_lacks(cluster: ReplicaSet) -> None:
+def test_a_restarted_server_can_serve_its_state_before_it_receives_the_entries_that_it_missed(
+    cluster: ReplicaSet,
+) -> None:
     leader, follower, _ = cluster.start()
     leader.write(b"before")
     follower.crash()
@@ -278,7 +284,9 @@ def test_a_restarted_server_that_needs_a_snapshot_serves_its_own_state_meanwhile
     assert follower.value(b"before") and not follower.value(b"missed")
 
 
-def test_a_restarted_server_does_not_wait_for_entries_that_were_never_committed(cluster: ReplicaSet) -> None:
+def test_a_restarted_server_can_serve_its_state_although_its_last_entries_were_never_committed(
+    cluster: ReplicaSet,
+) -> None:
     former, *others = cluster.start()
     cluster.isolate(former)
     former.write(*(b"%d" % number for number in range(9)))
@@ -289,7 +297,7 @@ def test_a_restarted_server_does_not_wait_for_entries_that_were_never_committed(
     assert former.value(b"0") is None
 
 
-def test_a_single_server_that_restarts_on_a_full_disk_has_its_state(cluster: ReplicaSet) -> None:
+def test_a_single_server_that_restarts_on_a_full_disk_can_serve_its_state(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.write(b"before")
     server.write(b"last")

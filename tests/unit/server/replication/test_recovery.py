@@ -87,7 +87,7 @@ def test_a_recovery_at_the_index_of_a_snapshot_leaves_no_snapshot_with_the_old_c
     assert server.core.voters == ("a",) and set(old).isdisjoint(server.snapshot_files())
 
 
-def test_a_recovery_after_the_index_of_a_snapshot_writes_only_one(cluster: ReplicaSet) -> None:
+def test_a_recovery_of_a_log_that_goes_beyond_its_snapshot_adds_exactly_one_snapshot(cluster: ReplicaSet) -> None:
     server = survivor(cluster)
     server.take_snapshot()
     [old] = server.snapshot_files()
@@ -113,7 +113,7 @@ def test_recovered_servers_with_logs_of_different_length_agree_on_the_longer_one
 
 
 @pytest.mark.parametrize("term", [2, TERM_GAP - 1, TERM_GAP, 5 * TERM_GAP + 7])
-def test_a_recovery_skips_a_whole_term_gap_and_each_peers_json_leads_to_another_term(
+def test_a_recovery_jumps_far_ahead_in_terms_and_to_a_different_term_for_each_peers_json(
     cluster: ReplicaSet, term: int
 ) -> None:
     servers = cluster.start()

@@ -49,7 +49,9 @@ def download(donor: Replica, server: Replica) -> SnapshotMeta:
 # At the donor
 
 
-def test_covering_names_a_snapshot_with_the_entry_and_takes_one_as_soon_as_it_is_applied(cluster: ReplicaSet) -> None:
+def test_asking_for_a_snapshot_that_covers_an_index_triggers_one_once_that_index_is_applied(
+    cluster: ReplicaSet,
+) -> None:
     [server] = cluster.start("a")
     index = server.core.applied_index + 1
     assert server.snapshots.covering(index) == 0
@@ -82,7 +84,7 @@ def test_a_snapshot_that_is_being_downloaded_outlasts_newer_ones(cluster: Replic
 # At the server that is repaired
 
 
-def test_a_paused_server_stores_entries_but_applies_them_and_takes_a_snapshot_only_afterwards(
+def test_while_applying_is_paused_entries_are_stored_but_neither_applied_nor_snapshotted(
     cluster: ReplicaSet,
 ) -> None:
     leader, follower = cluster.start("ab")
@@ -96,7 +98,7 @@ def test_a_paused_server_stores_entries_but_applies_them_and_takes_a_snapshot_on
     assert follower.snapshots.last_index == leader.core.last_index
 
 
-def test_a_pause_begins_when_the_snapshot_in_progress_is_complete(cluster: ReplicaSet) -> None:
+def test_pausing_applying_waits_for_the_snapshot_in_progress(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.executor.hold()
     index = server.take_snapshot()
@@ -110,7 +112,7 @@ def test_a_pause_begins_when_the_snapshot_in_progress_is_complete(cluster: Repli
     assert task.result() == index
 
 
-def test_a_second_pause_is_refused_and_does_not_end_the_first(cluster: ReplicaSet) -> None:
+def test_pausing_applying_a_second_time_is_refused_and_does_not_end_the_first_pause(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     with paused(server):
         with pytest.raises(RetryError, match=r"^a snapshot from the leader is being installed$"), paused(server):
@@ -118,7 +120,9 @@ def test_a_second_pause_is_refused_and_does_not_end_the_first(cluster: ReplicaSe
         assert server.write(b"k") == []
 
 
-def test_a_pause_is_refused_once_the_last_chunk_of_the_leaders_snapshot_has_arrived(cluster: ReplicaSet) -> None:
+def test_pausing_applying_is_refused_once_the_last_chunk_of_the_leaders_snapshot_has_arrived(
+    cluster: ReplicaSet,
+) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     cluster.held.clear()
@@ -134,7 +138,7 @@ def test_a_pause_is_refused_once_the_last_chunk_of_the_leaders_snapshot_has_arri
     assert follower.value(b"missed") == b"v"
 
 
-def test_a_paused_server_accepts_the_leaders_snapshot_only_afterwards(cluster: ReplicaSet) -> None:
+def test_the_leaders_snapshot_is_not_accepted_until_applying_resumes(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     with paused(follower):
@@ -161,7 +165,7 @@ def test_replace_state_keeps_the_vote_and_applies_only_the_entries_after_the_sna
     assert follower.core.last_index == leader.core.last_index
 
 
-def test_the_entries_that_a_snapshot_covers_are_passed_over_in_the_batch_that_applies_the_next(
+def test_replace_state_skips_covered_entries_and_applies_the_next_entry_in_the_same_batch(
     cluster: ReplicaSet,
 ) -> None:
     leader, follower = diverged(cluster)

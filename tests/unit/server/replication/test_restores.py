@@ -71,7 +71,7 @@ def test_peers_json_recovers_a_log_that_ends_inside_a_restore_with_the_state_bef
     ],
     ids=["between pieces", "among stray ends", "after the last piece"],
 )
-def test_a_released_snapshot_inside_a_restore_opens_and_the_loss_is_logged(
+def test_a_snapshot_that_an_old_release_took_mid_restore_loads_and_the_lost_restore_is_logged(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture, before: list[Command[Any]], after: list[Command[Any]],
     level: int, is_recovered: bool,
 ) -> None:  # fmt: skip
@@ -119,7 +119,7 @@ def test_a_follower_that_installs_a_snapshot_taken_inside_a_restore_logs_the_los
         "cut and given up", "cut and superseded",
     ],
 )  # fmt: skip
-def test_no_loss_is_logged_if_the_replay_ends_in_the_same_state(
+def test_a_snapshot_taken_mid_restore_logs_no_loss_if_the_replay_ends_in_the_same_state(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture, before: list[Command[Any]], after: list[Command[Any]]
 ) -> None:
     [server] = cluster.start("a")

@@ -89,7 +89,7 @@ def test_a_leader_with_a_full_disk_retries_the_transfer_until_a_quorum_has_space
     assert successors(cluster) == [follower.id]
 
 
-def test_a_disk_that_fills_repeatedly_causes_one_round_of_queries_per_interval(cluster: ReplicaSet) -> None:
+def test_a_leader_whose_disk_fills_repeatedly_polls_its_peers_only_once_per_retry_interval(cluster: ReplicaSet) -> None:
     leader, follower = cluster.start("ab")
     disks = Disks(cluster)
     for full in (True, False, True, False):
@@ -110,7 +110,7 @@ def test_a_follower_with_a_full_disk_polls_no_peer_until_it_is_elected(cluster: 
     assert disks.asked == [leader.id, other.id] and leader.raft.is_leader
 
 
-def test_a_transfer_in_progress_is_not_replaced(cluster: ReplicaSet) -> None:
+def test_a_full_disk_does_not_change_the_target_of_a_leadership_transfer_in_progress(cluster: ReplicaSet) -> None:
     leader, _, chosen = cluster.start()
     disks = Disks(cluster)
     cluster.isolate(chosen)
@@ -119,7 +119,7 @@ def test_a_transfer_in_progress_is_not_replaced(cluster: ReplicaSet) -> None:
     assert disks.asked == [] and leader.core.transfer.to == chosen.id
 
 
-def test_a_leader_that_has_space_again_before_the_responses_arrive_stays(cluster: ReplicaSet) -> None:
+def test_a_leader_keeps_leading_if_it_has_disk_space_again_before_its_peers_report_theirs(cluster: ReplicaSet) -> None:
     leader, slow, _ = cluster.start()
     Disks(cluster).delays[slow.id] = 0.5
     report_full(leader)
@@ -224,7 +224,7 @@ def test_writes_in_flight_are_committed_before_the_successor_takes_over(cluster:
     assert outcome == [True] and successor.raft.is_leader
 
 
-def test_a_transfer_is_given_up_and_keeps_the_lease_if_no_quorum_stores_entries(cluster: ReplicaSet) -> None:
+def test_a_leader_gives_up_a_transfer_and_keeps_its_lease_if_no_quorum_stores_entries(cluster: ReplicaSet) -> None:
     leader, successor, hung = cluster.start()
     leader.disk.hold()
     hung.disk.hold()
@@ -267,7 +267,7 @@ def succeed_a_slow_leader(cluster: ReplicaSet) -> tuple[Replica, Disks]:
 
 
 @pytest.mark.parametrize(("backoff", "timers"), [(30, 0), (0, 30)])
-def test_the_successor_of_a_slow_leader_stays_until_the_backoff_and_its_timers_have_run_out(
+def test_a_slow_leaders_successor_keeps_leading_until_the_backoff_and_session_timers_run_out(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, backoff: int, timers: int
 ) -> None:
     monkeypatch.setattr(sick_leader, "BACKOFF_SECONDS", backoff)
@@ -344,7 +344,9 @@ def test_after_a_failed_transfer_a_new_term_brings_back_the_lease_and_loses_no_w
 
 
 @pytest.mark.parametrize("slow", ["a", "bc"])
-def test_the_term_that_brings_back_the_lease_waits_for_prompt_disks(cluster: ReplicaSet, slow: str) -> None:
+def test_after_a_failed_transfer_no_new_term_is_started_to_regain_the_lease_while_disks_are_slow(
+    cluster: ReplicaSet, slow: str
+) -> None:
     leader, *_ = servers = cluster.start()
     Disks(cluster)
     term = leader.core.term
@@ -422,7 +424,7 @@ def test_a_leader_with_lossy_links_accepts_writes_between_transfers_that_fail(cl
 @pytest.mark.parametrize(
     ("followers_wait", "followers_starve", "transfers"), [(True, False, 1), (False, False, 0), (True, True, 0)]
 )
-def test_a_starved_leader_hands_over_only_to_followers_that_run_and_wait_for_it(
+def test_a_cpu_starved_leader_hands_over_only_if_followers_wait_for_it_and_are_not_starved(
     cluster: ReplicaSet, followers_wait: bool, followers_starve: bool, transfers: int
 ) -> None:
     leader, *followers = cluster.start()

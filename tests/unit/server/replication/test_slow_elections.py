@@ -15,7 +15,7 @@ def leaders(servers):
 
 
 @pytest.mark.parametrize("sync_ticks", [(40, 40), (0, 40), (40, 0), (16, 16), (40, 40, 40, 40)])
-def test_slow_disks_elect_a_leader_in_one_term(cluster, sync_ticks):
+def test_servers_with_slow_disks_elect_a_leader_in_one_term(cluster, sync_ticks):
     leader, *others = cluster.start("abcde"[: len(sync_ticks) + 1])
     term = leader.core.term
     for server, ticks in zip(others, sync_ticks, strict=True):
@@ -45,7 +45,7 @@ def test_pre_votes_that_cross_do_not_split_the_vote(cluster):
     assert leaders(others)
 
 
-def test_failed_votes_lengthen_the_timeout_of_candidate_and_voter_up_to_a_bound_until_there_is_a_leader(cluster):
+def test_failed_elections_double_the_election_timeout_up_to_a_bound_until_there_is_a_leader(cluster):
     leader, *others = cluster.start()
     leader.crash()
     cluster.hold(lambda message: type(message) is VoteReply)
@@ -66,7 +66,7 @@ def test_a_long_loss_of_quorum_does_not_slow_the_next_election(cluster):
 
 
 @pytest.mark.parametrize(("timeouts", "elected"), [(CANDIDACY_TIMEOUTS - 1, 1), (CANDIDACY_TIMEOUTS, 0)])
-def test_a_late_vote_counts_for_a_bounded_time(cluster, timeouts, elected):
+def test_a_late_vote_elects_the_candidate_only_within_a_bounded_number_of_election_timeouts(cluster, timeouts, elected):
     leader, *others = cluster.start()
     leader.crash()
     cluster.hold(lambda message: type(message) is VoteReply)

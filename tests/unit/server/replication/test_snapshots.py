@@ -76,7 +76,7 @@ def test_a_snapshot_waits_for_the_interval_since_the_last_one(cluster: ReplicaSe
     assert snapshots_while_writing(cluster, server, 18) == {"a": [4, 12, 20]}
 
 
-def test_a_large_state_needs_more_entries_for_a_snapshot(cluster: ReplicaSet) -> None:
+def test_a_large_state_raises_the_number_of_entries_between_snapshots(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a", snapshot_threshold=2, snapshot_interval_seconds=0.0)
     server.write(*keys(8 * snapshot_policy.KEYS_PER_ENTRY - 2))
     server.write(b"x", b"y", b"z", b"k")
@@ -85,7 +85,7 @@ def test_a_large_state_needs_more_entries_for_a_snapshot(cluster: ReplicaSet) ->
     assert snapshots_while_writing(cluster, server, 16) == {"a": [56, 64, 72]}
 
 
-def test_large_entries_cause_a_snapshot_when_they_outweigh_the_last_one(
+def test_large_entries_trigger_a_snapshot_when_their_bytes_exceed_the_size_of_the_last_snapshot(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshot_policy, "LOG_BYTES", 3000)
@@ -108,7 +108,7 @@ def test_the_first_snapshot_is_due_when_the_bytes_in_the_log_reach_the_limit(
     assert len(server.snapshot_files()) == snapshots
 
 
-def test_the_compaction_after_a_snapshot_is_freed_without_the_collector(cluster: ReplicaSet) -> None:
+def test_the_compaction_generator_is_freed_after_a_snapshot_without_the_garbage_collector(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.write(*keys(2 * TRAILING))
     unstarted = [(step for step in range(3))]
@@ -292,7 +292,7 @@ def test_an_installed_snapshot_wakes_the_watches_which_then_see_the_new_state(cl
     assert old.kv.get(b"old") is None, "the replaced state is freed"
 
 
-def test_a_large_replaced_state_is_freed_in_steps_but_without_a_pause(cluster: ReplicaSet) -> None:
+def test_a_replaced_state_is_freed_in_one_step_per_iteration_of_the_event_loop(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     store, steps = Store(), []
 
@@ -352,7 +352,9 @@ def test_a_chunk_is_acknowledged_only_when_it_is_stored(cluster: ReplicaSet) -> 
     assert [reply.next_offset for reply in cluster.sent_by(follower, SnapshotReply)] == [CHUNK_BYTES]
 
 
-def test_an_installation_is_acknowledged_at_once_when_the_state_is_restored_and_not_before(cluster: ReplicaSet) -> None:
+def test_a_follower_acknowledges_a_snapshot_as_soon_as_its_state_is_restored_and_not_before(
+    cluster: ReplicaSet,
+) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     follower.executor.hold()
@@ -381,7 +383,7 @@ def test_the_state_that_an_own_snapshot_still_reads_is_not_freed_by_an_installat
     assert follower.value(b"missed") == b"v"
 
 
-def test_the_bytes_before_an_installed_snapshot_do_not_count_for_the_next_one(
+def test_log_bytes_before_an_installed_snapshot_do_not_count_towards_the_next_snapshot(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader, _, follower = cluster.start()
@@ -397,7 +399,7 @@ def test_the_bytes_before_an_installed_snapshot_do_not_count_for_the_next_one(
 
 
 @pytest.mark.usefixtures("small_chunks")
-def test_a_transfer_ends_with_its_snapshot_and_the_log_after_it_although_newer_ones_are_taken(
+def test_a_follower_catches_up_from_the_snapshot_being_sent_although_newer_ones_are_taken(
     cluster: ReplicaSet,
 ) -> None:
     leader, _, follower = cluster.start()

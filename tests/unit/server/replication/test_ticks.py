@@ -23,7 +23,7 @@ class Clock:
         pytest.param([0, 0.5, 2], [1, 1, 2], id="early ticks leave no debt"),
     ],
 )
-def test_each_call_counts_the_whole_ticks_that_have_passed_and_at_least_one(
+def test_count_returns_the_whole_ticks_since_its_last_call_and_at_least_one(
     delays: list[float], counts: list[int]
 ) -> None:
     clock, counted = Clock(), []

@@ -52,7 +52,9 @@ def test_an_empty_server_that_no_candidate_has_asked_does_not_warn(empty: Replic
     assert [check(AFTER_SECONDS) for _ in range(3)] == [0, 0, 0]
 
 
-def test_a_leader_ends_the_wait_and_the_next_withheld_vote_begins_it_anew(empty: Replica, check: Check) -> None:
+def test_the_timer_of_the_warning_is_reset_by_a_leader_and_restarts_at_the_next_withheld_vote(
+    empty: Replica, check: Check
+) -> None:
     check(0)
     empty.core.leader_id = "b"
     assert check(AFTER_SECONDS) == 0

@@ -153,7 +153,7 @@ def test_a_follower_refuses_a_write(cluster: ReplicaSet) -> None:
         follower.raft.check_leads()
 
 
-def test_a_write_during_a_leadership_transfer_is_refused_as_by_a_follower(cluster: ReplicaSet) -> None:
+def test_a_write_during_a_leadership_transfer_fails_with_not_leader_error(cluster: ReplicaSet) -> None:
     leader, successor, _ = cluster.start()
     cluster.isolate(successor)
     leader.core.transfer_leadership(successor.id)
@@ -343,7 +343,7 @@ def test_a_long_log_is_applied_in_slices_with_other_work_in_between(
     assert applied_per_iteration(server, 24) == [2] * 12
 
 
-def test_resuming_while_a_slice_is_scheduled_adds_no_second_one_to_an_iteration(
+def test_resume_applying_never_causes_a_second_slice_of_entries_in_one_event_loop_iteration(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
@@ -356,7 +356,7 @@ def test_resuming_while_a_slice_is_scheduled_adds_no_second_one_to_an_iteration(
     assert applied_per_iteration(server, 24) == [2] * 12
 
 
-def test_the_writes_of_one_iteration_schedule_one_callback(cluster: ReplicaSet) -> None:
+def test_writes_in_one_event_loop_iteration_schedule_a_single_callback(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     command, loop, outcomes = KVSet(b"k", b"v"), leader.process.loop, []
 

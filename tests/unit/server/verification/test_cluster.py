@@ -31,7 +31,7 @@ def verdict(verification: Verification, server: ConsensusServer) -> ServerVerdic
     return next(each for each in verification.servers if each.id == server.config.node_id)
 
 
-async def test_equal_servers_agree_and_only_a_noop_is_logged(cluster: Cluster) -> None:
+async def test_verifying_identical_servers_reports_agreement_and_appends_only_a_noop(cluster: Cluster) -> None:
     leader, follower, _ = await start_with_key(cluster)
     number = leader.consensus.store.format
     found = await follower.operators.verify()
@@ -84,7 +84,7 @@ async def test_a_leader_that_differs_transfers_leadership_and_is_repaired(cluste
     assert value(leader) == b"right" and await cluster.leader() is not leader
 
 
-async def test_without_a_majority_nothing_is_replaced_and_all_serve(cluster: Cluster) -> None:
+async def test_if_all_servers_differ_none_is_repaired_and_all_stay_in_service(cluster: Cluster) -> None:
     leader, one, other = await start_with_key(cluster)
     corrupt(one)
     corrupt(other, b"otherwise wrong")
@@ -95,7 +95,7 @@ async def test_without_a_majority_nothing_is_replaced_and_all_serve(cluster: Clu
     assert not any(each.raft.out_of_service for each in cluster.running)
 
 
-async def test_with_repair_off_a_server_serves_nothing_also_after_a_restart_but_stores_entries(
+async def test_with_repair_off_a_diverged_server_stores_entries_but_serves_nothing_even_after_a_restart(
     cluster: Cluster,
 ) -> None:
     cluster.configure(raft_verification=NO_REPAIR)
@@ -154,7 +154,9 @@ async def test_periodic_verification_repairs_a_corrupted_follower(cluster: Clust
     await repaired(follower)
 
 
-async def test_a_server_that_is_down_or_older_is_unverified_and_no_alarm(cluster: Cluster) -> None:
+async def test_a_server_that_is_down_or_older_is_reported_as_unverified_rather_than_as_differing(
+    cluster: Cluster,
+) -> None:
     leader, one, other = await start_with_key(cluster)
     corrupt(one)
     cluster.announce(cluster.servers.index(one), format=str(FORMAT_4))

@@ -64,7 +64,7 @@ def test_a_server_is_outvoted_only_by_a_majority_of_all_voters_with_the_same_ver
         assert each.in_service == (each.id not in outvoted)
 
 
-def test_in_no_cluster_of_up_to_five_is_a_server_repaired_without_two_majorities_against_it() -> None:
+def test_a_server_is_repaired_only_if_a_majority_outvotes_it_in_both_comparisons() -> None:
     for size in range(1, 6):
         for first in map("".join, product("abA-", repeat=size)):
             second = first[1:] + first[0]
@@ -87,7 +87,7 @@ def test_a_difference_that_the_second_comparison_does_not_confirm_replaces_nothi
     assert (statuses(found)[2], found.outvoted, found.repair) == (status, [], "")
 
 
-def test_a_second_server_waits_while_one_is_repaired_or_has_gone_silent_during_its_repair() -> None:
+def test_a_second_diverged_server_waits_for_the_first_repair_even_if_that_server_goes_silent() -> None:
     first = outcome("aaabc")
     assert first.repair == "s3" and first.verification.servers[4].detail == comparison.WAITING
     during = outcome("aaabc", s3={"is_quarantined": True, "is_repairing": True})

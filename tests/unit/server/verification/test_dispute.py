@@ -50,7 +50,7 @@ async def begin_dispute(cluster: Cluster) -> tuple[ConsensusServer, ConsensusSer
     return wrong, right, copy
 
 
-async def test_a_rebuilt_leader_does_not_outvote_the_right_server(cluster: Cluster) -> None:
+async def test_a_server_rebuilt_with_the_wrong_state_does_not_help_outvote_the_correct_server(cluster: Cluster) -> None:
     wrong, right, copy = await begin_dispute(cluster)
     await wrong.operators.transfer_leadership(copy.config.node_id)
     found = await copy.operators.verify()
@@ -73,7 +73,7 @@ async def test_a_server_outside_a_dispute_keeps_the_alarm_after_a_restart_while_
 
 
 @pytest.mark.parametrize("damage", [None, b"", b"\0" * 9])
-async def test_a_party_that_returns_reminds_servers_that_know_of_no_dispute(
+async def test_a_returning_party_to_a_dispute_restores_it_on_servers_that_have_forgotten_it(
     cluster: Cluster, damage: bytes | None
 ) -> None:
     wrong, right, copy = await begin_dispute(cluster)
@@ -103,7 +103,9 @@ async def test_only_an_operators_verification_ends_a_dispute_and_then_a_majority
     await repaired(copy)
 
 
-async def test_a_dispute_outlasts_the_removal_of_a_party_until_that_is_pruned(cluster: Cluster) -> None:
+async def test_a_dispute_continues_after_a_party_is_removed_from_raft_until_it_is_pruned_from_gossip(
+    cluster: Cluster,
+) -> None:
     wrong, right, _ = await begin_dispute(cluster)
     await cluster.stop(cluster.servers.index(right))
     assert (await wrong.operators.verify()).status == DIFFERS
@@ -113,7 +115,9 @@ async def test_a_dispute_outlasts_the_removal_of_a_party_until_that_is_pruned(cl
     assert (await wrong.operators.verify()).status == AGREES
 
 
-async def test_a_party_keeps_its_state_and_its_alarm_under_a_leader_that_knows_no_disputes(cluster: Cluster) -> None:
+async def test_a_party_to_a_dispute_stays_in_service_and_reports_it_although_the_leader_is_unaware(
+    cluster: Cluster,
+) -> None:
     wrong, right, _ = await begin_dispute(cluster)
     await wrong.verifier.dispute.end()
     with mock.patch.object(wrong.verifier.dispute, "learn"):

@@ -28,7 +28,9 @@ def gauges(server: ConsensusServer) -> dict[str, float]:
     return {name.removeprefix(PREFIX): value for name, value in named.items() if name.startswith(PREFIX)}
 
 
-async def test_gauges_follow_a_difference_and_its_repair(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_verification_gauges_show_a_diverged_server_and_then_its_repair(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("pyconsul.agent.gauges.time", SimpleNamespace(time=SystemClock().wall))
     leader, follower, other = await start_with_key(cluster)
     assert gauges(follower) == {"out_of_service": 0, "repairs": 0}

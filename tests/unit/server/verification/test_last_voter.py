@@ -65,7 +65,7 @@ async def test_an_added_voter_makes_the_majority_for_a_repair(cluster: Cluster) 
     await repaired(quarantined)
 
 
-async def test_a_healthy_cluster_shrinks_to_a_former_follower(cluster: Cluster) -> None:
+async def test_removing_the_leader_of_two_healthy_voters_makes_the_follower_lead(cluster: Cluster) -> None:
     leader, follower = await two_voters(cluster, b"right")
     await leader.operators.remove_peer(leader.config.node_id, "")
     await until(lambda: follower.raft.is_leader, "it leads")

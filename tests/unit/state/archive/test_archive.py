@@ -179,7 +179,7 @@ def test_restored_service_indexes_are_set_to_the_last_index_of_the_snapshot() ->
     assert not [record for _, record in consul_format.read(written)[2] if b"connect" in record.get("Key", b"")]
 
 
-def test_a_restored_proxy_looks_as_before() -> None:
+def test_a_proxy_definition_survives_an_archive_round_trip_including_its_empty_fields() -> None:
     """Also its empty fields, which Consul shows."""
     given = {"DestinationServiceName": "web", "Config": {"a": ""}, "Upstreams": [{"DestinationName": "db"}]}
     proxy = PROXY.read(given)

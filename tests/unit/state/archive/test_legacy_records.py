@@ -74,7 +74,7 @@ def may(store: Store, secret: str, right: str, name: str = "") -> bool:
     return Authorizer(rules, default=True).allows(right, name)
 
 
-def test_intentions_keep_their_fields() -> None:
+def test_legacy_intentions_keep_their_fields_when_converted_to_a_config_entry() -> None:
     more = {"Description": "ü", "Meta": {"a": "b"}, "CreatedAt": pack_time(10**18), "CreateIndex": 3, "ModifyIndex": 80}
     data = archive(
         intention("default/*", "default/db", "deny", CreateIndex=5),

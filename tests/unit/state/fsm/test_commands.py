@@ -107,7 +107,7 @@ def test_bytes_that_are_not_a_command_are_refused(data: bytes) -> None:
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_command_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_either_decode_to_a_command_or_raise_decode_error(data: bytes) -> None:
     try:
         command = c.decode(data)
     except DecodeError:

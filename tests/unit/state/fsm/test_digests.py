@@ -89,7 +89,7 @@ def test_int_at_the_leader_hashes_like_the_float_that_a_follower_decoded() -> No
     assert hashes(leader.store) == hashes(follower.store)
 
 
-def test_a_lost_page_of_the_key_history_changes_no_hash_but_its_settings_do() -> None:
+def test_hashes_ignore_a_lost_page_of_the_key_history_but_cover_the_history_settings() -> None:
     machine = StateMachine(Store())
     machine.apply(1, c.HistoryKeep(True))
     for index in range(2, 400):

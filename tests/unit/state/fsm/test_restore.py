@@ -49,7 +49,7 @@ def test_index_offset_from_a_restore_survives_a_raft_snapshot() -> None:
     assert other.store.kv.get(b"b") == state.store.kv.get(b"b")
 
 
-def test_a_snapshot_inside_a_restore_breaks_an_invariant() -> None:
+def test_taking_a_snapshot_during_a_restore_raises_invariant_error() -> None:
     """It would lack the pieces so far, and a replay from it would ignore the others."""
     state = machine()
     state.apply(2, piece("x", 0, b"a"))
@@ -57,7 +57,7 @@ def test_a_snapshot_inside_a_restore_breaks_an_invariant() -> None:
         state.snapshot()
 
 
-def test_a_second_restore_ends_the_first() -> None:
+def test_a_second_restore_aborts_the_unfinished_first_one() -> None:
     state = machine()
     state.apply(2, piece("x", 0, b"a"))
     state.apply(3, piece("y", 0, b"b"))

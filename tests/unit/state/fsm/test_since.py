@@ -51,7 +51,7 @@ def test_every_command_and_part_declares_its_data_format() -> None:
     assert FIELDS.keys() == stored, PLACE
 
 
-def test_released_formats_stay_as_they_are() -> None:
+def test_released_data_formats_keep_exactly_their_commands_and_row_kinds() -> None:
     """What is new has the number of the coming release."""
     for layout in layouts.read("commands"):
         assert layout.format >= next(since for kind, since in COMMANDS.items() if kind.__name__ == layout.name)

@@ -167,7 +167,7 @@ def test_an_invalid_snapshot_is_refused_and_leaves_the_state_unchanged(
 
 
 @given(st.data())
-def test_any_damage_is_refused_or_harmless(data: st.DataObject) -> None:
+def test_a_damaged_snapshot_either_loads_or_raises_decode_error(data: st.DataObject) -> None:
     good = bytearray(HEAD + ROW + frame(3, [[b"t", 4]]) + END)
     at = data.draw(st.integers(0, len(good) - 1))
     good[at] = data.draw(st.integers(0, 255))
