@@ -94,7 +94,7 @@ def _sizes(state: Iterable[bytes]) -> tuple[dict[str, Size], dict[str, int]]:
     return types, keys
 
 
-class Verifier:
+class ArchiveVerifier:
     """Verifies the checksums and records of an archive file, which may still be growing.
 
     Verifying during a download uses the time in which the server compresses the next part. Both methods leave the
@@ -125,7 +125,7 @@ class Verifier:
 
 def verify(file: BinaryIO) -> Meta:
     """Verifies a complete archive file and returns its metadata. Raises DecodeError if the archive is damaged."""
-    return Verifier(file).finish()
+    return ArchiveVerifier(file).finish()
 
 
 def _records(state: Iterable[bytes]) -> Iterator[tuple[int, Any, int]]:
