@@ -88,7 +88,7 @@ def test_each_benchmark_loads_and_has_help(name, capsys):
 @pytest.mark.slow
 @pytest.mark.skipif(not (shutil.which("wrk") and shutil.which("dnsperf")), reason="wrk or dnsperf is not installed")
 @pytest.mark.timeout(900)
-def test_requests_benchmark_measures_every_group_and_draws_a_chart(bench, tmp_path):
+def test_requests_benchmark_measures_all_groups_except_failover_and_draws_a_chart(bench, tmp_path):
     groups = "overview,frequent,one,access,https,three,services,many-services,fairness,growth"
     rows = bench("requests", "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}")
     for title in (

@@ -17,7 +17,7 @@ def test_an_outage_lasts_until_a_later_request_succeeds():
     assert cell(requests, responses, [(12.5, "500")], 10, 20) == Cell(2.5, 1, True, 4, {"500": 1})
 
 
-def test_watcher_outage_lasts_until_the_fault_ends_if_only_older_changes_arrive():
+def test_watcher_outage_lasts_until_the_fault_ends_if_the_latest_change_arrives_only_afterwards():
     changes = [Mark(11, level=7), Mark(12, level=8)]
     seen = [Mark(10.9, level=7), Mark(15, level=7), Mark(21, level=8)]
     assert cell(changes, seen, [], 10, 20) == Cell(8, 2, False, 2, {})

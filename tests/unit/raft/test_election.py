@@ -96,7 +96,7 @@ def test_3_4_a_candidate_votes_for_itself_in_a_new_term_and_asks_all_voters() ->
         ("abc", "xyz", "", RaftRole.CANDIDATE),
     ],
 )
-def test_3_4_a_candidate_wins_with_a_majority_of_votes_and_gives_up_at_a_majority_of_refusals(
+def test_3_4_a_candidate_wins_with_a_majority_and_gives_up_once_refusals_make_one_impossible(
     voters: str, yes: str, no: str, role: RaftRole
 ) -> None:
     bench = Bench(entries=log_of(configuration=members(*voters)), pre_vote=False)

@@ -222,7 +222,7 @@ def test_a_leader_sends_heartbeats_once_per_heartbeat_interval() -> None:
     assert counts == [0, 0, 2, 0, 0, 2, 0, 0, 2]
 
 
-def test_only_a_leader_takes_proposals() -> None:
+def test_a_proposal_at_a_follower_raises_not_leader_error() -> None:
     with pytest.raises(NotLeaderError):
         Bench().raft.propose([b"x"])
 

@@ -20,7 +20,7 @@ from tests.unit.server.fake_leader import DAY, FakeLeader
 LIMIT = 1 << 20
 
 
-async def test_a_new_cluster_has_a_history_from_the_beginning() -> None:
+async def test_the_leader_of_a_new_cluster_turns_on_the_kv_history_immediately() -> None:
     leader = FakeLeader()
     await leader.duty().check()
     assert leader.store.history.on and leader.store.history.since_at == int(leader.now * 1000)

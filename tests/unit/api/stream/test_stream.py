@@ -391,7 +391,9 @@ async def test_a_snapshot_comes_in_events_below_64_kib_unless_one_value_is_large
     assert [len(each.data["Changes"]) for each in large] == [1]
 
 
-async def test_a_client_agent_relays_a_stream_until_it_stops(follow: Follow) -> None:
+async def test_a_kv_stream_through_a_client_agent_resumes_after_a_disconnect_and_ends_at_shutdown(
+    follow: Follow,
+) -> None:
     async with connected() as pair:
         await pair.put("/v1/kv/a/1", b"x" * 400_000)
         reader = await follow(pair)

@@ -88,7 +88,7 @@ async def test_a_forwarded_request_uses_the_client_agents_settings_and_not_the_s
         assert not await applies(pair)
 
 
-async def test_requests_from_an_older_client_agent_use_the_servers_settings() -> None:
+async def test_the_servers_wan_translation_and_kv_size_limit_apply_if_a_client_agent_forwards_none() -> None:
     async with connected(server={"translate_wan_addrs": True, "limits": {"kv_max_value_size": 1}}) as pair:
         pair.is_old = True
         assert await is_translated(pair)
