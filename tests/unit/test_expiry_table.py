@@ -34,7 +34,7 @@ def test_each_row_of_the_expiry_table_names_tests_that_exist(row: list[str]) -> 
         assert any(name in names_in(path.read_text()) for path in paths if path.match(file)), f"{file}::{name}"
 
 
-def test_every_expiry_case_has_a_row_in_the_table() -> None:
+def test_every_process_test_of_expiry_is_listed_in_the_table_in_the_tests_readme() -> None:
     cases = cases_in((ROOT / "tests/process/agents/test_expiry.py").read_text())
     assert cases
     assert cases <= {name for _, name in NAMED.findall(PAGE)}

@@ -48,5 +48,5 @@ def test_consuls_response_headers_are_rendered_in_one_module():
     assert found == ["pyconsul/net/http/response_info.py"]
 
 
-def test_the_raft_package_keeps_its_released_names():
+def test_the_raft_package_still_exports_the_released_aliases_role_and_change():
     assert (pyconsul.raft.Role, pyconsul.raft.Change) == (pyconsul.raft.RaftRole, pyconsul.raft.MembershipChange)

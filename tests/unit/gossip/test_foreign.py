@@ -58,7 +58,7 @@ def test_join_takes_a_second_push_pull_only_if_the_peer_is_a_consul_agent(
         assert bench.core.stream_reply(bench.now, second.id, PushPull(True, reply)) is None
 
 
-def test_mixed_cluster_sentinel_is_not_merged_and_a_real_member_of_its_name_stays_alive() -> None:
+def test_fake_member_that_repels_consul_servers_is_not_merged_and_does_not_affect_a_real_namesake() -> None:
     told, bench = server().state(to_stranger=True), server()
     assert bench.core.serve(bench.now, told) == bench.core.swim.state(True)
     assert set(bench.core.swim.nodes) == {"me"}

@@ -15,7 +15,7 @@ def test_repeated_alive_message_does_not_increment_the_metrics() -> None:
     assert metrics.suspect.total == metrics.dead.total == metrics.degraded_probes.total == 0
 
 
-def test_silent_members_count_as_suspect_and_dead_and_degrade_the_probes() -> None:
+def test_silent_members_increment_the_suspect_dead_and_degraded_probe_metrics() -> None:
     bench = Bench()
     metrics = bench.core.context.metrics
     bench.meet(1, 2, 3)

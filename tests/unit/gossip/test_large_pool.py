@@ -75,7 +75,7 @@ def test_tags_with_invalid_utf8_nil_values_or_trailing_bytes_are_decoded(encoded
     assert decode_tags(b"\xff" + encoded) == {"a": value}
 
 
-def test_suspicions_that_expire_together_are_handled_in_batches(large: Bench) -> None:
+def test_members_whose_suspicions_expire_together_are_declared_failed_in_batches(large: Bench) -> None:
     for number in range(MEMBERS):
         large.core.swim.suspect(Suspect(1, f"host-{number}", "other"))
     large.now += 600

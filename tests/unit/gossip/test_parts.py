@@ -154,7 +154,7 @@ def test_coordinate_distances_converge_to_the_observed_round_trip_times() -> Non
         assert distance(clients[a].coordinate, clients[b].coordinate) == pytest.approx(seconds, rel=0.15)
 
 
-def test_one_observation_moves_a_coordinate_by_the_computed_amount() -> None:
+def test_one_round_trip_sample_moves_a_coordinate_as_the_vivaldi_formula_prescribes() -> None:
     """From two fresh places: far = 2e-5, wrong = (0.1-2e-5)/0.1, weight 1/2."""
     client = CoordinateClient(seeded_random(1))
     client.update("n", VivaldiCoordinate(), 0.1)

@@ -50,7 +50,7 @@ def test_a_member_known_before_a_restart_is_retried_until_it_is_reached() -> Non
     assert tried(bench) == {address_of(1), address_of(3)}
 
 
-def test_a_member_that_left_meanwhile_is_forgotten_without_a_retry() -> None:
+def test_a_member_known_before_a_restart_is_not_retried_once_its_leave_intent_arrives() -> None:
     bench = restarted(f"alive: {P1}", f"failed: {P2}")
     bench.hear_serf(LeaveIntent(5, "p1"))
     bench.hear_serf(LeaveIntent(6, "p2"))

@@ -214,7 +214,7 @@ def test_incompatible_versions_stop_a_merge(bench: Bench) -> None:
     assert "p3" not in bench.core.swim.nodes
 
 
-def test_merge_check_rejects_a_whole_join_but_only_the_offending_member_otherwise() -> None:
+def test_one_refused_member_fails_a_whole_join_but_is_only_skipped_in_a_periodic_push_pull() -> None:
     bench = Bench(merge_check=lambda members: "no" if any(member.name == "p2" for member in members) else None)
     nodes = (state(1, 1, STATE_ALIVE), state(2, 1, STATE_ALIVE))
     with pytest.raises(PeerError, match=r"^no$"):

@@ -128,7 +128,7 @@ async def test_authorization_and_cookie_headers_follow_a_redirect_only_to_the_sa
     assert asked[0].count(b"secret") == (2 if host == "127.0.0.1" else 0)
 
 
-async def test_an_http_check_follows_the_proxy_variables(
+async def test_an_http_check_goes_through_the_proxy_in_the_http_proxy_environment_variable(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with serving(OK + b"\r\n") as (proxy, asked):
@@ -152,7 +152,7 @@ async def test_a_failed_check_names_its_proxy_without_the_password(monkeypatch, 
 
 
 @pytest.mark.parametrize("response", [b"", b"HTTP/1.1 429 Slow\r\nRetry-After: 0\r\n\r\n", b"HTTP/1.1 503 No\r\n\r\n"])
-async def test_a_check_never_retries(response: bytes) -> None:
+async def test_a_failing_http_check_sends_its_request_only_once(response: bytes) -> None:
     async with serving(response) as (address, asked):
         assert (await run_http(CheckDefinition(http=f"http://{address}"), LONG_S))[0] != PASSING
     assert len(asked) == 1

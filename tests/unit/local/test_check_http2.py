@@ -171,7 +171,9 @@ def test_grpc_health_messages_are_encoded_and_decoded() -> None:
     assert decode_response(b"\x00\x00\x00\x00\x02\x08\x09") == "9"
 
 
-async def test_a_grpc_check_sends_the_right_authority_header(untrusted: ssl.SSLContext) -> None:
+async def test_grpc_authority_header_is_the_target_address_or_the_configured_tls_server_name(
+    untrusted: ssl.SSLContext,
+) -> None:
     authorities: list[str] = []
     serve = partial(health_server, authorities=authorities)
     async with listening(serve) as port:

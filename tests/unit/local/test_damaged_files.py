@@ -121,7 +121,9 @@ async def test_all_services_are_critical_if_the_owner_of_a_damaged_check_is_unkn
     assert await agent.register("db") == {"db"}
 
 
-async def test_service_stays_critical_if_its_placeholder_check_is_damaged_too(agent: AgentOnDisk) -> None:
+async def test_service_stays_critical_if_the_check_that_stands_in_for_its_damaged_check_is_damaged_too(
+    agent: AgentOnDisk,
+) -> None:
     check_id = "of-web"
     for _ in range(2):
         agent.file("checks", check_id).write_bytes(b"")

@@ -101,7 +101,9 @@ async def test_deregistration_and_maintenance_reach_the_catalog_before_they_are_
     assert await agent.start() == {"api"}
 
 
-async def test_updates_do_not_pile_up_behind_a_stalled_disk(agent: AgentOnDisk, disk: threading.Event) -> None:
+async def test_ttl_updates_during_a_disk_stall_are_coalesced_instead_of_each_being_fsynced(
+    agent: AgentOnDisk, disk: threading.Event
+) -> None:
     disk.clear()
     Files.sync.reset_mock()
     async with asyncio.timeout(30):

@@ -95,7 +95,7 @@ async def test_reload_touches_only_the_files_of_added_or_removed_services(tmp_pa
     assert sorted(removed) == ["web0", "web0", "web3", "web3"]
 
 
-async def test_dirty_sets_shrink_to_their_empty_size_after_a_large_sync():
+async def test_sets_of_unsynced_services_and_checks_release_their_memory_after_a_large_sync():
     here = local()
     await here.configure(many(ttl_ns=SECOND), [])
     assert await here.sync.sync_full()

@@ -210,7 +210,7 @@ async def test_an_agent_that_may_not_read_its_node_stops_rewriting_its_services(
 
 
 @pytest.mark.parametrize("was_registered", [False, True], ids=["first start", "removed after the first write"])
-async def test_a_service_that_is_refused_for_lack_of_its_node_is_written_within_seconds_of_it(
+async def test_a_service_refused_for_lack_of_its_node_is_synced_within_seconds_of_the_nodes_registration(
     was_registered: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A service's token may not create the node. So a refusal does not show that the node is hidden."""

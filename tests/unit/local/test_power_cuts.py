@@ -90,7 +90,7 @@ def test_power_cut_loses_no_acknowledged_change_and_leaves_no_service_without_it
             assert not services or (checks == CHECKS and (reports or changes is not DEREGISTRATION))
 
 
-def test_check_owner_files_survive_a_power_cut_after_registration(disk: WatchedDisk) -> None:
+def test_files_that_record_each_checks_service_survive_a_power_cut_after_registration(disk: WatchedDisk) -> None:
     LocalFiles(DATA, disk).apply(REGISTRATION)
     disk.memory.crash()
     assert len(disk.memory.names(DATA / "checks" / "owners")) == len(CHECKS)

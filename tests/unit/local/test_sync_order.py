@@ -82,7 +82,7 @@ async def test_a_service_keeps_its_health_while_its_check_moves_to_another_id(st
     assert {bool(each) for each in catalog.seen} == {status == PASSING} and catalog.statuses() == {"c": status}
 
 
-async def test_a_sync_during_a_reload_does_not_see_half_of_it() -> None:
+async def test_a_sync_during_a_reload_registers_all_new_services_before_deregistering_the_old_ones() -> None:
     here = local(catalog := Replicated())
     for prefix in ("old", "new"):
         catalog.written.clear()
@@ -184,7 +184,7 @@ async def test_under_a_rate_limit_a_flapping_check_starves_no_other_change() -> 
     assert catalog.passing() - {"flaps"} == {"new"}
 
 
-async def test_under_a_rate_limit_a_deregistration_does_not_wait_for_the_turns_of_flapping_checks() -> None:
+async def test_under_a_rate_limit_a_deregistration_is_synced_ahead_of_the_updates_of_flapping_checks() -> None:
     here, ids = local(catalog := WatchedCatalog()), ("flaps1", "flaps2", "flaps3", "leaves")
     for id_ in ids:
         await here.register_service(Service("here", id_, id_), [ttl(id_, service_id=id_, status=PASSING)])
@@ -236,7 +236,9 @@ async def test_rate_limited_deregistration_waits_until_the_replacement_instance_
 
 
 @pytest.mark.parametrize(("before", "after"), [(10, 10), (10, 3), (3, 10)])
-async def test_rate_limited_replacement_of_all_instances_keeps_enough_of_them_passing(before: int, after: int) -> None:
+async def test_rate_limited_replacement_never_has_fewer_passing_instances_than_both_before_and_after(
+    before: int, after: int
+) -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service(f"old{number}"), []) for number in range(before)], [])
     await here.sync.sync_changes()
@@ -257,7 +259,7 @@ async def test_checks_with_long_outputs_are_synced_in_several_catalog_writes() -
     assert [len(command.checks) for command in catalog.written] == [64, 36]
 
 
-async def test_under_a_rate_limit_a_removal_waits_only_for_the_first_healthy_instance() -> None:
+async def test_under_a_rate_limit_an_old_instance_is_deregistered_once_its_first_replacement_is_passing() -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service("old"), [])], [])
     await here.sync.sync_changes()
@@ -268,7 +270,7 @@ async def test_under_a_rate_limit_a_removal_waits_only_for_the_first_healthy_ins
         catalog.seen.clear()
 
 
-async def test_a_removal_waits_for_one_new_healthy_instance_and_not_for_all() -> None:
+async def test_each_old_instance_is_deregistered_after_one_new_passing_instance_rather_than_after_all() -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service(id_), []) for id_ in ("stays", "leaves1", "leaves2")], [])
     await here.sync.sync_changes()

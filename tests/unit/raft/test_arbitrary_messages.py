@@ -241,7 +241,7 @@ def outcomes_of(seeds: range) -> Counter[tuple[RaftRole, str]]:
         pytest.param(1500 + scaled(8500), marks=pytest.mark.soak),
     ],
 )
-def test_a_message_is_accepted_or_refused_without_a_change_or_causes_a_documented_stop(runs: int) -> None:
+def test_a_random_message_stops_raft_only_for_a_second_leader_or_a_conflict_with_committed_entries(runs: int) -> None:
     first = first_seed()
     outcomes = outcomes_of(range(first, first + runs))
     assert all(outcomes[role, outcome] for role in RaftRole for outcome in ("accepted", "refused"))

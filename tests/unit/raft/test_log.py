@@ -202,7 +202,7 @@ def test_truncating_committed_entries_or_compacting_unapplied_ones_raises_invari
         log.set_applied(3)
 
 
-def test_a_batch_keeps_to_the_limits_and_holds_at_least_one_entry() -> None:
+def test_a_batch_of_log_entries_obeys_the_count_and_byte_limits_but_has_at_least_one_entry() -> None:
     log = Log([Entry(1, index, 0, b"x" * 10) for index in range(1, 10)], None, 0)
     assert [each.index for each in log.batch(3, 4, 1000)] == [3, 4, 5, 6]
     assert [each.index for each in log.batch(3, 100, 25)] == [3, 4]

@@ -106,7 +106,7 @@ def test_a_heartbeat_does_not_acknowledge_a_recovered_log_for_entries_that_the_l
     assert recovered().append(TERM, (0, 0), commit=99).match == 0
 
 
-def test_a_recovered_log_is_unconfirmed_until_the_leader_continues_it() -> None:
+def test_a_log_recovered_by_peers_json_is_unconfirmed_until_the_leader_appends_to_it() -> None:
     bench = recovered()
     bench.append(TERM, (0, 0), commit=200)
     assert bench.raft.is_unconfirmed

@@ -32,7 +32,7 @@ def test_each_acknowledged_append_frees_its_size_in_the_window_of_inflight_bytes
     assert (peer.may_send(9, 50), peer.may_send(9, 51)) == (False, True)
 
 
-def test_a_probe_counts_as_lost_only_after_a_reply_to_a_later_round() -> None:
+def test_an_unanswered_probe_may_be_resent_only_after_a_reply_to_a_later_heartbeat_round() -> None:
     peer = Progress("b", 6, 0)
     peer.sent(6, 1, 3)
     peer.matched(0, 3)
@@ -59,7 +59,7 @@ def test_a_rejection_that_is_stale_or_names_no_acknowledged_entry_keeps_the_matc
 
 
 @pytest.mark.parametrize("read_round", [1, 2])
-def test_acknowledgements_from_before_a_follower_lost_its_disk_do_not_count(read_round: int) -> None:
+def test_acknowledgements_from_before_a_follower_lost_its_disk_do_not_advance_its_match_index(read_round: int) -> None:
     peer = replicating()
     peer.sent_round = 2
     peer.rejected(1, 2)

@@ -212,7 +212,7 @@ def test_a_read_index_reply_from_before_a_restart_is_ignored() -> None:
 # ---- the lease
 
 
-def test_6_4_1_the_lease_counts_from_the_beginning_of_the_confirmed_round() -> None:
+def test_6_4_1_the_lease_runs_from_the_sending_of_a_heartbeat_not_from_its_acknowledgement() -> None:
     bench = Bench().lead()
     bench.tick().drain()
     newest = bench.raft.rounds.newest
@@ -234,7 +234,7 @@ def test_6_4_1_no_lease_before_an_entry_of_the_term_is_committed() -> None:
     assert bench.raft.has_lease()
 
 
-def test_any_answer_renews_the_lease_not_only_one_to_a_heartbeat() -> None:
+def test_an_acknowledgement_of_entries_renews_the_lease_like_a_heartbeat_reply() -> None:
     bench = Bench(heartbeat_ticks=6).lead()
     for _ in range(5):
         bench.tick(6)

@@ -147,7 +147,7 @@ def test_previous_configuration_equals_the_latest_while_there_is_only_one() -> N
         history.append(2, members("b"))
 
 
-def test_compaction_up_to_a_configuration_forgets_the_earlier_ones_and_truncation_keeps_it() -> None:
+def test_compaction_drops_older_configurations_and_a_later_truncation_keeps_the_remaining_one() -> None:
     history = Configurations(1, members("a"))
     history.append(5, members("a", "b"))
     history.compact(5)
@@ -175,7 +175,7 @@ def test_emptied_server_records_the_candidate_from_which_it_withheld_its_vote() 
         (SnapshotChunk("b", "a", 3, SnapshotMeta(0, 3, members("b")), 0, b"x", 1, True), "sent a snapshot up to"),
     ],
 )
-def test_an_impossible_message_deposes_no_leader_and_the_error_names_sender_and_fault(
+def test_a_protocol_violation_raises_peer_error_naming_sender_and_fault_and_deposes_no_leader(
     message: AnyMessage, fault: str
 ) -> None:
     raft = Bench().lead().raft
@@ -184,7 +184,7 @@ def test_an_impossible_message_deposes_no_leader_and_the_error_names_sender_and_
     assert (raft.role, raft.term) == (RaftRole.LEADER, 2)
 
 
-def test_empty_log_is_not_treated_as_an_unconfirmed_recovery() -> None:
+def test_an_empty_log_is_not_taken_for_a_peers_json_recovery_that_a_leader_must_confirm() -> None:
     assert not Bench(entries=[], state=HardState(3)).raft.is_unconfirmed
 
 

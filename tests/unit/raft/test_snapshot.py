@@ -71,7 +71,7 @@ def test_5_1_a_restarted_server_applies_only_the_committed_entries_after_its_sna
 # ---- the leader
 
 
-def test_5_3_a_follower_whose_entries_are_gone_gets_the_snapshot_from_its_beginning() -> None:
+def test_5_3_a_follower_that_needs_compacted_entries_is_sent_the_snapshot_from_offset_zero() -> None:
     bench = compacted()
     assert bench.chunk_requests == [ChunkRequest("c", 2, 10, 0)]
     assert bench.raft.progress()["c"].state is SendState.SNAPSHOT

@@ -7,7 +7,7 @@ from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexReque
 from tests.unit.raft.harness import Bench
 
 
-def test_process_pause_adds_to_elapsed_ticks_in_expiring_the_lease() -> None:
+def test_the_lease_expires_when_elapsed_and_paused_ticks_together_reach_its_length() -> None:
     bench = Bench().lead().tick(5).ack("b").tick(2)
     bench.raft.paused_for(bench.raft.config.lease_ticks - 3)
     assert bench.raft.has_lease()

@@ -55,7 +55,9 @@ async def test_a_server_of_another_datacenter_does_not_count_for_bootstrap_expec
     assert not peers(first)
 
 
-async def test_no_new_server_is_added_until_the_other_cluster_is_gone(cluster: Cluster, caplog) -> None:
+async def test_a_leader_adds_no_new_server_while_gossip_also_has_a_server_of_another_cluster(
+    cluster: Cluster, caplog
+) -> None:
     one, other = await found_alone(cluster, 0), await found_alone(cluster, 1)
     new = await cluster.start(2)
     await asyncio.sleep(30)

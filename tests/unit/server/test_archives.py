@@ -127,7 +127,7 @@ def keys_in(log: BatchingLog) -> int:
     return len(log.store.kv.under(b""))
 
 
-async def test_many_pieces_of_a_restore_share_a_sync() -> None:
+async def test_the_log_entries_of_a_snapshot_restore_are_written_in_batches() -> None:
     await restore(log := BatchingLog())
     assert keys_in(log) == KEYS and len(log.batches) <= KEYS // 4
 
@@ -144,7 +144,7 @@ async def test_a_restore_completes_although_its_pieces_are_reordered() -> None:
     assert keys_in(log) == KEYS
 
 
-async def test_a_lost_piece_aborts_the_restore() -> None:
+async def test_a_lost_chunk_aborts_a_snapshot_restore_and_restores_no_keys() -> None:
     log = BatchingLog()
     log.lost_piece = 20
     with pytest.raises(PyconsulError):

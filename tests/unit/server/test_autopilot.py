@@ -64,7 +64,7 @@ class TestHealth:
         assert [server.healthy for server in state.servers] == [True, False, True]
 
     @pytest.mark.parametrize("sick", ["a", "b"])
-    def test_a_server_with_a_problem_is_unhealthy_but_is_not_removed(self, sick: str) -> None:
+    def test_a_server_that_reports_a_stalled_disk_is_unhealthy_but_is_not_removed(self, sick: str) -> None:
         autopilot, problems = Autopilot(0), {sick: [Problem(DISK_STALLED, "slow", WALL)]}
         state = autopilot.update(0, WALL, [LEADER, follower("b"), follower("c")], POLICY, problems)
         assert (state.healthy, state.failure_tolerance, state.problems) == (False, 0, problems)
@@ -174,7 +174,7 @@ class TestRemoval:
     def test_autopilot_does_not_remove_servers_that_have_left(self) -> None:
         assert self.removals(Autopilot(0), follower("b", node_status=LEFT), follower("c"), at_once=True) == []
 
-    def test_servers_unknown_to_gossip_are_removed_only_when_they_count_as_lost(self) -> None:
+    def test_a_server_unknown_to_gossip_is_removed_only_if_it_is_listed_as_a_lost_member(self) -> None:
         stranger = follower("b", node_status=NONE)
         assert self.removals(Autopilot(0), stranger, follower("c"), at_once=True) == []
         assert self.removals(Autopilot(0), stranger, follower("c"), at_once=True, lost="b") == ["b"]

@@ -67,7 +67,7 @@ def test_a_failed_server_in_bootstrap_mode_is_a_conflict_until_force_leave() -> 
     assert isinstance(decide(2, [server("a"), server("b"), left]), QueryPeers)
 
 
-def test_read_replicas_do_not_count_and_do_not_vote() -> None:
+def test_read_replicas_do_not_count_towards_bootstrap_expect_and_become_non_voters() -> None:
     assert isinstance(decide(2, [server("a"), server("b", read_replica="1")]), Wait)
     decision = decide(2, [server("a"), server("b"), server("c", read_replica="1")])
     assert isinstance(decision, QueryPeers)

@@ -29,13 +29,13 @@ async def test_a_leader_task_that_raises_invariant_error_is_not_retried() -> Non
         await Retry(LOG, "waiting").repeat(AsyncMock(side_effect=[InvariantError, AssertionError]), 0)
 
 
-async def test_a_broken_invariant_ends_reconciliation(raft: Mock) -> None:
+async def test_reconciliation_propagates_an_invariant_error_of_raft(raft: Mock) -> None:
     loop = LeaderLoop(Mock(), raft, SystemClock(), LOG, Mock(), AsyncMock(), AsyncMock(), Mock(), dict)
     with pytest.raises(InvariantError):
         await loop._act(DropServer("s2"), "")
 
 
-async def test_a_broken_invariant_ends_autopilot_in_a_promotion_and_in_a_removal(raft: Mock) -> None:
+async def test_autopilot_propagates_an_invariant_error_of_raft_from_a_promotion_or_a_removal(raft: Mock) -> None:
     runner = AutopilotRunner(raft, SystemClock(), LOG, Mock(), Mock(), dict)
     runner._autopilot = Mock(promotions=lambda *_: ["s2"])
     with pytest.raises(InvariantError):

@@ -152,7 +152,7 @@ async def test_a_root_that_was_retired_while_the_clock_was_behind_is_kept_for_tw
     assert [await leader.roots_after(days * DAY) for days in (1, 4.9, 0.2, 1)] == [2, 2, 2, 1]
 
 
-async def test_the_grace_period_of_a_root_begins_anew_with_each_term_as_leader() -> None:
+async def test_the_grace_period_before_a_retired_root_is_pruned_restarts_with_each_term_as_leader() -> None:
     leader = Leader()
     await leader.rotate()
     await leader.roots_after(7 * DAY)
@@ -175,7 +175,7 @@ async def test_the_grace_period_of_a_root_begins_anew_with_each_term_as_leader()
         ("consul", {"PrivateKey": "no key"}, "error parsing private key"),
     ],
 )
-async def test_wrong_configurations_are_refused(
+async def test_an_invalid_ca_configuration_is_refused_and_the_current_one_is_kept(
     setting: Setting, provider: str, config: dict[str, Any], text: str
 ) -> None:
     authority, consensus, _ = setting

@@ -49,7 +49,7 @@ async def test_a_batch_has_only_the_last_coordinate_of_each_node() -> None:
     await batches.stop()
 
 
-async def test_pending_coordinates_are_bounded_and_a_failed_write_is_survived() -> None:
+async def test_pending_coordinates_are_bounded_and_later_batches_are_written_after_a_failed_write() -> None:
     written = Written()
     written.fails = 1
     batches = CoordinateBatches(written.write, logging.getLogger("test"), 0.01)

@@ -28,7 +28,7 @@ async def format_after(seconds: float, leader: FakeLeader, formats: FormatPolicy
     return leader.store.format
 
 
-async def test_a_new_cluster_takes_the_newest_format_once_gossip_knows_its_servers() -> None:
+async def test_a_new_cluster_takes_the_newest_data_format_once_gossip_knows_its_servers() -> None:
     leader = FakeLeader()
     formats, leader.format_gate = leader.formats(is_founding=True), None
     assert await format_after(0, leader, formats) == FORMAT_2
@@ -70,7 +70,7 @@ async def test_format_upgrade_delay_overrides_the_settings_of_the_key_history(hi
     assert "pins" not in caplog.text
 
 
-async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_after_a_downgrade() -> None:
+async def test_the_data_format_status_shows_the_remaining_upgrade_delay_which_a_server_downgrade_restarts() -> None:
     leader = FakeLeader()
     leader.store.use_format(FORMAT_4)
     formats = leader.formats()

@@ -33,14 +33,14 @@ OF_AN_OLDER_VERSION = (
 
 
 @pytest.mark.parametrize("command", OF_AN_OLDER_VERSION)
-async def test_the_first_leader_starts_the_history_also_after_queued_writes(command: AnyCommand) -> None:
+async def test_the_first_leader_turns_on_the_kv_history_even_if_writes_were_applied_first(command: AnyCommand) -> None:
     leader = FakeLeader()
     leader.do(command)
     await leader.duty(is_founding=True).check()
     assert leader.store.history.on and leader.store.format == FORMAT_4
 
 
-async def test_a_new_cluster_starts_the_history_although_services_register_first() -> None:
+async def test_a_new_cluster_turns_on_the_kv_history_although_services_register_first() -> None:
     leader = FakeLeader()
     duty = leader.duty()
     leader.do(OF_AN_OLDER_VERSION[1])
@@ -61,7 +61,7 @@ async def test_a_downgrade_stays_possible_for_a_day_after_an_upgrade(command: An
         assert leader.store.history.on is begins
 
 
-async def test_without_an_upgrade_delay_the_history_waits_only_for_the_last_server() -> None:
+async def test_without_an_upgrade_delay_the_kv_history_is_turned_on_once_all_servers_support_it() -> None:
     leader = FakeLeader()
     leader.do(OF_AN_OLDER_VERSION[0])
     for readers, begins in ((FORMAT_2, False), (FORMAT_3, True)):
@@ -78,7 +78,7 @@ async def test_disabling_key_history_turns_a_running_history_off() -> None:
     assert not leader.store.history.on and not leader.store.history.open
 
 
-async def test_the_history_stays_within_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_kv_history_stays_within_its_size_and_age_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", 5000)
     leader = FakeLeader()
     duty = leader.duty(max_bytes=2000, max_age_seconds=30 * DAY)
@@ -92,7 +92,7 @@ async def test_the_history_stays_within_its_limits(monkeypatch: pytest.MonkeyPat
     assert leader.now - oldest / 1000 <= 30 * DAY + 2 * 3600
 
 
-async def test_a_history_of_the_last_release_keeps_its_format_for_a_day() -> None:
+async def test_a_format_3_kv_history_moves_to_format_4_a_day_after_all_servers_support_it() -> None:
     leader = FakeLeader()
     leader.do(HistoryKeep(True, 0, 1))
     leader.do(KVSet(b"a", b""))
@@ -104,7 +104,7 @@ async def test_a_history_of_the_last_release_keeps_its_format_for_a_day() -> Non
         assert (leader.store.format, leader.changes(b"a")) == (number, 1)
 
 
-async def test_excluded_keys_are_forgotten_while_a_server_is_too_old_to_exclude_them(
+async def test_excluded_keys_are_purged_from_the_kv_history_while_a_server_is_too_old_to_exclude_them(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     leader = FakeLeader()
@@ -127,7 +127,7 @@ def test_an_empty_root_wildcard_or_space_padded_exclude_prefix_is_refused(prefix
         agent_config(key_history={"exclude_prefixes": [prefix]})
 
 
-async def test_expired_changes_are_dropped_from_a_page_that_also_has_newer_changes(
+async def test_expired_changes_are_dropped_from_a_kv_history_page_that_also_has_newer_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", 1000)
@@ -157,7 +157,9 @@ async def with_two_changes() -> tuple[FakeLeader, HistoryRetention]:
 
 
 @pytest.mark.parametrize("is_new_leader", [False, True])
-async def test_a_clock_that_is_ahead_for_less_than_the_grace_period_drops_nothing(is_new_leader, caplog) -> None:
+async def test_a_clock_that_is_ahead_for_less_than_the_grace_period_expires_no_kv_history(
+    is_new_leader, caplog
+) -> None:
     leader, duty = await with_two_changes()
     assert not caplog.messages
     leader.wall_error = 40 * DAY
@@ -170,7 +172,7 @@ async def test_a_clock_that_is_ahead_for_less_than_the_grace_period_drops_nothin
     assert any("the clock has jumped" in line for line in caplog.messages)
 
 
-async def test_a_new_leader_drops_expired_changes_after_the_grace_period() -> None:
+async def test_a_new_leader_drops_expired_kv_history_after_the_grace_period() -> None:
     leader, _ = await with_two_changes()
     leader.now += 40 * DAY
     await leader.lead(leader.duty(), GRACE_SECONDS)
@@ -180,7 +182,7 @@ async def test_a_new_leader_drops_expired_changes_after_the_grace_period() -> No
 @pytest.mark.parametrize("is_new_leader", [False, True])
 @pytest.mark.parametrize("error", [-40 * DAY, 4000 * DAY])
 @pytest.mark.parametrize("page_bytes", [1, 250, 10_000])
-async def test_changes_with_a_wrong_time_neither_hasten_nor_delay_the_expiry_of_others(
+async def test_kv_history_records_with_a_wrong_timestamp_neither_hasten_nor_delay_the_expiry_of_others(
     error: float, is_new_leader: bool, page_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", page_bytes)
@@ -195,7 +197,7 @@ async def test_changes_with_a_wrong_time_neither_hasten_nor_delay_the_expiry_of_
     assert leader.changes(b"a") == 0
 
 
-async def test_a_lone_change_recorded_while_the_clock_was_behind_does_not_expire_early() -> None:
+async def test_a_lone_kv_history_record_made_while_the_clock_was_behind_does_not_expire_early() -> None:
     leader = FakeLeader()
     duty = leader.duty()
     await leader.lead(duty, 50 * DAY)
@@ -207,7 +209,7 @@ async def test_a_lone_change_recorded_while_the_clock_was_behind_does_not_expire
 
 
 @pytest.mark.parametrize(("number", "changes"), [(FORMAT_4, 10), (FORMAT_5, 11)])
-async def test_from_format_5_a_change_after_the_clock_was_set_back_is_not_merged_with_earlier_ones(
+async def test_from_format_5_the_kv_history_does_not_coalesce_writes_across_a_backward_clock_jump(
     number: int, changes: int
 ) -> None:
     leader = FakeLeader()

@@ -83,7 +83,7 @@ LEFT_OUT = server("x", "axy", "one", "x", term=5)
         pytest.param({}, {"peers": ["a", "x"]}, False, id="includes this server"),
     ],
 )
-def test_a_server_is_superseded_only_if_one_of_its_voters_leads_a_recovered_cluster_without_it(
+def test_a_server_must_stop_only_if_a_voter_of_its_configuration_leads_a_recovered_cluster_without_it(
     own: dict, other: dict, stops: bool
 ) -> None:
     replace = msgspec.structs.replace
@@ -107,7 +107,9 @@ def test_a_server_is_superseded_only_if_one_of_its_voters_leads_a_recovered_clus
         ),
     ],
 )
-def test_both_sides_agree_on_whether_a_recovery_has_split_them(one: Lineage, other: Lineage, are_split: bool) -> None:
+def test_the_check_whether_a_peers_json_recovery_has_split_two_servers_is_symmetric(
+    one: Lineage, other: Lineage, are_split: bool
+) -> None:
     assert are_split_by_recovery(one, other) is are_split_by_recovery(other, one) is are_split
 
 
@@ -116,7 +118,7 @@ def test_a_cluster_can_elect_if_it_has_a_leader_or_a_majority_of_its_voters_is_p
     assert not can_elect(server("x", "xyz"), "x")
 
 
-def test_a_restore_changes_the_timeline_id_but_keeps_the_clusters_origin_id() -> None:
+def test_a_restore_changes_the_timeline_id_except_for_the_prefix_that_identifies_the_cluster() -> None:
     timeline, random_id = Timeline(), "22222222-2222-4222-8222-222222222222"
     assert (timeline.origin, timeline.after_restore(random_id)) == ("", random_id)
     timeline.set("11111111-1111-4111-8111-111111111111")
@@ -127,7 +129,9 @@ def test_a_restore_changes_the_timeline_id_but_keeps_the_clusters_origin_id() ->
 
 
 @pytest.mark.parametrize("is_older_release", [False, True])
-def test_only_a_restore_by_an_older_release_marks_the_origin_id_as_possibly_lost(is_older_release: bool) -> None:
+def test_only_a_restore_by_an_older_release_marks_the_clusters_identity_as_possibly_overwritten(
+    is_older_release: bool,
+) -> None:
     machine, random_id = StateMachine(Store()), "22222222-2222-4222-8222-222222222222"
     machine.store.use_format(FORMAT_5)
     machine.store.timeline.set("11111111-1111-4111-8111-111111111111")

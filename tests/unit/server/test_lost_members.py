@@ -56,7 +56,7 @@ def lost(pool, *nodes):
     return asyncio.ensure_future(find_lost(pool, lambda: machine.store, SystemClock()))
 
 
-async def test_only_a_former_member_that_does_not_answer_in_time_is_lost():
+async def test_a_restarted_leader_reports_as_lost_only_former_gossip_members_that_do_not_answer_in_time():
     pool = RestartedPool("back", "late", "dead", "left", "Renamed", "deregistered", "gone", lines=["not-alive: gone"])
     pool.join("back")
     pool.join("renamed")

@@ -142,7 +142,7 @@ async def test_every_stale_read_fails_at_a_new_server_that_has_lost_its_leader(c
             assert NO_STATE.encode() in response.body, route
 
 
-async def test_a_restarted_server_that_replays_refuses_only_the_tokens_that_it_does_not_know(cluster) -> None:
+async def test_a_server_that_is_replaying_its_log_answers_no_leader_only_for_tokens_it_does_not_know(cluster) -> None:
     _, away = await cluster.lose_a_follower()
     server = await cluster.start(away)
     server.raft.heard_from_leader = True

@@ -172,7 +172,7 @@ LIMITS = pytest.mark.parametrize("space", [None, DEDICATED, EXHAUSTED], ids=["qu
 
 
 @LIMITS
-async def test_keys_at_the_limit_do_not_block_new_service_instances_or_tokens(
+async def test_kv_data_at_the_state_size_limit_does_not_block_new_service_instances_or_tokens(
     cluster: Cluster, set_disks: SetDisks, space: Space | None
 ) -> None:
     leader = await at_the_limit(cluster, set_disks, space)
@@ -234,7 +234,7 @@ async def test_at_the_size_limit_only_a_few_of_many_concurrent_service_registrat
     assert 0 < refusals.count("") < 10
 
 
-async def test_instances_at_the_quota_still_leave_room_for_a_few_keys(cluster: Cluster) -> None:
+async def test_service_instances_that_fill_the_quota_still_leave_room_for_a_few_keys(cluster: Cluster) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
     leader = await cluster.start_voters()
     await leak(leader, instance)
@@ -287,7 +287,7 @@ async def test_a_reload_sets_and_lifts_the_quota(cluster: Cluster) -> None:
         ((0, 1), DEDICATED, True),
     ],
 )
-async def test_growth_is_refused_unless_a_majority_has_disk_space(
+async def test_a_new_key_is_refused_unless_a_majority_of_servers_has_disk_space(
     cluster: Cluster, set_disks: SetDisks, numbers: tuple[int, ...], space: Space, is_refused: bool
 ) -> None:
     leader, followers = await filled(cluster)
@@ -308,7 +308,7 @@ async def test_a_stopped_server_counts_neither_as_short_of_disk_space_nor_as_hav
     assert leader.capacity().refusal == quota.DISK_SHORT
 
 
-async def test_full_disks_of_servers_of_an_older_release_do_not_refuse_growth(
+async def test_a_new_key_is_accepted_despite_full_disks_if_the_servers_run_an_older_release(
     cluster: Cluster, set_disks: SetDisks
 ) -> None:
     cluster.tags = {number: {"format": str(FORMAT_5)} for number in range(3)}

@@ -62,7 +62,7 @@ def ask(consensus: Consensus, answers: dict[str, ReadMeta | PyconsulError], name
     consensus.read_then(mode, lambda answer: answers.__setitem__(name, answer))
 
 
-async def test_reads_of_one_iteration_and_mode_share_a_read_index() -> None:
+async def test_reads_of_one_event_loop_iteration_and_consistency_mode_share_a_read_index() -> None:
     raft, consensus, answers = site()
     for name in ("a", "b"):
         ask(consensus, answers, name, ReadMode.DEFAULT)

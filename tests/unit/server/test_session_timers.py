@@ -74,7 +74,9 @@ def test_repeated_renewals_keep_the_timer_heap_bounded() -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.sampled_from(["start", "stop"]), st.integers(0, 50))))
-def test_timers_agree_with_a_plain_dict(steps: list[tuple[str, str, int]]) -> None:
+def test_session_timers_expire_like_a_reference_model_after_random_starts_and_stops(
+    steps: list[tuple[str, str, int]],
+) -> None:
     timers, model, now = SessionTimers(), dict[str, float](), 0.0
     for name, step, pause in steps:
         now += pause

@@ -37,7 +37,7 @@ async def timeline_of_all(cluster: Cluster) -> str:
     return ids().pop()
 
 
-async def test_each_recovery_renews_the_timeline(cluster: Cluster) -> None:
+async def test_each_peers_json_recovery_gives_the_cluster_a_new_timeline_id(cluster: Cluster) -> None:
     cluster.configure(bootstrap_expect=1)
     await cluster.start(0)
     seen = {await timeline_of_all(cluster)}
@@ -47,7 +47,7 @@ async def test_each_recovery_renews_the_timeline(cluster: Cluster) -> None:
     assert len(seen) == 3
 
 
-async def test_a_recovery_does_not_raise_the_format(cluster: Cluster) -> None:
+async def test_a_peers_json_recovery_does_not_upgrade_the_data_format(cluster: Cluster) -> None:
     cluster.configure(bootstrap_expect=1, key_history=default(KeyHistory, enabled=False))
     await (await cluster.start(0)).consensus.write(KVSet(b"before", b""))
     cluster.configure(key_history=default(KeyHistory))
@@ -56,7 +56,7 @@ async def test_a_recovery_does_not_raise_the_format(cluster: Cluster) -> None:
     assert (store.format, store.timeline.freeze()) == (FORMAT_2, [])
 
 
-async def test_a_follower_renews_the_timeline_if_it_alone_was_recovered(
+async def test_all_servers_get_a_new_timeline_id_even_if_only_a_follower_was_recovered(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(timeline_duties, "CHECK_SECONDS", 0.01)

@@ -68,7 +68,7 @@ def test_a_policy_that_an_earlier_version_misread_no_longer_grants_access(server
     assert not server.may("secret", "acl:write")
 
 
-def test_each_token_resolution_is_measured(server: AclState) -> None:
+def test_each_token_resolution_adds_a_sample_to_the_acl_resolve_metric(server: AclState) -> None:
     for secret in ("secret", "secret", ""):
         server.resolver.resolve(secret)
     with pytest.raises(UnknownTokenError):

@@ -25,7 +25,7 @@ def test_an_updated_policy_keeps_its_create_index(acl: AclTables) -> None:
     assert acl.index(TOKENS) == 1
 
 
-def test_names_and_secrets_are_unique(acl: AclTables) -> None:
+def test_duplicate_policy_names_role_names_and_token_ids_are_refused(acl: AclTables) -> None:
     acl.set(5, Policy("p", "One"))
     acl.set(5, Role("r", "One"))
     acl.set(5, Token("a", "s"))

@@ -53,7 +53,9 @@ def test_each_log_entry_that_changes_a_subscribed_service_yields_one_event() -> 
     assert [topic.position_of(index, 4) for index in (3, 4, 5)] == [None, 1, 2]
 
 
-def test_all_topics_share_one_bounded_buffer(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_events_of_a_busy_topic_evict_those_of_other_topics_from_the_shared_bounded_buffer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 10 * feed.ITEM_BYTES)
     machine = StateMachine(Store())
     quiet, busy = followed(machine, "quiet"), followed(machine, "busy")

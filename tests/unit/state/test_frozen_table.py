@@ -15,7 +15,7 @@ from pyconsul.state.table import Table
 
 @pytest.mark.storage
 @given(st.lists(st.tuples(st.sampled_from(["put", "put", "delete", "load"]), st.integers(0, 4)), min_size=10))
-def test_later_writes_change_no_frozen_table(writes: list[tuple[str, int]]) -> None:
+def test_a_point_in_time_view_of_a_table_does_not_show_later_writes(writes: list[tuple[str, int]]) -> None:
     table, frozen = Table(Journal(), tuple, itemgetter(0)), []
     for version, (method, key) in enumerate(writes):
         getattr(table, method)({"put": (key, version), "delete": key, "load": [(key, version)]}[method])
@@ -26,7 +26,7 @@ def test_later_writes_change_no_frozen_table(writes: list[tuple[str, int]]) -> N
 
 
 @pytest.mark.access_control
-def test_a_filtered_table_freezes_only_visible_rows() -> None:
+def test_a_point_in_time_view_of_a_filtered_table_has_only_the_rows_that_pass_the_filter() -> None:
     table = Table(Journal(), str, str)
     table.extend(["hidden", "visible"])
     assert list(FilteredTable(table, lambda row: row if row == "visible" else None).freeze()) == ["visible"]

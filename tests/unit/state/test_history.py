@@ -330,7 +330,7 @@ def test_an_undo_skips_locked_keys(server: HistoryMachine) -> None:
     assert server.past().undo(made).left == [(b"leader", LOCKED)]
 
 
-def test_a_former_state_is_found_by_time(server: HistoryMachine) -> None:
+def test_the_kv_history_maps_a_time_to_the_index_of_the_last_write_up_to_then(server: HistoryMachine) -> None:
     times = [(server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR), server.now) for n in range(10)]
     past = server.past()
     for index, at in times:
@@ -395,7 +395,9 @@ def test_forgetting_a_key_removes_its_values_from_queries_and_history_pages(
 
 @pytest.mark.parametrize("later", [0, 1, 2000], ids=["open", "closed", "in a page"])
 @pytest.mark.parametrize("how", ["keep", "trim", "exclude"])
-def test_a_dropped_value_is_in_no_snapshot(server: HistoryMachine, later: int, how: str) -> None:
+def test_a_value_dropped_from_the_kv_history_is_absent_from_later_snapshots(
+    server: HistoryMachine, later: int, how: str
+) -> None:
     server.do(c.KVSet(b"db/password", b"hunter2"))
     gone = server.do(c.KVDelete(b"db/password"))
     for number in range(later):

@@ -56,7 +56,7 @@ def test_purge_of_a_key_completes_although_new_purges_keep_arriving(reads: list[
     assert len(server.store.history.purges) < 20
 
 
-def test_a_search_reads_only_pages_that_may_match(reads: list[Page]) -> None:
+def test_a_kv_history_query_reads_only_pages_that_may_match(reads: list[Page]) -> None:
     server = filled(10)
     for number in range(3000):
         server.do(c.KVSet(b"app/5x", b"%d" % number), HOUR)
@@ -91,7 +91,7 @@ SEARCHES: dict[str, Callable[[HistoryReader], object]] = {
 
 
 @pytest.mark.parametrize("name", SEARCHES)
-def test_a_search_holds_only_the_values_of_its_result(jobs: HistoryMachine, name: str) -> None:
+def test_a_kv_history_query_keeps_only_the_values_of_its_result_in_memory(jobs: HistoryMachine, name: str) -> None:
     tracemalloc.start()
     try:
         SEARCHES[name](jobs.past(b"job/"))

@@ -40,7 +40,7 @@ def test_a_replaced_tombstone_with_a_large_index_delays_no_reaping() -> None:
     assert tombstones.reap(5) == 1 and not tombstones
 
 
-def test_a_snapshot_has_as_many_tombstones_as_it_announces() -> None:
+def test_the_length_of_a_tombstone_snapshot_matches_its_rows_despite_a_duplicate_tombstone() -> None:
     tombstones = Tombstones(Journal())
     tombstones.extend([(b"a", 5), (b"b", 9), (b"a", 5)])
     tombstones.reap(5)

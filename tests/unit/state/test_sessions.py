@@ -30,7 +30,7 @@ def ready(driver: Any) -> Any:
     return driver
 
 
-def test_creating_a_session_stores_it_and_emits_one_effect(ready: Any) -> None:
+def test_creating_a_session_stores_it_and_emits_one_session_created_side_effect(ready: Any) -> None:
     assert ready.session(1, node="N", checks=("C",), ttl="10s") == SID
     session = ready.sessions.get(SID.upper())
     assert session == ready.sessions.list()[0] == ready.sessions.of_node("n")[0]

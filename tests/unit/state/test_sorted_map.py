@@ -90,7 +90,7 @@ bounds = st.lists(st.binary(max_size=3), max_size=8, unique=True).map(sorted)
 
 
 @given(st.sets(names), bounds, st.booleans())
-def test_a_slice_has_the_names_and_values_of_its_range(
+def test_a_sorted_map_restricted_to_key_ranges_has_exactly_the_keys_and_values_in_them(
     given_names: set[bytes], ends: list[bytes], endless: bool
 ) -> None:
     """Every other range between the bounds; ``endless``: the last one has no end."""

@@ -48,7 +48,7 @@ def test_neither_a_new_check_output_nor_a_rolled_back_transaction_records_a_stat
     assert log.history.losses.freeze() == [("db", 2)]
 
 
-def test_the_newest_changes_are_kept_until_the_check_is_removed() -> None:
+def test_a_checks_newest_status_changes_are_kept_until_the_check_is_removed() -> None:
     log = TimedLog()
     for at in range(1, 21):
         log.apply(at, register((PASSING, "no status of Consul")[at % 2]))

@@ -180,7 +180,7 @@ def test_a_read_only_transaction_is_recognized(ops: list[Any], read: bool) -> No
     assert is_read(ops) is read
 
 
-def test_read_only_evaluation_changes_nothing(ready: Any) -> None:
+def test_a_read_only_transaction_returns_results_or_errors_and_advances_no_index(ready: Any) -> None:
     entry = ready.kv.get(b"k")
     assert ready.store.txn_read([kv("get"), kv("get-tree", b"n")]) == TxnResult([KVResult(entry, True)], [])
     assert errors(ready.store.txn_read([kv("get", b"x"), kv("huh")])) == [

@@ -73,7 +73,7 @@ def test_a_watch_fires_once_after_the_whole_transaction(driver: Any) -> None:
     assert len(seen) == 1
 
 
-def test_a_callback_may_watch_again(driver: Any) -> None:
+def test_a_watch_callback_that_registers_itself_again_fires_once_for_each_write(driver: Any) -> None:
     fired: list[int] = []
 
     def again() -> None:

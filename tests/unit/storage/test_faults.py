@@ -69,7 +69,7 @@ def test_a_save_on_a_full_disk_changes_nothing_and_can_be_retried(code: int, sho
 
 
 @pytest.mark.parametrize("name", ["create", "write", "rename"])
-def test_a_full_disk_at_a_segment_rollover_is_survived(name: str) -> None:
+def test_a_save_that_hits_a_full_disk_at_a_segment_rollover_changes_nothing_and_can_be_retried(name: str) -> None:
     files, storage = opened(segment_bytes=100)
     before = whole_disk(files)
     for _ in range(3):
@@ -83,7 +83,7 @@ def test_a_full_disk_at_a_segment_rollover_is_survived(name: str) -> None:
     assert storage.recovered.hard_state == HardState(2, "you", 2)
 
 
-def test_a_full_disk_after_a_segment_rollover_is_survived() -> None:
+def test_a_save_that_hits_a_full_disk_just_after_a_segment_rollover_does_not_break_later_saves() -> None:
     files, storage = opened(segment_bytes=100)
     files.fail("write", errno.ENOSPC, after=2)  # the segment, and log-end
     with pytest.raises(DiskFullError):

@@ -94,7 +94,7 @@ def test_only_the_newest_two_snapshots_are_kept() -> None:
     assert [int(name.split("-")[1]) for name in names(files)] == [9, 12]
 
 
-def test_held_snapshots_are_kept_beside_the_newest_two() -> None:
+def test_snapshots_pinned_with_hold_are_kept_beside_the_newest_two_until_released() -> None:
     files, storage = opened()
     take(storage, 3)
     storage.snapshots.hold({3})
@@ -462,7 +462,7 @@ def test_a_snapshot_of_a_newer_version_is_not_called_damaged(monkeypatch: pytest
     assert not isinstance(caught.value, CorruptionError)
 
 
-def test_nothing_is_deleted_that_no_snapshot_covers() -> None:
+def test_compacting_entries_that_no_snapshot_covers_raises_invariant_error() -> None:
     _, storage = opened()
     with pytest.raises(InvariantError, match="what is deleted is in a snapshot"):
         storage.compact(1)

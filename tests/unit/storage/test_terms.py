@@ -44,7 +44,7 @@ def test_the_term_lookup_agrees_with_a_dict_after_random_appends_drops_and_reset
             assert terms.term_at(index) == model.get(index)
 
 
-def test_the_term_of_the_base_index_may_be_unknown() -> None:
+def test_a_log_accepts_entries_although_the_term_before_its_first_entry_is_unknown() -> None:
     terms = Terms(10, UNKNOWN)
     assert terms.term_at(10) is None
     terms.check([Entry(1, 11, 0, b"")])

@@ -178,7 +178,7 @@ def test_log_end_marker_of_a_different_log_is_ignored() -> None:
     assert RaftStorage.open(ROOT, files).last_index == 0
 
 
-def test_a_damaged_or_missing_log_end_is_written_anew() -> None:
+def test_a_damaged_or_missing_log_end_marker_file_is_rewritten() -> None:
     files = written(closed=True)
     data = files.contents(LOG_END)
     for at in range(len(data)):

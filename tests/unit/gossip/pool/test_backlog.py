@@ -18,7 +18,7 @@ class WorkingClock(SystemClock):
         return self.time
 
 
-async def test_backlog_is_handled_in_order_with_one_time_slice_per_loop_iteration() -> None:
+async def test_backlog_calls_its_handler_in_order_for_one_time_slice_per_loop_iteration() -> None:
     clock = WorkingClock()
     done: list[int] = []
 

@@ -49,7 +49,7 @@ def test_other_writes_neither_fail_nor_wait_while_many_sessions_are_being_ended(
     assert ended == [True, True] and not leader.raft.machine.store.sessions.list() and not leader.raft.is_writing
 
 
-def test_a_later_write_to_the_same_node_does_not_overtake_a_queued_cascade(leader: Replica) -> None:
+def test_a_later_write_to_a_node_is_applied_after_its_queued_write_that_invalidates_sessions(leader: Replica) -> None:
     outcomes = leader.propose(check_is("x", CRITICAL), check_is("X", PASSING))
     leader.disk.release()
     assert outcomes == [True, True]

@@ -56,7 +56,7 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> Recorder:
 
 
 @pytest.mark.parametrize(("following", "expected"), [(3, [1, 2, 3]), (4, [4]), (2, [1, 2]), (1, [1])])
-def test_merged_batches_have_no_gap_where_a_snapshot_came_in_between(
+def test_merging_log_batches_drops_the_entries_before_an_index_gap_left_by_a_snapshot(
     disk: Recorder, following: int, expected: list[int]
 ) -> None:
     _, entries = merge([disk.batch(1, 2), disk.batch(following)])
@@ -74,7 +74,7 @@ def test_a_batch_with_nothing_to_save_is_done_even_on_a_full_disk(disk: Recorder
     assert disk.writer.work([disk.batch()]) is None and disk.events == ["saved []"]
 
 
-def test_each_change_between_a_full_disk_and_space_is_reported_once(disk: Recorder) -> None:
+def test_the_disk_writer_reports_each_change_between_disk_full_and_space_available_once(disk: Recorder) -> None:
     queued: list[Item] = []
     for index, disk.is_full in enumerate((True, True, False, False, True), 1):
         queued.append(disk.batch(index))
@@ -91,12 +91,12 @@ def test_on_a_full_disk_only_the_jobs_that_free_space_overtake_a_batch(disk: Rec
     assert disk.events == ["full", "cleanup", [1], "space", "saved [1]", "job"]
 
 
-def test_nothing_is_saved_that_was_queued_after_the_stop(disk: Recorder) -> None:
+def test_a_batch_queued_after_the_disk_writer_was_stopped_is_not_saved(disk: Recorder) -> None:
     disk.writer.work([disk.batch(1), None, disk.batch(2)])
     assert disk.events == [[1], "saved [1]"]
 
 
-async def test_a_stop_saves_what_is_queued(disk: Recorder) -> None:
+async def test_stopping_the_disk_writer_saves_the_queued_batches(disk: Recorder) -> None:
     disk.writer.save(disk.batch(1))
     disk.writer.save(disk.batch(2))
     await disk.writer.stop()

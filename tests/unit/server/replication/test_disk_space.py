@@ -219,7 +219,7 @@ def test_a_running_snapshot_keeps_its_reserved_disk_space_when_a_delete_shrinks_
     assert (server.snapshots.last_index, server.snapshots.error) == (index, "")
 
 
-def test_a_failed_snapshot_is_retried_before_the_log_takes_its_room(cluster: ReplicaSet) -> None:
+def test_a_failed_snapshot_is_retried_before_the_growing_log_fills_the_disk(cluster: ReplicaSet) -> None:
     """The log filled the disk for good in the pause before the retry."""
     server = alone_on(cluster, 3 * STATE_BYTES)
     write_all_keys(server)

@@ -110,7 +110,7 @@ async def test_after_a_storage_error_no_save_is_reported_as_done() -> None:
     assert writer.disk.saves == []
 
 
-async def test_a_cleanup_job_does_not_wait_on_a_full_disk() -> None:
+async def test_a_job_that_frees_space_runs_while_a_save_is_blocked_by_a_full_disk() -> None:
     writer = Writer()
     writer.disk.fail = [DiskFullError("full")] * 1_000_000
     done = writer.save(1)

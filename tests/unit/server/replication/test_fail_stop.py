@@ -96,7 +96,7 @@ def test_an_exception_stops_the_receiver_of_a_snapshot_once_and_a_restart_recove
     cluster.until(lambda: follower.value(b"missed"))
 
 
-def test_a_failure_fails_the_pending_requests_and_later_failures_are_not_reported(cluster: ReplicaSet) -> None:
+def test_a_fatal_error_fails_the_pending_requests_and_only_the_first_error_is_reported(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)
     write, read, first = leader.write(b"k"), leader.read(), KeyError()
@@ -105,7 +105,7 @@ def test_a_failure_fails_the_pending_requests_and_later_failures_are_not_reporte
     assert (types(write), read, leader.failure()) == ([LeadershipLostError], [False], first)
 
 
-def test_a_save_that_ends_after_a_failure_commits_nothing(cluster: ReplicaSet) -> None:
+def test_a_log_write_that_completes_after_a_fatal_error_commits_nothing(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.disk.hold()
     server.write(b"k")
@@ -114,7 +114,7 @@ def test_a_save_that_ends_after_a_failure_commits_nothing(cluster: ReplicaSet) -
     assert server.failure() and server.value(b"k") is None
 
 
-def test_a_snapshot_that_a_tick_has_started_is_not_taken_after_a_failure(
+def test_a_scheduled_snapshot_is_not_written_after_a_fatal_error(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
@@ -123,7 +123,7 @@ def test_a_snapshot_that_a_tick_has_started_is_not_taken_after_a_failure(
     assert server.failure() and server.snapshot_files() == []
 
 
-def test_the_next_tick_finds_a_failure_that_the_disk_thread_could_not_report(cluster: ReplicaSet) -> None:
+def test_an_unreported_error_of_the_disk_thread_stops_the_server_at_the_next_tick(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     error = server.raft.writer.failure = MemoryError()
     cluster.tick()

@@ -167,7 +167,7 @@ def test_late_ticks_count_as_cpu_starvation_only_if_they_recur_and_the_process_g
     assert kinds(health) == (None, None)
 
 
-def test_a_restarted_follower_reports_an_unknown_age_until_it_has_caught_up(cluster, three):
+def test_a_restarted_follower_reports_unknown_staleness_until_it_has_caught_up(cluster, three):
     leader, follower, _, _ = three
     starve(cluster, leader, follower)
     follower.restart()
@@ -203,7 +203,7 @@ def test_a_disk_that_was_full_for_long_is_not_called_stalled_afterwards(cluster,
     assert following.storage is None
 
 
-def test_the_error_names_a_full_disk_rather_than_the_lag_that_it_causes(cluster, three):
+def test_a_followers_no_leader_error_names_its_full_disk_rather_than_the_resulting_lag(cluster, three):
     leader, follower, _, following = three
     starve(cluster, leader, follower)
     follower.raft.set_disk_full(True)
@@ -235,7 +235,7 @@ def test_a_threshold_is_no_longer_exceeded_once_the_delay_stays_just_below_it():
     assert not threshold.is_exceeded
 
 
-def test_an_idle_server_that_misses_every_other_tick_is_not_starved(cluster):
+def test_an_idle_server_that_misses_every_other_tick_is_not_reported_as_cpu_starved(cluster):
     [server] = cluster.start("a")
     server.process.cpu = lambda: 0.0
     health = health_of(server)

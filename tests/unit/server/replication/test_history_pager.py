@@ -93,7 +93,7 @@ def test_page_files_are_removed_when_their_history_is_dropped_and_at_a_restart()
     assert server.paths() == []
 
 
-def test_pages_in_memory_stay_bounded_under_continuous_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_history_pages_in_memory_stay_bounded_under_continuous_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "PAGE_BYTES", 100)
     server = PagedServer(MemoryFiles())
     for number in range(2000):
@@ -104,7 +104,7 @@ def test_pages_in_memory_stay_bounded_under_continuous_writes(monkeypatch: pytes
 
 
 @pytest.mark.parametrize(("page_bytes", "writes"), [(1000, 400), (100, 600)])
-def test_one_job_at_a_time_writes_a_batch_of_pages_or_a_share_of_a_backlog(
+def test_key_history_pages_are_written_to_disk_by_one_job_at_a_time_in_limited_batches(
     monkeypatch: pytest.MonkeyPatch, page_bytes: int, writes: int
 ) -> None:
     monkeypatch.setattr(key_history, "PAGE_BYTES", page_bytes)
@@ -122,7 +122,7 @@ def test_one_job_at_a_time_writes_a_batch_of_pages_or_a_share_of_a_backlog(
     assert len(jobs) == 2
 
 
-def test_each_series_of_failed_page_writes_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_each_series_of_failed_writes_of_key_history_pages_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     files = FaultyFiles()
     server = PagedServer(files)
     for series in (1, 2):
@@ -136,7 +136,9 @@ def test_each_series_of_failed_page_writes_is_logged_once(caplog: pytest.LogCapt
     assert [str(FOLDER) in each["error"] for each in logged(caplog, "stays in memory")] == [True] * 2
 
 
-def test_a_page_that_cannot_be_removed_is_logged_and_the_others_are_removed(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_key_history_page_that_cannot_be_removed_is_logged_and_the_others_are_removed(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     files = FaultyFiles()
     server = PagedServer(files)
     server.tick()
@@ -147,7 +149,9 @@ def test_a_page_that_cannot_be_removed_is_logged_and_the_others_are_removed(capl
     assert [str(server.paths()[0]) in each["error"] for each in logged(caplog, NOT_REMOVED)] == [True]
 
 
-def test_the_report_of_damaged_pages_has_their_number_and_their_last_index(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_log_line_about_damaged_key_history_pages_gives_their_count_and_last_index(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     server = PagedServer(MemoryFiles())
     first, _, last, *_ = server.store.history.pages
     first.damage, last.damage = "first cause", "second cause"
@@ -175,7 +179,7 @@ def test_an_io_error_while_pages_are_written_loses_no_history(
     server.storage.save(None, [])  # the log's disk is still trusted
 
 
-def test_a_file_that_cannot_be_removed_does_not_prevent_a_start(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_key_history_file_that_cannot_be_removed_does_not_prevent_a_start(caplog: pytest.LogCaptureFixture) -> None:
     files = FaultyFiles()
     PagedServer(files).tick()
     files.kill()
@@ -186,7 +190,7 @@ def test_a_file_that_cannot_be_removed_does_not_prevent_a_start(caplog: pytest.L
     assert logged(caplog, NOT_REMOVED) == [{"error": str(server.storage.history.startup_error)}]
 
 
-def test_a_start_after_a_crash_at_any_point_removes_all_page_files() -> None:
+def test_a_start_after_a_crash_at_any_point_removes_all_key_history_page_files() -> None:
     for point in range(40):
         files = StoppingFiles()
         server = PagedServer(files)
@@ -221,7 +225,9 @@ FINDERS: dict[str, Callable[[PagedServer], object]] = {
 
 @pytest.mark.parametrize("finder", FINDERS)
 @pytest.mark.parametrize("damage", DAMAGE)
-def test_a_damaged_page_is_dropped_and_reported(damage: str, finder: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_damaged_key_history_page_is_dropped_logged_and_reported_as_a_gap(
+    damage: str, finder: str, caplog: pytest.LogCaptureFixture
+) -> None:
     server = PagedServer(MemoryFiles())
     server.tick()
     count = len(server.paths())
@@ -238,7 +244,7 @@ def test_a_damaged_page_is_dropped_and_reported(damage: str, finder: str, caplog
 
 
 @pytest.mark.parametrize("number", [FORMAT_3, FORMAT_4])
-def test_a_damaged_page_is_left_out_of_a_snapshot(number: int) -> None:
+def test_a_damaged_key_history_page_is_left_out_of_a_snapshot(number: int) -> None:
     server = PagedServer(MemoryFiles(), number)
     server.tick()
     flip(server, server.paths()[2])
@@ -248,7 +254,9 @@ def test_a_damaged_page_is_left_out_of_a_snapshot(number: int) -> None:
     assert bool(server.store.history.gaps) == (number == FORMAT_4)
 
 
-def test_a_damaged_page_in_a_snapshot_of_the_last_release_is_tolerated(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_format_3_snapshot_with_a_damaged_key_history_page_loads_without_that_page(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     server = PagedServer(MemoryFiles(), FORMAT_3)
     rows = list(filter(None, server.store.history.freeze()))
     at, row = next((at, row) for at, row in enumerate(rows) if row.kind == PAGE)
@@ -259,7 +267,7 @@ def test_a_damaged_page_in_a_snapshot_of_the_last_release_is_tolerated(caplog: p
     assert len(caplog.records) == 1 and WRITES - 11 <= server.known() < WRITES
 
 
-def test_a_page_that_cannot_be_read_for_lack_of_file_descriptors_is_not_dropped() -> None:
+def test_a_key_history_page_that_is_unreadable_for_lack_of_file_descriptors_is_not_dropped() -> None:
     files = FaultyFiles()
     server = PagedServer(files)
     server.tick()

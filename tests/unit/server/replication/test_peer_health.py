@@ -38,7 +38,7 @@ def test_the_leader_reports_a_peers_problem_unchanged_until_it_ends(cluster: Rep
     assert peers.problems() == {}
 
 
-def test_the_leader_lists_its_own_problems_with_the_cause_first(cluster: ReplicaSet) -> None:
+def test_the_leader_lists_its_own_full_disk_before_its_out_of_service_problem(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     peers = Disks(cluster).peers[leader.id]
     leader.call(leader.raft.take_out_of_service, "it differs")

@@ -150,7 +150,7 @@ def test_unused_connections_are_pruned_only_when_the_set_of_peers_changes(cluste
     assert reviews == [{address("b")}]
 
 
-def test_a_new_address_in_the_configuration_replaces_the_connection_and_is_announced_once(cluster: ReplicaSet) -> None:
+def test_a_peers_new_address_replaces_its_connection_and_calls_on_configuration_once(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     seen = []
     leader.raft.on_configuration = lambda: seen.append(leader.connections)

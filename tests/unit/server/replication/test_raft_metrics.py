@@ -40,7 +40,7 @@ def test_applied_acl_commands_are_recorded_in_the_acl_metrics() -> None:
     assert [metrics.sample(FSM_ACL, op).totals[0] for op in ("upsert", "delete", "bootstrap")] == [3, 2, 1]
 
 
-def test_the_commit_time_of_a_batch_counts_for_each_entry_when_its_last_entry_is_committed() -> None:
+def test_the_commit_time_metric_gets_one_sample_per_entry_once_the_whole_batch_is_committed() -> None:
     leader = Measured(LEADER)
     for leader.now, last_index in ((1.0, 2), (1.25, 4), (1.5, 6), (1.75, 8)):
         leader.times.proposed(last_index, 2)
@@ -66,7 +66,7 @@ def test_a_batch_that_is_committed_after_its_leader_has_stepped_down_is_not_meas
 
 
 @pytest.mark.parametrize(("role", "entries"), [(LEADER, 0), (RaftRole.FOLLOWER, 3)])
-def test_a_save_of_a_follower_or_without_entries_is_not_measured(role: RaftRole, entries: int) -> None:
+def test_a_log_write_on_a_follower_or_without_entries_records_no_metric(role: RaftRole, entries: int) -> None:
     server = Measured(role)
     server.times.saved(0.5, entries)
     assert (server.samples(), server.times.written_together, server.times.committed_together) == ({}, 0, 0)
@@ -161,7 +161,7 @@ def test_a_leader_that_loses_its_quorum_counts_a_lease_timeout_and_each_failed_e
     assert 4 <= counts[names.RAFT_CANDIDATE] <= 9
 
 
-def test_a_leader_that_is_the_only_voter_measures_no_contact(cluster: ReplicaSet) -> None:
+def test_a_leader_that_is_the_only_voter_records_no_last_contact_metric(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     cluster.tick(3)
     assert leader.metrics.sample(names.RAFT_LAST_CONTACT).summary() is None

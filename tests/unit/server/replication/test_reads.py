@@ -21,7 +21,7 @@ def confirmation(server: Replica) -> list[bool]:
 # The lease
 
 
-def test_only_the_leader_has_a_lease_and_reads_without_a_message(cluster: ReplicaSet) -> None:
+def test_only_the_leader_has_a_lease_and_its_lease_reads_send_no_message(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     cluster.isolate(leader)
     assert leader.raft.lease_is_valid and not follower.raft.lease_is_valid
@@ -52,7 +52,9 @@ def test_the_lease_is_invalid_while_a_tick_is_overdue(cluster: ReplicaSet) -> No
 
 
 @pytest.mark.parametrize("ticks", [LATE_TICKS_MAX, 3 * ELECTION_TICKS])
-def test_a_leased_read_that_is_handled_before_an_overdue_tick_needs_a_quorum(cluster: ReplicaSet, ticks: float) -> None:
+def test_a_lease_read_that_arrives_while_a_tick_is_overdue_waits_for_a_quorum(
+    cluster: ReplicaSet, ticks: float
+) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)
     outcomes: list[bool] = []

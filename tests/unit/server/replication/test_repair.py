@@ -65,7 +65,7 @@ def test_asking_for_a_snapshot_that_covers_an_index_triggers_one_once_that_index
     assert server.snapshots.covering(index + 1) == 0
 
 
-def test_read_part_of_a_snapshot_that_does_not_exist_asks_for_a_retry(cluster: ReplicaSet) -> None:
+def test_reading_a_chunk_of_a_missing_snapshot_raises_retry_error(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     with pytest.raises(RetryError, match="no snapshot at index 7"):
         server.run(server.snapshots.sender.read_part("b", 7, 0))

@@ -32,7 +32,7 @@ def reports(caplog: pytest.LogCaptureFixture) -> list[int]:
     return [each.levelno for each in caplog.records if "restore the backup again" in each.getMessage()]
 
 
-def test_a_restore_that_begins_just_after_the_tick_of_a_snapshot_survives_a_restart(cluster: ReplicaSet) -> None:
+def test_a_restore_that_begins_just_after_a_raft_snapshot_is_scheduled_survives_a_restart(cluster: ReplicaSet) -> None:
     """The snapshot was decided in the tick and frozen in a later task, so a restart skipped the first pieces."""
     [server] = cluster.start("a")
     server.write(b"old")
@@ -88,7 +88,7 @@ def test_a_snapshot_that_an_old_release_took_mid_restore_loads_and_the_lost_rest
     assert reports(caplog) == [level]
 
 
-def test_a_follower_that_installs_a_snapshot_taken_inside_a_restore_logs_the_loss(
+def test_a_follower_that_installs_an_old_releases_mid_restore_snapshot_logs_an_error(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, _, follower = cluster.start()

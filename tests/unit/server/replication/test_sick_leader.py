@@ -137,7 +137,7 @@ def test_a_successor_that_has_lost_its_vote_meanwhile_is_passed_over(cluster: Re
     assert successors(cluster) == [successor.id]
 
 
-def test_a_full_disk_is_logged_as_an_error_with_its_effect_on_the_role(
+def test_a_full_disk_is_logged_as_an_error_with_different_texts_for_leader_and_follower(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, follower = cluster.start("ab")
@@ -202,7 +202,7 @@ def test_a_leader_with_a_hung_disk_transfers_leadership_and_says_why(
     assert line["id"] == successor.id and "stalled" in line["reason"]
 
 
-def test_a_leader_whose_writes_commit_stays_through_repeated_stalls(cluster: ReplicaSet) -> None:
+def test_a_leader_keeps_leading_through_repeated_stalls_of_its_disk_if_its_writes_commit(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     Disks(cluster)
     for _ in range(5):
@@ -293,7 +293,9 @@ def test_a_leader_whose_disk_hangs_for_minutes_steps_down_despite_a_long_session
     cluster.until(lambda: not successor.raft.is_leader)
 
 
-def test_a_leader_with_a_full_disk_transfers_leadership_despite_the_backoff(cluster: ReplicaSet) -> None:
+def test_a_leader_with_a_full_disk_transfers_leadership_even_right_after_replacing_a_slow_leader(
+    cluster: ReplicaSet,
+) -> None:
     successor, _ = succeed_a_slow_leader(cluster)
     cluster.tick(2)
     successor.fail_disk()
@@ -301,7 +303,9 @@ def test_a_leader_with_a_full_disk_transfers_leadership_despite_the_backoff(clus
     assert not successor.raft.is_leader
 
 
-def test_a_transfer_by_an_operator_starts_no_backoff(cluster: ReplicaSet) -> None:
+def test_an_operators_leadership_transfer_does_not_delay_the_next_transfer_for_a_stalled_disk(
+    cluster: ReplicaSet,
+) -> None:
     first, second, _ = cluster.start()
     Disks(cluster).keep_reports_current()
     cluster.tick()

@@ -365,7 +365,7 @@ def test_a_follower_acknowledges_a_snapshot_as_soon_as_its_state_is_restored_and
     assert [reply.installed for reply in cluster.sent_by(follower, SnapshotReply)] == [True]
 
 
-def test_the_state_that_an_own_snapshot_still_reads_is_not_freed_by_an_installation(cluster: ReplicaSet) -> None:
+def test_installing_a_snapshot_does_not_free_the_old_state_while_a_local_snapshot_reads_it(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     leader.write(b"old")
     old = follower.raft.machine.store
@@ -416,7 +416,7 @@ def test_a_follower_catches_up_from_the_snapshot_being_sent_although_newer_ones_
 
 
 @pytest.mark.parametrize(("seconds", "is_retained"), [(RETAIN_SECONDS, True), (RETAIN_SECONDS + 1, False)])
-def test_the_log_is_retained_for_a_receiver_until_it_is_silent_for_too_long(
+def test_compaction_keeps_the_entries_that_a_snapshot_receiver_needs_until_it_is_silent_too_long(
     cluster: ReplicaSet, seconds: float, is_retained: bool
 ) -> None:
     [server] = cluster.start("a")
@@ -479,7 +479,7 @@ def test_a_snapshot_is_sent_again_after_the_followers_disk_was_full(
 
 
 @pytest.mark.usefixtures("small_chunks")
-def test_a_transfer_starts_over_when_the_earlier_chunks_are_gone(cluster: ReplicaSet) -> None:
+def test_a_snapshot_transfer_starts_over_when_the_follower_has_lost_the_earlier_chunks(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     hold_chunks(cluster)

@@ -23,7 +23,7 @@ class Clock:
         pytest.param([0, 0.5, 2], [1, 1, 2], id="early ticks leave no debt"),
     ],
 )
-def test_count_returns_the_whole_ticks_since_its_last_call_and_at_least_one(
+def test_the_tick_counter_returns_the_whole_ticks_since_its_last_call_and_at_least_one(
     delays: list[float], counts: list[int]
 ) -> None:
     clock, counted = Clock(), []
@@ -34,7 +34,7 @@ def test_count_returns_the_whole_ticks_since_its_last_call_and_at_least_one(
     assert counted == counts
 
 
-def test_the_time_before_the_start_is_not_counted() -> None:
+def test_the_tick_counter_ignores_the_time_before_it_was_started() -> None:
     clock = Clock()
     ticks = Ticks(clock, 0.25)
     clock.seconds += 10
@@ -43,7 +43,7 @@ def test_the_time_before_the_start_is_not_counted() -> None:
     assert ticks.count() == 2
 
 
-def test_a_tick_is_overdue_before_the_start_and_half_a_tick_after_its_time() -> None:
+def test_a_tick_is_overdue_if_the_counter_is_not_started_or_the_tick_is_half_an_interval_late() -> None:
     clock = Clock()
     clock.seconds = 0.0
     ticks = Ticks(clock, 2.0)

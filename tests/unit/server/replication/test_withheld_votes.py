@@ -52,7 +52,7 @@ def test_an_empty_server_that_no_candidate_has_asked_does_not_warn(empty: Replic
     assert [check(AFTER_SECONDS) for _ in range(3)] == [0, 0, 0]
 
 
-def test_the_timer_of_the_warning_is_reset_by_a_leader_and_restarts_at_the_next_withheld_vote(
+def test_the_withheld_vote_warning_timer_resets_when_a_leader_is_known_and_restarts_at_the_next_refusal(
     empty: Replica, check: Check
 ) -> None:
     check(0)

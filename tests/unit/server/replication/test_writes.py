@@ -119,7 +119,7 @@ def test_a_large_entry_leaves_the_memory_and_is_read_from_disk_for_a_lagging_fol
     cluster.until(lambda: follower.value(b"k") == b"x" * 5000)
 
 
-def test_the_leader_applies_its_own_command_with_the_header_of_its_entry(
+def test_the_leader_applies_its_proposed_command_object_without_decoding_and_with_its_audit_header(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The header has the author for the history of keys. The command is not decoded again."""
@@ -294,7 +294,7 @@ def test_a_write_before_the_first_tick_of_a_new_cluster_waits_for_its_commit(clu
     assert outcomes == [True]
 
 
-def test_uncommitted_seconds_count_while_the_commit_index_stays_behind_the_log(cluster: ReplicaSet) -> None:
+def test_uncommitted_seconds_grows_while_no_pending_entry_commits_and_resets_at_a_commit(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     cluster.tick(3)
     assert leader.raft.uncommitted_seconds == 0

@@ -169,7 +169,7 @@ async def test_a_server_that_is_down_or_older_is_reported_as_unverified_rather_t
     assert "does not reply" in verdict(found, other).detail
 
 
-async def test_an_older_leader_is_not_asked_to_verify(cluster: Cluster) -> None:
+async def test_state_verification_is_refused_while_the_leader_runs_an_older_release(cluster: Cluster) -> None:
     leader, follower, _ = await start_with_key(cluster)
     cluster.announce(cluster.servers.index(leader), format=str(FORMAT_4))
     with pytest.raises(NotYetError, match="upgraded first"):

@@ -76,13 +76,13 @@ def test_a_server_is_repaired_only_if_a_majority_outvotes_it_in_both_comparisons
                     assert 2 * states.count(other) > size
 
 
-def test_non_voters_are_repaired_but_make_no_majority() -> None:
+def test_a_diverged_non_voter_is_repaired_but_non_voters_do_not_count_towards_a_majority() -> None:
     assert outcome("aab", s2={"is_voter": False}).repair == "s2"
     assert outcome("abaa", s2={"is_voter": False}, s3={"is_voter": False}).outvoted == []
 
 
 @pytest.mark.parametrize(("second", "status"), [("aaa", AGREES), ("aa-", DIFFERS), ("baa", AGREES)])
-def test_a_difference_that_the_second_comparison_does_not_confirm_replaces_nothing(second, status) -> None:
+def test_a_state_hash_mismatch_that_the_second_comparison_does_not_confirm_triggers_no_repair(second, status) -> None:
     found = outcome("aab", second)
     assert (statuses(found)[2], found.outvoted, found.repair) == (status, [], "")
 
@@ -121,11 +121,13 @@ def test_a_quarantine_ends_only_by_a_majority_of_other_voters_or_if_all_servers_
         ("aaaabBC", "aaaabBC", ["s5", "s6"]),
     ],
 )
-def test_a_confirmed_difference_without_a_majority_begins_a_dispute(first, second, expected) -> None:
+def test_a_confirmed_state_hash_mismatch_without_a_majority_is_a_dispute_and_triggers_no_repair(
+    first, second, expected
+) -> None:
     found = outcome(first, second)
     assert [each.id for each in comparison.parties(found.verification)] == expected
     assert (found.outvoted, found.repair) == ([], "")
 
 
-def test_a_difference_from_a_quarantined_server_begins_no_dispute() -> None:
+def test_a_state_hash_mismatch_with_an_already_quarantined_server_is_not_a_dispute() -> None:
     assert comparison.parties(outcome("ab-", s0={"is_quarantined": True}).verification) == []

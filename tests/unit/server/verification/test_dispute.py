@@ -61,7 +61,7 @@ async def test_a_server_rebuilt_with_the_wrong_state_does_not_help_outvote_the_c
         assert b"right" in b"".join(state_in(file, ArchiveReader()))
 
 
-async def test_a_server_outside_a_dispute_keeps_the_alarm_after_a_restart_while_all_parties_are_down(
+async def test_a_restarted_server_keeps_the_alarm_about_other_servers_state_mismatch_while_they_are_down(
     cluster: Cluster,
 ) -> None:
     *_, copy = await begin_dispute(cluster)
@@ -73,7 +73,7 @@ async def test_a_server_outside_a_dispute_keeps_the_alarm_after_a_restart_while_
 
 
 @pytest.mark.parametrize("damage", [None, b"", b"\0" * 9])
-async def test_a_returning_party_to_a_dispute_restores_it_on_servers_that_have_forgotten_it(
+async def test_a_returning_server_reports_its_unresolved_state_mismatch_to_servers_that_forgot_it(
     cluster: Cluster, damage: bytes | None
 ) -> None:
     wrong, right, copy = await begin_dispute(cluster)
@@ -87,7 +87,7 @@ async def test_a_returning_party_to_a_dispute_restores_it_on_servers_that_have_f
     assert all(file_of(each).exists() for each in cluster.running)
 
 
-async def test_only_an_operators_verification_ends_a_dispute_and_then_a_majority_repairs_again(
+async def test_only_a_manual_verification_clears_an_unresolved_state_mismatch_and_reenables_repairs(
     cluster: Cluster,
 ) -> None:
     wrong, right, copy = await begin_dispute(cluster)
@@ -103,7 +103,7 @@ async def test_only_an_operators_verification_ends_a_dispute_and_then_a_majority
     await repaired(copy)
 
 
-async def test_a_dispute_continues_after_a_party_is_removed_from_raft_until_it_is_pruned_from_gossip(
+async def test_a_state_mismatch_is_reported_until_the_differing_server_is_out_of_both_raft_and_gossip(
     cluster: Cluster,
 ) -> None:
     wrong, right, _ = await begin_dispute(cluster)
@@ -115,7 +115,7 @@ async def test_a_dispute_continues_after_a_party_is_removed_from_raft_until_it_i
     assert (await wrong.operators.verify()).status == AGREES
 
 
-async def test_a_party_to_a_dispute_stays_in_service_and_reports_it_although_the_leader_is_unaware(
+async def test_a_server_with_an_unresolved_state_mismatch_stays_in_service_when_an_unaware_leader_outvotes_it(
     cluster: Cluster,
 ) -> None:
     wrong, right, _ = await begin_dispute(cluster)
@@ -127,14 +127,16 @@ async def test_a_party_to_a_dispute_stays_in_service_and_reports_it_although_the
         assert (await right.operators.verify()).status == DIFFERS
 
 
-async def test_a_dispute_that_found_no_disk_space_is_saved_by_the_next_verification(cluster: Cluster) -> None:
+async def test_a_state_mismatch_record_that_a_full_disk_refused_is_saved_by_the_next_verification(
+    cluster: Cluster,
+) -> None:
     with mock.patch.object(QuarantineFiles, "set_dispute", side_effect=DiskFullError("no space")):
         wrong, *_ = await begin_dispute(cluster)
     await wrong.operators.verify()
     assert all(file_of(each).exists() for each in cluster.running)
 
 
-async def test_a_repair_replaces_nothing_once_its_donors_are_in_a_dispute(cluster: Cluster) -> None:
+async def test_a_repair_fails_if_the_servers_to_copy_from_have_an_unresolved_state_mismatch(cluster: Cluster) -> None:
     cluster.configure(raft_verification=NO_REPAIR)
     leader, quarantined, other = await start_with_key(cluster)
     for each in (quarantined, other):
@@ -146,5 +148,5 @@ async def test_a_repair_replaces_nothing_once_its_donors_are_in_a_dispute(cluste
     assert "without a majority" in repair.error and repair.is_quarantined and not leader.raft.out_of_service
 
 
-def test_the_file_of_a_dispute_keeps_its_released_layout() -> None:
+def test_the_file_that_records_an_unresolved_state_mismatch_keeps_its_released_layout() -> None:
     layouts.check("dispute", {"raft/dispute": Verification}, FORMAT)

@@ -56,7 +56,7 @@ async def test_a_restarted_leader_learns_of_a_quarantine_before_it_removes_itsel
         await leader.operators.remove_peer(leader.config.node_id, "")
 
 
-async def test_an_added_voter_makes_the_majority_for_a_repair(cluster: Cluster) -> None:
+async def test_adding_a_third_voter_gives_the_majority_needed_to_repair_a_quarantined_server(cluster: Cluster) -> None:
     leader, quarantined = await two_voters(cluster)
     quarantined.verifier.settings = default(RaftVerification)
     await cluster.start(cluster.servers.index(None))

@@ -200,7 +200,7 @@ def test_a_management_token_that_lost_its_policies_does_not_get_them_back() -> N
     assert [record.get("Type", b"") for kind, record in records if kind == kinds.TOKEN] == [b""]
 
 
-def test_skipped_records_are_counted() -> None:
+def test_unsupported_archive_records_are_skipped_with_a_warning_that_counts_them_by_type() -> None:
     assert warnings((35, {}), (99, {}), (35, {}), (kinds.CHUNKS, {})) == [
         f"{SKIPPED}1 ChunkingState, 2 Peering, 1 Unknown99"
     ]

@@ -38,7 +38,7 @@ def test_old_state_stays_visible_until_the_restore_completes() -> None:
     assert entry is not None and entry.create_index > 90
 
 
-def test_index_offset_from_a_restore_survives_a_raft_snapshot() -> None:
+def test_writes_after_an_archive_restore_get_the_same_indexes_on_a_replica_loaded_from_a_snapshot() -> None:
     state = machine()
     state.apply(2, piece("x", 0, b"a"))
     state.apply(3, RestoreEnd("x", 1, 90, 50))

@@ -41,7 +41,7 @@ def records_in(kind: Any) -> frozenset[type[msgspec.Struct]]:
     return frozenset(found())
 
 
-def test_every_command_and_part_declares_its_data_format() -> None:
+def test_every_command_table_verb_and_record_declares_the_data_format_that_introduced_it() -> None:
     commands = set(get_args(c.AnyCommand))
     parts = Store().parts
     assert COMMANDS.keys() == commands, PLACE
@@ -106,7 +106,9 @@ def test_released_records_keep_the_number_of_their_fields() -> None:
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_each_command_requires_the_right_data_format(command: c.Command[Any], need: Requirement) -> None:
+def test_required_format_returns_the_oldest_data_format_that_supports_a_command(
+    command: c.Command[Any], need: Requirement
+) -> None:
     assert required_format(command) == need
     assert newest_format(type(command)) >= need.format
 
