@@ -94,7 +94,7 @@ def test_invalid_rules_are_refused_with_status_500(text: str, error: str) -> Non
         '{"Peering": ""}',
     ],
 )
-def test_a_stored_policy_does_not_keep_rights_that_earlier_versions_gave_by_mistake(text: str) -> None:
+def test_stored_rules_that_an_earlier_version_misparsed_from_the_policy_text_are_dropped(text: str) -> None:
     stored = Policy("p", "p", text=text, rules=[Rule("acl", "", False, "write")])
     assert Authorizer(rules_of(stored), default=False).rules == []
 

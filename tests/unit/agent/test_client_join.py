@@ -128,7 +128,7 @@ async def test_retry_join_continues_after_finding_only_client_agents(pool: Pool,
 
 @pytest.mark.parametrize("entries", ["the-server", f"{LOOKUP},the-server"])
 @pytest.mark.parametrize("size", [2, 100])
-async def test_a_starting_agent_that_meets_only_client_agents_keeps_trying_its_addresses(
+async def test_a_starting_agent_whose_pool_has_only_client_agents_retries_joining_until_a_server_answers(
     pool: Pool, size: int, entries: str
 ) -> None:
     """After a power cut, client agents may be up before the servers."""

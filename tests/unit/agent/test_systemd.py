@@ -86,7 +86,9 @@ async def test_notifications_arrive_in_order_after_the_socket_queue_was_full(
 
 
 @pytest.mark.parametrize("environ", [{}, {"WATCHDOG_USEC": "20000", "WATCHDOG_PID": "1"}])
-async def test_without_systemd_nothing_is_sent(environ: dict[str, str], caplog: pytest.LogCaptureFixture) -> None:
+async def test_systemd_notifications_log_no_error_when_not_running_under_systemd(
+    environ: dict[str, str], caplog: pytest.LogCaptureFixture
+) -> None:
     here = Systemd(environ, StoppedClock(), LOGGER)
     here.start_watchdog()
     here.ready()

@@ -19,7 +19,7 @@ from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 
 
-async def test_a_flood_join_that_failed_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_failed_wan_join_of_a_server_known_from_lan_gossip_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "FLOOD_JOIN_SECONDS", 0.0)
     clock, random, tasks, logger = (
         SystemClock(),

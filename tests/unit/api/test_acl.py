@@ -30,7 +30,7 @@ async def test_a_policy_may_have_a_megabyte_of_rules() -> None:
     await agent.ask("PUT", "/v1/kv/app/24000/x", 1, 403, token=token["SecretID"])
 
 
-async def test_a_policy_keeps_its_meaning_when_its_text_no_longer_parses() -> None:
+async def test_a_stored_policy_still_grants_its_permissions_when_its_text_no_longer_parses() -> None:
     """As after an update that reads rules more strictly."""
     agent = await guarded()
     token = await agent.create_token('key "a" { policy = "write" }')
@@ -113,7 +113,7 @@ async def test_acl_read_permission_shows_secret_ids_only_through_token_self() ->
 
 
 @pytest.mark.parametrize("path", ["/v1/acl/tokens", "/v1/acl/token/self", "/v1/acl/replication"])
-async def test_acl_endpoints_are_closed_while_acls_are_disabled(path: str) -> None:
+async def test_acl_endpoints_give_401_while_acls_are_disabled(path: str) -> None:
     assert await MemoryAgent().ask("GET", path, status=401) == "ACL support disabled"
 
 

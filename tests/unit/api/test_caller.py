@@ -45,7 +45,7 @@ async def test_the_recovery_token_of_a_server_is_unknown_to_other_agents():
 
 
 @pytest.mark.parametrize("path", ["/v1/agent/self", "/v1/%61gent/self", "/v1/kv/../agent/self", "/v1/event/list", "/"])
-async def test_endpoints_about_the_server_itself_are_not_served_to_other_agents(path):
+async def test_a_forwarded_request_for_an_endpoint_about_the_server_itself_gives_404(path):
     assert (await MemoryAgent().forward("GET", path)).status == 404
 
 
@@ -71,7 +71,7 @@ async def test_errors_of_the_leader_have_consuls_rpc_prefix_at_a_client_agent(me
     assert forwarded.body == b"rpc error making call: " + local.body
 
 
-async def test_a_server_without_state_catches_up_before_it_fetches_a_token(monkeypatch):
+async def test_a_server_that_does_not_know_the_primary_dc_waits_for_a_raft_read_before_fetching_a_token(monkeypatch):
     """Only its state tells whether the primary datacenter owns the tokens."""
     agent, steps = await MemoryAgent().with_acls(), []
     monkeypatch.setattr(type(agent.api), "is_primary_unknown", True)

@@ -115,7 +115,7 @@ async def test_a_key_may_contain_characters_newer_than_pythons_unicode_database(
     assert (await MemoryAgent().fetch("PUT", path)).status == 200
 
 
-async def test_request_errors_rank_unknown_path_bad_query_blocked_endpoint_wrong_method_denied_source() -> None:
+async def test_requests_are_checked_in_the_order_path_query_blocked_endpoint_method_source_address() -> None:
     agent = MemoryAgent(
         agent_config(http_config={"block_endpoints": ["/v1/event"], "allow_write_http_from": ["10.0.0.0/8"]})
     )

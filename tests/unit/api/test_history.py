@@ -64,7 +64,7 @@ async def test_the_deleted_filter_applies_before_the_limit() -> None:
     assert [each["Key"] for each in found["Changes"]] == ["app/sub/x"]
 
 
-async def test_a_history_page_continues_at_its_cursor() -> None:
+async def test_paging_through_the_key_history_with_the_before_cursor_returns_each_change_once() -> None:
     agent = await edited()
     whole = (await agent.ask("GET", "/v1/history/?recurse"))["Changes"]
     found, following = [], ""

@@ -318,7 +318,9 @@ async def test_an_invalid_jwks_response_fails_the_login_with_an_error_naming_the
         assert refused.startswith(f"cannot ask {provider.url}/{path}: ")
 
 
-async def test_a_silent_provider_delays_only_its_own_logins(issuer: Issuer, provider: Provider) -> None:
+async def test_a_hanging_jwks_server_does_not_delay_logins_that_use_another_jwks_server(
+    issuer: Issuer, provider: Provider
+) -> None:
     heard, over = asyncio.Event(), asyncio.Event()
 
     async def say_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -411,7 +411,9 @@ async def test_a_follower_does_not_repeat_a_client_agents_own_write_whose_reply_
 
 
 @pytest.mark.parametrize("default_policy", ["", "allow"], ids=["no ACLs", "allow"])
-async def test_a_follower_stops_optimistic_writes_if_the_leaders_acl_settings_differ(cluster, default_policy):
+async def test_a_follower_stops_authorizing_writes_optimistically_if_the_leaders_acl_settings_differ(
+    cluster, default_policy
+):
     cluster.leader.consensus.optimistic_calls.default_policy = default_policy
     the_followers_view_of_the_token_is_enough(cluster)  # such a leader might allow anything
     await deleted_token(cluster)
@@ -444,7 +446,7 @@ async def test_a_write_waits_instead_of_going_to_a_silent_leader(cluster):
     assert consensus.precondition(TOKEN) is None
 
 
-async def test_the_leader_refuses_an_optimistic_write_of_an_unsupported_command_type(cluster):
+async def test_the_leader_refuses_a_tombstone_reap_submitted_with_a_followers_acl_precondition(cluster):
     await asyncio.sleep(LAG_SECONDS)
     consensus = cluster.follower.consensus
     with pytest.raises(NotAppliedError):
@@ -453,7 +455,7 @@ async def test_the_leader_refuses_an_optimistic_write_of_an_unsupported_command_
         )
 
 
-async def test_a_coroutine_cannot_be_the_handler_of_an_optimistic_endpoint():
+async def test_declaring_an_optimistically_authorized_endpoint_with_an_async_handler_raises_an_error():
     """Its refusal, which may be outdated, would be taken for the result of the write."""
 
     async def handler(call): ...

@@ -101,7 +101,9 @@ UPSTREAM = {"DestinationName": "db", "LocalBindPort": 9}
         ({"Kind": "connect-proxy", "Proxy": {"DestinationServiceName": "web", "Upstreams": [{}]}}, "upstream dest"),
     ],
 )
-async def test_services_that_break_a_rule_of_their_kind_are_refused(wrong: dict[str, Any], error: str) -> None:
+async def test_agent_and_catalog_register_refuse_a_service_whose_fields_are_invalid_for_its_kind(
+    wrong: dict[str, Any], error: str
+) -> None:
     agent, service = MemoryAgent(), {"Port": 1} | wrong
     for path, body, status, head in (
         ("agent/service/register", {"Name": "s"} | service, 400, "Validation failed: "),

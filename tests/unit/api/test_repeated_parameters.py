@@ -17,7 +17,7 @@ async def test_a_search_with_too_many_words_is_refused() -> None:
     assert await agent.ask("GET", f"{at_limit}&has=c", status=400) == "Too many words: 33. Search for at most 32"
 
 
-async def test_an_instance_search_is_abortable_on_servers_and_client_agents() -> None:
+async def test_a_service_instance_search_request_is_marked_abortable_on_servers_and_client_agents() -> None:
     async with connected() as pair:
         for app in (MemoryAgent().app, pair.app):
             search = app.handle(request := Request(b"GET", INSTANCE_SEARCH.encode(), {}))

@@ -54,7 +54,9 @@ async def test_a_stream_ends_when_the_server_can_no_longer_serve_its_consistency
 
 
 @pytest.mark.parametrize("refuses", [True, False])
-async def test_a_refused_stream_gives_pyconsul_clients_500_and_browsers_an_end_event(server, refuses):
+async def test_a_stream_at_an_unhealthy_server_gives_pyconsul_clients_500_and_browsers_an_sse_end_event(
+    server, refuses
+):
     server.health.refuse(*FRESH if refuses else ())
     server.consensus.is_leader = False
 

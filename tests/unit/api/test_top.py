@@ -70,7 +70,7 @@ async def test_direct_forwarded_and_consul_rpc_requests_are_counted_under_the_sa
     assert clients == {("http", "", 1), ("rpc", "web-1", 1), ("rpc", "", 1)}
 
 
-async def test_dns_questions_count_for_their_service_or_node():
+async def test_the_top_report_attributes_dns_queries_to_the_queried_service_or_node():
     agent, answers = MemoryAgent(), []
     responder = MeteredResponder(agent.dns, agent.api)
     async with measured(agent) as report:
@@ -131,7 +131,7 @@ async def test_no_secret_is_shown_even_to_a_management_token(agent):
 
 
 @pytest.mark.access_control
-async def test_a_token_that_is_deleted_during_the_measurement_gets_no_report(agent):
+async def test_a_top_request_gives_403_if_its_token_is_deleted_during_the_measurement(agent):
     token = await agent.create_token(OPERATOR)
     answer = agent.begin("GET", TOP, token=token["SecretID"])
     await settle()
@@ -156,7 +156,7 @@ async def test_the_report_gives_the_key_count_size_and_growth_of_each_kv_prefix(
     assert report["Tables"][0] == {"Name": "keys", "Rows": 702, "Bytes": 13 * 700 + 1013 + 5}
 
 
-async def test_a_report_stays_small_and_keeps_the_busy_key_among_thousands(agent):
+async def test_the_top_report_has_bounded_rows_and_lists_the_most_requested_of_thousands_of_keys(agent):
     async with measured(agent) as report:
         await agent.fetch("PUT", "/v1/kv/%ff" + "long" * 1000, b"")
         for number in range(3000):

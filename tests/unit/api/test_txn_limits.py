@@ -41,7 +41,9 @@ async def refused(api: MemoryAgent, *operations: dict[str, Any]) -> tuple[int, s
 
 
 @pytest.mark.parametrize("operation", [DELETE_NODE, RENAME])
-async def test_the_services_of_a_node_count_towards_the_limit(operation: dict[str, Any]) -> None:
+async def test_a_transaction_that_would_delete_or_rename_a_node_with_too_many_services_is_refused(
+    operation: dict[str, Any],
+) -> None:
     api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, RECORDS_MAX)
@@ -53,7 +55,7 @@ async def test_the_services_of_a_node_count_towards_the_limit(operation: dict[st
     assert store.catalog.node("big") is None
 
 
-async def test_the_services_of_a_renamed_node_count_towards_the_limit() -> None:
+async def test_renaming_a_node_with_too_many_services_is_refused() -> None:
     api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, RECORDS_MAX)
@@ -67,7 +69,9 @@ async def test_the_services_of_a_renamed_node_count_towards_the_limit() -> None:
 
 
 @pytest.mark.parametrize("operation", [DELETE_NODE, DELETE_SERVICE, DELETE_CHECK, FAIL])
-async def test_the_sessions_of_a_check_count_towards_the_limit(operation: dict[str, Any]) -> None:
+async def test_a_transaction_that_would_invalidate_too_many_sessions_of_a_check_is_refused(
+    operation: dict[str, Any],
+) -> None:
     api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, 1, RECORDS_MAX + 1)
@@ -76,7 +80,7 @@ async def test_the_sessions_of_a_check_count_towards_the_limit(operation: dict[s
     assert len(store.sessions.list()) == RECORDS_MAX + 1
 
 
-async def test_the_checks_of_a_service_count_towards_the_limit() -> None:
+async def test_a_transaction_that_would_delete_a_service_with_too_many_checks_is_refused() -> None:
     api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, 1)
@@ -85,7 +89,7 @@ async def test_the_checks_of_a_service_count_towards_the_limit() -> None:
     assert f"{RECORDS_MAX + 1} services and checks" in (await refused(api, DELETE_SERVICE))[1]
 
 
-async def test_the_locked_keys_of_sessions_count_towards_the_limit() -> None:
+async def test_a_transaction_that_would_delete_a_node_whose_sessions_lock_too_many_keys_is_refused() -> None:
     api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, 1, 2)

@@ -15,7 +15,7 @@ PATH = "/v1/operator/raft/verify"
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT"])
-async def test_get_starts_no_verification_and_returns_the_last_one(method: str) -> None:
+async def test_get_returns_the_last_state_verification_result_without_starting_a_verification(method: str) -> None:
     agent = MemoryAgent()
     for _ in range(2):
         before = await agent.fetch("GET", PATH)

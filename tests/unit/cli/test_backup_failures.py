@@ -141,7 +141,7 @@ def test_uploads_that_fail_verification_back_off_and_never_count_as_backups(
 
 
 @pytest.mark.parametrize("later", ["", "delete", "mark"])
-def test_damaged_upload_does_not_count_as_a_backup_after_delete_and_mark_failed(
+def test_a_damaged_upload_that_could_not_be_deleted_or_marked_is_followed_by_a_new_backup(
     run_agent: RunAgent, folder: FaultyFolder, later: str
 ) -> None:
     run_agent((5 * MINUTE, "damage delete mark"), (5 * MINUTE, later))
@@ -153,7 +153,7 @@ def test_damaged_upload_does_not_count_as_a_backup_after_delete_and_mark_failed(
     [[(50 * MINUTE, "reply")], [(5 * MINUTE, "reply list"), (45 * MINUTE, "reply")]],
     ids=["found at once", "found later"],
 )
-def test_an_upload_whose_reply_is_lost_is_the_backup_of_its_interval(
+def test_a_stored_upload_whose_reply_is_lost_is_kept_and_not_repeated_before_the_next_interval(
     run_agent: RunAgent, folder: FaultyFolder, phases: list[tuple[float, str]]
 ) -> None:
     run_agent(*phases)
@@ -162,7 +162,9 @@ def test_an_upload_whose_reply_is_lost_is_the_backup_of_its_interval(
     assert folder.uploads == [name_at(START), name_at(START + HOUR)]
 
 
-def test_a_backup_is_made_a_minute_after_a_long_refusal_of_writes(run_agent: RunAgent, folder: FaultyFolder) -> None:
+def test_a_backup_is_made_within_a_minute_after_a_long_write_outage_of_the_storage_ends(
+    run_agent: RunAgent, folder: FaultyFolder
+) -> None:
     run_agent((20 * MINUTE, "write"), (MINUTE, ""))
     assert folder.files() == [*EARLIER[1:], folder.uploads[-1]]
 

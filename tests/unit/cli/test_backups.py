@@ -51,7 +51,7 @@ def test_timestamps_in_snapshot_names_decide_when_a_backup_is_due_and_which_are_
     assert beyond_retention(names, 0, names[0], grace) == beyond_retention(names, 3, names[0], grace) == []
 
 
-def test_a_clock_that_is_behind_deletes_no_later_snapshot_before_the_grace_period_is_over() -> None:
+def test_a_snapshot_dated_in_the_future_is_pruned_only_after_a_grace_period() -> None:
     clock = SetClock()
     grace = GracePeriod[str](clock)
     oldest, just_taken, later = (name_at(day * DAY) for day in (1, 2, 3))

@@ -42,7 +42,7 @@ def test_members_prints_a_table_of_all_segments(run: Run, agent: CannedAgent) ->
     assert agent.requests == ["GET /v1/agent/members?segment=_all"]
 
 
-def test_members_prints_the_sample_output_of_the_reference(run: Run, agent: CannedAgent) -> None:
+def test_members_prints_the_exact_table_for_a_single_server(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/agent/members", [member("docker1", "192.168.10.80", SERVER)])
     assert run("members", environ=agent.environ)[1] == (
         "Node     Address             Status  Type    Build   Protocol  DC   Partition  Segment\n"
@@ -50,7 +50,9 @@ def test_members_prints_the_sample_output_of_the_reference(run: Run, agent: Cann
     )
 
 
-def test_members_shows_details_filters_by_status_and_handles_no_match(run: Run, agent: CannedAgent) -> None:
+def test_members_shows_details_filters_by_status_and_exits_with_2_if_nothing_matches(
+    run: Run, agent: CannedAgent
+) -> None:
     agent.says("GET /v1/agent/members", [member("s", "127.0.0.1", SERVER), member("c", "127.0.0.2", CLIENT, 4)])
     code, stdout, _ = run("members", "-detailed", "-status=^fail", "-wan", environ=agent.environ)
     assert code == 0
@@ -230,7 +232,9 @@ def test_catalog_commands_print_tables_or_say_that_nothing_matches(run: Run, age
 
 
 @pytest.mark.parametrize("body", [b"<html>", b'"text"', b"[1]", b"{}"])
-def test_a_response_from_another_program_is_reported_as_such(run: Run, agent: CannedAgent, body: bytes) -> None:
+def test_members_exits_with_1_and_says_so_if_the_response_body_is_not_a_member_list(
+    run: Run, agent: CannedAgent, body: bytes
+) -> None:
     agent.says("GET /v1/agent/members", body)
     code, stdout, stderr = run("members", environ=agent.environ)
     assert (code, stdout) == (1, "")
@@ -383,7 +387,7 @@ def test_kv_import_passes_namespace_and_partition_to_the_agent(run: Run, agent: 
     assert agent.requests == ["PUT /v1/kv/a?ns=team1&partition=p"]
 
 
-def test_a_base64_value_is_decoded_or_refused(run: Run, agent: CannedAgent) -> None:
+def test_kv_put_base64_ignores_white_space_and_boms_and_refuses_invalid_base64(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/kv/k", b"true")
     of_powershell = "aGVsbG8=\r\n".encode("utf-16")
     for given in (b"aGVsbG8=\r\n", b"aGVs bG8=", b"\xef\xbb\xbfaGVsbG8=", of_powershell, b"aGVs\xc2\xa0bG8="):
@@ -395,7 +399,9 @@ def test_a_base64_value_is_decoded_or_refused(run: Run, agent: CannedAgent) -> N
     assert agent.bodies == []
 
 
-def test_environment_variables_with_windows_line_endings_are_handled(run: Run, agent: CannedAgent) -> None:
+def test_carriage_returns_and_a_bom_are_stripped_from_consul_environment_variables(
+    run: Run, agent: CannedAgent
+) -> None:
     agent.says("PUT /v1/agent/reload", b"")
     given = {"HTTP_ADDR": agent.address, "HTTP_TOKEN": "\ufeffsecret", "HTTP_SSL": "false", "HTTP_AUTH": "a:b"}
     environ = {f"CONSUL_{name}": f"{value}\r" for name, value in given.items()}

@@ -37,7 +37,7 @@ def root(tmp_path: Path) -> Path:
         ("cache clean", "no package cache"),
     ],
 )
-def test_apk_succeeds_and_says_that_nothing_has_changed(
+def test_the_apk_stand_in_exits_with_0_and_prints_a_notice_for_supported_commands(
     root: Path, capsys: pytest.CaptureFixture[str], command: str, told: str
 ) -> None:
     assert apk.main(command.split(), root) == 0
@@ -107,7 +107,7 @@ def test_accounts_are_changed_with_the_options_of_busybox(
         ("delgroup consul", "delete that user first"),
     ],
 )
-def test_an_invalid_command_changes_no_account(
+def test_an_invalid_user_or_group_command_exits_with_1_and_changes_no_user_or_group(
     root: Path, capsys: pytest.CaptureFixture[str], command: str, told: str
 ) -> None:
     assert run(root, command) == (1, USERS, GROUPS)

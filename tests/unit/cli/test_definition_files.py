@@ -213,7 +213,7 @@ def test_a_ca_configuration_saved_on_windows_is_read(run: Run, environ: dict[str
 # Ways to log in
 
 
-def test_the_configuration_of_an_auth_method_is_read_from_files_or_refused(
+def test_auth_method_create_reads_config_and_jwt_from_files_and_refuses_invalid_config_json(
     run: Run, agent: CannedAgent, tmp_path: Path
 ) -> None:
     agent.says("PUT /v1/acl/auth-method", {"Name": "k", "Type": "kubernetes"})

@@ -178,7 +178,9 @@ def test_doctor_prints_the_cause_of_a_missing_leader_first(run: Run, agent: Cann
     assert "pyconsul join ADDRESS" in run("doctor", environ=agent.environ)[1]
 
 
-def test_the_exit_code_of_doctor_follows_its_findings(run: Run, agent: CannedAgent) -> None:
+def test_doctor_exits_with_1_if_it_cannot_query_the_agent_and_with_2_if_it_finds_a_problem(
+    run: Run, agent: CannedAgent
+) -> None:
     assert run("doctor", "-http-addr=127.0.0.1:1")[0] == 1
     agent.says("GET /v1/agent/self", b"Permission denied", 403)
     code, _, stderr = run("doctor", environ=agent.environ)

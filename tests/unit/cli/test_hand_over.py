@@ -93,7 +93,7 @@ def two() -> Iterator[tuple[CannedCluster, CannedCluster]]:
         each.close()
 
 
-def test_features_that_would_stop_working_are_named_before_the_hand_over(
+def test_migrate_agents_lists_what_would_stop_working_before_asking_for_confirmation(
     two: tuple[CannedCluster, CannedCluster], run: Run
 ) -> None:
     old, new = two
@@ -149,7 +149,7 @@ def test_features_that_would_stop_working_are_named_before_the_hand_over(
         ("tls.internal_rpc.tls_min_version", "TLSv1_3", False),
     ],
 )
-def test_setting_of_the_old_servers_that_the_new_lack_is_reported_as_a_blocker_or_a_loss(
+def test_a_setting_that_only_the_old_servers_have_blocks_the_migration_or_is_reported_as_lost(
     layout: int, key: str, value: Any, blocks: bool
 ) -> None:
     old = read_settings(debug_config(layout, acl__enabled=True, **{key.replace(".", "__"): value}))

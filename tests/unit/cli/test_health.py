@@ -88,7 +88,7 @@ def test_health_of_a_service_includes_the_failing_checks_of_its_node(run: Run, a
 
 
 @pytest.mark.access_control
-def test_checks_that_the_token_hides_do_not_count_as_healthy(
+def test_health_warns_if_acls_hide_some_results_and_fails_if_they_hide_all_nodes(
     run: Run, at_terminal: AtTerminal, agent: CannedAgent
 ) -> None:
     agent.otherwise = 200, b"[]"

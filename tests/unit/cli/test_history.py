@@ -48,7 +48,9 @@ def test_kv_undo_restores_a_recursively_deleted_prefix_after_confirmation(
     assert run("kv", "get", "-recurse", environ=environ) == before
 
 
-def test_an_undo_that_can_bring_nothing_back_fails(run: Run, environ: dict[str, str]) -> None:
+def test_kv_undo_exits_with_1_if_the_only_deleted_value_was_too_large_for_the_history(
+    run: Run, environ: dict[str, str]
+) -> None:
     run("kv", "put", "large", "x" * (VALUE_MAX + 1), environ=environ)
     run("kv", "delete", "large", environ=environ)
     assert run("kv", "undo", "-yes", "large", environ=environ) == (

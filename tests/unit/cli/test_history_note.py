@@ -54,7 +54,7 @@ def test_note_falls_back_to_probing_the_history_endpoint_if_settings_are_unknown
     assert ("by default for up to 30 days" in note(agent)) == kept
 
 
-def test_the_history_note_is_not_a_finding_of_doctor(run: Run, agent: CannedAgent) -> None:
+def test_doctor_prints_the_key_history_note_and_still_exits_with_0(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/agent/self", {**told(), "DebugConfig": {}})
     agent.says("GET /v1/agent/members", [])
     agent.says("GET /v1/operator/keyring", [])

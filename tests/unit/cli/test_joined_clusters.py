@@ -58,7 +58,9 @@ def test_a_server_behind_a_closed_port_is_not_taken_for_another_cluster(
     assert "Two clusters" not in stdout
 
 
-def test_a_running_server_that_shares_only_the_wan_pool_is_reported(run: Run, agent: CannedAgent) -> None:
+def test_doctor_reports_a_running_server_of_the_same_dc_that_is_in_wan_gossip_but_not_in_raft(
+    run: Run, agent: CannedAgent
+) -> None:
     agent.says(f"GET {MEMBERS}?wan", [server("a.dc1"), server("b.dc1", agent.server.server_port)])
     code, stdout, _ = run("doctor", environ=agent.environ)
     assert code == 2 and "WAN gossip pool, but are no Raft peers of this cluster: b.dc1 (127.0.0.1)." in stdout
@@ -81,7 +83,7 @@ def test_wan_member_that_is_down_replaced_or_of_another_datacenter_is_not_report
     assert code == 0 and "another cluster" not in stdout
 
 
-def test_a_server_that_is_just_being_added_is_not_reported(
+def test_doctor_does_not_report_a_server_that_becomes_a_raft_peer_before_the_recheck(
     run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     agent.says(f"GET {MEMBERS}", [server("a"), server("b")])

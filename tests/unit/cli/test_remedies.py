@@ -197,7 +197,7 @@ def test_a_join_of_the_wrong_pool_or_port_gets_a_hint(
 
 
 @pytest.mark.parametrize("serves", [False, True])
-def test_refused_connection_suggests_the_https_port_or_the_use_sh_of_a_secured_cluster(
+def test_refused_connection_suggests_the_https_port_or_the_shell_script_generated_by_secure(
     monkeypatch: pytest.MonkeyPatch, serves: bool
 ) -> None:
     monkeypatch.setattr(secured_hints, "_serves_https", lambda url: serves and url == "https://127.0.0.1:8501")

@@ -90,7 +90,7 @@ def test_secure_sets_key_history_require_write_and_warns_of_hosts_without_it(run
     assert "let every token" not in secured(run, folder) and requires_write("docker1")
 
 
-def test_a_second_run_keeps_the_existing_files(run: Run, tmp_path: Path) -> None:
+def test_rerunning_secure_keeps_the_files_of_existing_hosts_even_when_adding_a_host(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     (folder / "docker1/etc/pyconsul.d/own.hcl").write_text("# mine\n")
@@ -107,7 +107,7 @@ def test_a_second_run_keeps_the_existing_files(run: Run, tmp_path: Path) -> None
     assert "bootstrap_expect" not in later and "initial_management" not in later and '"192.0.2.1"' in later
 
 
-def test_an_interrupted_run_is_finished_by_the_next(run: Run, tmp_path: Path) -> None:
+def test_rerunning_secure_regenerates_only_the_host_whose_config_file_is_missing(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     before = contents(folder)

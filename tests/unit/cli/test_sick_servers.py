@@ -42,7 +42,9 @@ def test_doctor_reports_an_unhealthy_server_with_cause_start_time_and_remedy(
 
 
 @pytest.mark.storage
-def test_doctor_does_not_repeat_that_a_server_with_a_sick_disk_is_behind(run: Run, agent: CannedAgent) -> None:
+def test_doctor_reports_a_stalled_disk_without_a_second_finding_for_the_servers_lag(
+    run: Run, agent: CannedAgent
+) -> None:
     stdout = doctor(run, agent, server(DISK_STALLED, BEHIND))[1]
     assert DISK_STALLED in stdout and "2. " not in stdout
 
@@ -118,7 +120,7 @@ def test_doctor_has_a_note_if_acls_deny_reading_the_health_of_the_servers(run: R
 
 
 @pytest.mark.parametrize("change", [{"LastContact": "1m2s"}, {"SerfStatus": "failed"}])
-def test_doctor_fails_for_a_server_that_the_leader_does_not_hear(
+def test_doctor_exits_with_2_if_a_server_has_not_responded_to_the_leader(
     run: Run, agent: CannedAgent, change: dict[str, str]
 ) -> None:
     code, stdout = doctor(run, agent, server() | change)

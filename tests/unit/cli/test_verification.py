@@ -62,7 +62,9 @@ def test_verify_has_the_same_exit_code_in_both_formats(
         (403, b"Permission denied", "Permission denied"),
     ],
 )
-def test_verify_explains_an_error(run: Run, agent: CannedAgent, status: int, body: bytes, text: str) -> None:
+def test_raft_verify_exits_with_1_and_explains_an_http_error_response_on_stderr(
+    run: Run, agent: CannedAgent, status: int, body: bytes, text: str
+) -> None:
     agent.says(f"POST {PATH}", body, status)
     code, stdout, stderr = run(*VERIFY, environ=agent.environ)
     assert (code, stdout) == (1, "") and text in stderr

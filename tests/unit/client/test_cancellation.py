@@ -261,7 +261,9 @@ async def test_to_thread_work_does_not_start_if_the_session_has_expired_unnotice
 
 
 @pytest.mark.parametrize("caller", ["cleanup", "fan-out"])
-async def test_to_thread_after_leadership_ends_warns_once_unless_it_raced_with_the_end(other, queue, caplog, caller):
+async def test_to_thread_after_leadership_ends_warns_once_unless_the_call_was_scheduled_before_the_end(
+    other, queue, caplog, caller
+):
     terms = []
 
     async def work(leadership):

@@ -459,7 +459,7 @@ def test_sync_acl_kv_and_services_apis_have_every_method_of_their_async_counterp
             assert getattr(blocking, name)._operation is operation
 
 
-def test_the_blocking_recipes_work_and_leave_no_thread_or_warning(client, caplog) -> None:
+def test_using_all_high_level_helpers_of_the_sync_client_leaves_no_thread_or_warning(client, caplog) -> None:
     before = set(threading.enumerate())
     use_all_recipes(client)
     client.close()  # which ends no recipe, but the thread that closes idle connections

@@ -23,7 +23,7 @@ def asked(script):
     return [call.address for call in script.calls]
 
 
-def test_a_write_that_was_not_executed_fails_over_at_once_and_the_client_stays_there():
+def test_an_unexecuted_write_fails_over_at_once_and_later_requests_go_to_the_new_agent():
     script = Script(REFUSED, Answer(500, {}, b"No known Consul servers"), TRUE)
     client = AsyncClient(AGENTS, transport=script)
     run(client.kv.put("a", "1"))

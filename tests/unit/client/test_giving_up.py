@@ -161,7 +161,7 @@ async def test_interrupted_lock_has_one_cleanup_deadline_for_its_release_and_ses
 
 
 @pytest.mark.parametrize("kind", ["lock", "semaphore", "term"])
-async def test_holder_releases_its_key_while_only_the_reserved_connection_works(link, other, kind):
+async def test_a_lock_is_released_over_the_reserved_connection_while_all_other_requests_get_429(link, other, kind):
     request = link.request
 
     async def only_on_the_spare(call):

@@ -16,7 +16,7 @@ def address():
 
 
 @pytest.mark.parametrize(("prefix", "warnings"), [("/app/", 1), ("app/", 0), ("", 0)])
-def test_a_view_and_a_stream_warn_of_a_prefix_with_a_leading_slash(client, caplog, prefix, warnings):
+def test_kv_view_and_follow_warn_of_a_prefix_with_a_leading_slash(client, caplog, prefix, warnings):
     with client.kv_view(prefix):
         assert len(caplog.messages) == warnings
     assert next(client.follow(["other/", prefix])).kind in ("snapshot", "end-of-snapshot")
@@ -49,13 +49,13 @@ def test_a_token_file_that_overrides_another_token_is_warned_of_once(
         ({"check": {"Args": "true", "Interval": "1s"}}, "Args has a str where the agent needs a list"),
     ],
 )
-def test_a_value_of_the_wrong_type_is_explained_in_pythons_terms(client, arguments, note):
+def test_the_agents_cannot_unmarshal_error_gets_a_note_that_explains_the_wrong_python_type(client, arguments, note):
     with pytest.raises(pyconsul.StatusError, match="cannot unmarshal") as raised:
         client.services.register("web", **arguments)
     assert raised.value.__notes__ == [f"Wrong type: {note}"]
 
 
-def test_a_refused_ttl_is_explained_in_seconds(client):
+def test_an_invalid_session_ttl_error_gets_a_note_with_ttl_s_and_the_valid_range(client):
     with pytest.raises(pyconsul.StatusError, match="Invalid Session TTL '5000000000'") as raised:
         client.lock("a", ttl_s=5).acquire()
     assert raised.value.__notes__[0].startswith("ttl_s is 5, but a session's TTL must be from 10s to 24h0m0s")

@@ -189,7 +189,7 @@ def test_connection_has_keepalive_and_a_tcp_user_timeout() -> None:
             assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == LOST_S * 1000
 
 
-def test_a_refused_connection_counts_as_not_sent() -> None:
+def test_a_refused_connection_raises_request_error_marked_as_refused_and_not_sent() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
     with pytest.raises(RequestError) as caught:

@@ -250,7 +250,7 @@ async def test_ephemeral_key_waits_for_a_held_rewritten_key_but_conflicts_with_a
         await other.ephemeral_key("a").__aenter__()
 
 
-async def test_the_keys_of_a_session_end_with_it(other):
+async def test_a_key_held_by_a_session_with_delete_behavior_is_deleted_when_the_session_ends(other):
     async with other.session(delete=True) as one, other.session() as two:
         assert await one.put("a", "1") and not await two.put("a", "2")
         assert await other.kv.get("a") == b"1"
@@ -261,7 +261,7 @@ async def test_the_keys_of_a_session_end_with_it(other):
 
 
 @both_ways
-async def test_an_idle_view_stays_fresh_without_warnings(link, has_streams, caplog):
+async def test_an_idle_kv_view_stays_under_20_s_stale_and_logs_no_warning(link, has_streams, caplog):
     link.has_streams = has_streams
     async with link.client.kv_view("") as view:
         for _ in range(1000):
@@ -291,7 +291,9 @@ async def test_kv_view_never_understates_its_staleness_and_catches_up_after_an_o
 
 
 @both_ways
-async def test_a_view_reports_that_its_cluster_was_rebuilt(link, other, has_streams, caplog):
+async def test_kv_view_yields_the_new_keys_and_reports_a_rollback_after_the_cluster_is_rebuilt(
+    link, other, has_streams, caplog
+):
     link.has_streams = has_streams
     for key in "abc":
         await other.kv.put(key, "")
@@ -334,7 +336,7 @@ async def within(recipe):
         lambda client: client.election("a").campaign(lambda leadership: leadership.sleep()),
     ],
 )
-async def test_revoked_token_raises_permission_denied_in_running_and_new_recipes(agent, has_streams, use):
+async def test_a_deleted_token_raises_permission_denied_in_running_and_new_high_level_helpers(agent, has_streams, use):
     await agent.with_acls()
     rules = [f'{kind}_prefix "" {{ policy = "write" }}' for kind in ("key", "session", "service", "node")]
     token = await agent.create_token("\n".join(rules))

@@ -73,7 +73,9 @@ async def test_check_status_set_by_an_exited_worker_is_soon_replaced(link):
     await new.__aexit__(None)
 
 
-async def test_a_worker_that_starts_during_the_deregistration_registers_after_it(link, monkeypatch):
+async def test_a_service_ends_up_registered_if_a_new_worker_starts_while_the_old_worker_deregisters_it(
+    link, monkeypatch
+):
     old, request = await start(link), link.request
 
     async def late_deregistration(call):

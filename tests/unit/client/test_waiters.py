@@ -62,7 +62,7 @@ async def test_many_lock_waiters_share_requests_and_acquire_in_arrival_order(lin
 
 @pytest.mark.virtual_time
 @each_kind
-async def test_waiters_behind_another_time_out_at_their_own_deadline_without_a_request(link, other, make):
+async def test_queued_lock_waiters_time_out_at_their_own_deadline_without_sending_own_requests(link, other, make):
     async with make(other):
         ahead = [asyncio.create_task(make(link.client).acquire()) for _ in range(2)]
         await asyncio.sleep(1)
@@ -75,7 +75,7 @@ async def test_waiters_behind_another_time_out_at_their_own_deadline_without_a_r
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("ending", ["timeout", "cancellation"])
-async def test_the_next_waiter_takes_over_when_the_first_gives_up(link, other, ending):
+async def test_the_second_lock_waiter_acquires_after_the_first_times_out_or_is_cancelled(link, other, ending):
     async with other.lock("a"):
         first = asyncio.create_task(link.client.lock("a").acquire(5 if ending == "timeout" else None))
         second = asyncio.create_task(link.client.lock("a").acquire())
@@ -113,7 +113,7 @@ async def test_queued_lock_waiter_raises_request_error_after_retry_s_of_outage(l
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("timeout_s", [1, None])
-async def test_a_waiter_gets_a_free_lock_although_the_request_of_the_one_ahead_hangs(link, other, timeout_s):
+async def test_a_waiter_acquires_a_free_lock_although_an_earlier_waiters_request_hangs(link, other, timeout_s):
     async with other.lock("a"):
         stuck = asyncio.create_task(link.client.lock("a").acquire())
         await asyncio.sleep(1)
@@ -150,7 +150,7 @@ def test_threads_that_wait_for_one_lock_hold_it_one_at_a_time(client):
     assert client.kv["count"] == b"20" and waiting(client) == 0
 
 
-def test_a_campaign_that_waits_behind_another_ends_when_it_is_cancelled(client):
+def test_cancelling_a_queued_election_campaign_ends_it_while_the_earlier_campaign_keeps_waiting(client):
     first, second = client.election("a"), client.election("a")
     with client.lock("a"), ThreadPoolExecutor(2) as pool:
         try:

@@ -100,7 +100,7 @@ def plain(value: Any) -> Any:
 # Everything -----------------------------------------------------------------------------------------------------------
 
 
-def test_the_example_with_all_keys_builds_the_expected_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_config_file_that_sets_every_key_builds_the_golden_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
     """A file that sets every key gives exactly the golden configuration."""
     monkeypatch.chdir(DATA)
     found = plain(validate_files(["every_field.hcl"], network=HOST))

@@ -44,7 +44,7 @@ def test_the_description_of_every_number_and_duration_says_what_zero_does() -> N
     assert [name for name, text in numeric.items() if not re.search(r" 0\b(?!\.\d)", text)] == []
 
 
-def test_keys_that_a_reload_applies_are_marked() -> None:
+def test_the_reference_marks_reloadable_config_keys_as_reloadable() -> None:
     marked = {name for name, (_, text) in described_keys().items() if text.endswith("*Reloadable.*")}
     assert {"log_level", "tls.https.cert_file", "acl.tokens.agent"} < marked
     assert marked.isdisjoint({"ports.http", "acl.enabled"})
@@ -57,7 +57,7 @@ def test_reference_lists_every_config_key() -> None:
     assert [name for name in names if f"`{name}`" not in page] == []
 
 
-def test_every_key_that_is_not_served_has_its_reason_on_the_page() -> None:
+def test_the_reference_gives_the_reason_for_every_unsupported_config_key() -> None:
     rows = reference().splitlines()
     unserved = {path: key.reason for path, key in leaves(CONFIG.keys) if key.effect != SERVED}
     assert {"ports.grpc", "tls.grpc.ca_file", "auto_config.enabled"} < unserved.keys()

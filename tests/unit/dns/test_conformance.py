@@ -127,7 +127,7 @@ async def test_srv_target_addresses_that_do_not_fit_into_a_tcp_answer_cause_one_
     assert caplog.text.count("Not all addresses of the targets fit") == warnings
 
 
-async def test_a_target_with_many_addresses_crowds_out_no_instance(agent):
+async def test_an_srv_target_with_many_addresses_does_not_push_other_instances_out_of_the_answer(agent):
     agent.add_many(60, "db")
     agent.add("alias", "db.service.consul")
     agent.add_many(10)

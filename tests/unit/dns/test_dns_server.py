@@ -93,7 +93,7 @@ async def test_a_valid_query_is_answered_after_truncated_and_garbage_datagrams(p
 
 
 @pytest.mark.skipif(not IS_SUPPORTED, reason="only Linux tells which address was asked")
-async def test_answers_come_from_the_address_that_was_asked(server: DnsServer) -> None:
+async def test_a_wildcard_udp_listener_replies_from_the_address_that_the_query_was_sent_to(server: DnsServer) -> None:
     """Also with a socket for each family on the same port."""
     port = await server.start_tcp("0.0.0.0", 0)
     await server.start_udp("0.0.0.0", port)

@@ -33,7 +33,9 @@ RUNS = st.lists(st.tuples(st.sampled_from([0, 1, 0x80000001, 0xFFFFFFFF]), st.in
 
 
 @given(RUNS, st.data())
-def test_releasing_numbers_frees_exactly_those_numbers(runs: list[tuple[int, int]], data: st.DataObject) -> None:
+def test_removing_numbers_from_a_docker_allocation_bitmap_frees_exactly_those_numbers(
+    runs: list[tuple[int, int]], data: st.DataObject
+) -> None:
     size = 32 * sum(count for _, count in runs)
     taken = set(NumberSet(size, 0, tuple(runs)))
     before = NumberSet(size, size - len(taken), tuple(runs))

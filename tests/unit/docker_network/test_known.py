@@ -12,7 +12,7 @@ def network(vni: int, name: str = "prod") -> Network:
     return Network(vni, "10.77.0.0/24", "10.77.0.1", "docker1", name=name, options={"encrypted": ""})
 
 
-def test_known_networks_survive_a_restart(tmp_path: Path) -> None:
+def test_the_plugins_saved_docker_networks_are_loaded_again_from_its_data_directory(tmp_path: Path) -> None:
     known = KnownNetworks(tmp_path / "data")
     for number, vni in (("aaa", 7), ("bbb", 8)):
         known.add(number, network(vni))

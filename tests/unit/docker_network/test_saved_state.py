@@ -11,20 +11,20 @@ from tests.support.paths import ROOT
 VIEW = View([KVEntry(f"{HOSTS}docker1".encode(), b'{"address": "192.0.2.1"}', 0, 1, 2, 1, "session")])
 
 
-def test_a_saved_view_is_loaded_with_its_sessions(tmp_path):
+def test_saved_overlay_state_is_loaded_with_its_hosts_and_sessions(tmp_path):
     assert load_view(tmp_path).hosts == {}
     save_view(tmp_path, VIEW)
     assert (load_view(tmp_path).hosts, load_view(tmp_path).sessions) == (VIEW.hosts, {"docker1": "session"})
 
 
 @pytest.mark.parametrize("data", [b"", b"\0" * 100, b"{}", b'[["ZG9ja2VyLW5ldHdvcmsvbmV0d29ya3M=", "", 0, 1, 1]]'])
-def test_a_damaged_saved_view_is_ignored_with_a_warning(tmp_path, caplog, data):
+def test_a_damaged_overlay_state_file_is_ignored_with_a_warning(tmp_path, caplog, data):
     (tmp_path / saved_state.VIEW).write_bytes(data)
     assert load_view(tmp_path).entries() == []
     assert "Ignoring a damaged file" in caplog.text
 
 
-def test_a_view_that_cannot_be_saved_causes_only_a_warning(tmp_path, caplog):
+def test_failure_to_save_the_overlay_state_file_causes_only_a_warning(tmp_path, caplog):
     (tmp_path / saved_state.VIEW).mkdir()
     save_view(tmp_path, VIEW)
     assert "Cannot save a file" in caplog.text

@@ -102,7 +102,9 @@ def test_line_that_was_cut_off_counts_as_lost_and_is_not_joined_with_the_next(
     assert (first, count_in(notice), last) == (before, 3, b"five")
 
 
-def test_count_of_lost_lines_is_kept_if_its_own_line_is_cut_off(disk: Disk, write_batch: Callable[..., None]) -> None:
+def test_count_of_lost_lines_is_reported_later_if_the_notice_about_them_is_cut_off(
+    disk: Disk, write_batch: Callable[..., None]
+) -> None:
     for room in (0, 5, PLENTY):
         disk.room = room
         write_batch("line")

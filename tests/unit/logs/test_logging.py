@@ -122,7 +122,7 @@ def test_no_logged_text_can_inject_a_line():
     assert json.loads(json_line(made))["one"] == text
 
 
-def test_a_traceback_follows_its_line() -> None:
+def test_a_logged_exception_has_its_traceback_in_text_and_json_output() -> None:
     try:
         raise ValueError("boom")
     except ValueError as error:

@@ -12,7 +12,7 @@ def after(seconds: float, cpu_time: float, last: ClockSample = START) -> ClockSa
     return ClockSample(last.now + TICK_SECONDS + seconds, last.cpu_time + cpu_time)
 
 
-def test_a_late_heartbeat_counts_as_a_blocked_loop() -> None:
+def test_a_late_tick_with_cpu_use_is_recorded_as_an_event_loop_stall_with_stack_and_duration() -> None:
     blocks = StallCounter(START)
     moment = after(0.2, 0.19)
     blocks.tick(moment, "encode")

@@ -15,7 +15,7 @@ from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE
 
 
-def test_requests_can_set_every_field_of_a_check_definition_except_shows_times_and_secret() -> None:
+def test_requests_can_set_every_field_of_a_check_definition_except_two_internal_fields() -> None:
     attributes = {field.attribute for field in AGENT_CHECK}
     assert set(CheckDefinition.__struct_fields__) - attributes == {"shows_times", "secret"}
 

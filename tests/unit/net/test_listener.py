@@ -116,7 +116,7 @@ async def test_unread_responses_are_bounded_and_other_peers_are_served(port: Por
         writer.transport.abort()
 
 
-async def test_a_peer_that_reads_gets_responses_of_any_total_size(port: Port) -> None:
+async def test_a_peer_that_keeps_reading_receives_60_mb_of_concurrent_rpc_responses(port: Port) -> None:
     client = RpcClient(f"127.0.0.1:{port.number}")
     answers = await asyncio.gather(*(client.invoke(LARGE, b"300000", None) for _ in range(200)))
     assert sum(map(len, answers)) == 60_000_000

@@ -42,7 +42,7 @@ def test_sockets_between_agents_get_limits_on_the_tcp_retransmission_timeout(end
     assert near.getsockopt(socket.IPPROTO_TCP, option) == pytest.approx(LIMITS[option], abs=rounding)
 
 
-def test_an_option_that_the_kernel_lacks_is_skipped():
+def test_retransmission_socket_options_that_the_kernel_lacks_raise_no_error():
     old = Mock(setsockopt=Mock(side_effect=OSError(errno.ENOPROTOOPT, "Protocol not available")))
     limit_backoff(old)
     assert old.setsockopt.call_count == len(LIMITS)

@@ -303,7 +303,7 @@ async def test_a_closed_tls_connection_is_freed_without_the_garbage_collector(
 
 
 @pytest.mark.parametrize("who", [PLAIN, "client"])
-async def test_bytes_buffered_in_the_transport_do_not_count_as_delivered(
+async def test_delivered_bytes_excludes_bytes_still_buffered_in_the_transport(
     port: Port, certificates: Certificates, who: str
 ) -> None:
     client, data = RpcClient(port.address, dialler(certificates, who)), bytes(4_000_000)

@@ -104,7 +104,7 @@ def test_a_dial_that_was_refused_is_repeated_after_a_backoff(link):
 @pytest.mark.parametrize(
     ("size", "silent_seconds", "moves"), [(10**6, 0.01, True), (10**6, 1, False), (99, 0.01, False)]
 )
-def test_only_a_large_backlog_that_is_being_acknowledged_counts_as_progress(link, size, silent_seconds, moves):
+def test_on_progress_is_called_only_while_tcp_acks_arrive_for_a_large_send_backlog(link, size, silent_seconds, moves):
     link.transport.on_progress = Mock()
     link.stall(link.connect(), InFlight(size, silent_seconds, 0.001))
     assert link.transport.on_progress.called is moves
@@ -155,7 +155,7 @@ def test_a_connection_that_is_only_slow_is_not_replaced(link, flight, unsent_byt
     assert len(link.dials) == 1
 
 
-def test_a_stall_is_noticed_if_the_last_message_reaches_the_kernel_just_after_a_check(link):
+def test_a_connection_that_stalls_just_after_a_periodic_stall_check_is_still_redialed(link):
     connection = link.connect()
     link.wait(CHECK_SECONDS)
     connection.in_flight = STALLED

@@ -215,7 +215,9 @@ async def test_queries_sharing_a_result_keep_their_own_cache_and_consistency_hea
     assert server.api.evaluated.total == 1
 
 
-async def test_client_agents_do_not_share_cache_hits(server: MemoryAgent) -> None:
+async def test_a_forwarded_cached_read_is_an_x_cache_miss_the_first_time_for_each_client_agent(
+    server: MemoryAgent,
+) -> None:
     replies = [await server.forward("GET", "/v1/health/service/web?cached", node=node) for node in "aba"]
     assert [reply.headers["X-Cache"] for reply in replies] == ["MISS", "MISS", "HIT"]
 

@@ -89,7 +89,7 @@ async def test_quiet_connection_is_answered_within_one_time_slice_during_a_flood
         await port.run_for(0.03)
 
 
-async def test_cheap_requests_that_each_end_a_slice_do_not_delay_a_quiet_connection(port):
+async def test_cheap_requests_that_each_end_their_time_slice_early_do_not_delay_a_quiet_connection(port):
     def request(connection):
         connection.end()
         port.clock.now += CHEAP_SECONDS

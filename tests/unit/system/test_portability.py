@@ -62,7 +62,9 @@ def test_a_sync_on_macos_flushes_the_drive_where_the_file_system_can(
 
 
 @pytest.mark.storage
-def test_a_failed_sync_on_macos_is_not_hidden_by_a_second_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_eio_from_full_fsync_on_macos_is_raised_without_falling_back_to_plain_fsync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     calls: list[str] = []
     with pytest.raises(OSError) as caught:
         sync_file_and_folder(tmp_path, monkeypatch, calls, errno.EIO)

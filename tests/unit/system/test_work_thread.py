@@ -10,7 +10,9 @@ from pyconsul.system.work_thread import ThreadPool
 DEADLINE_S = 20
 
 
-def test_thread_pool_logs_its_limit_while_work_waits_too_long_for_a_thread(reached_limits, monkeypatch) -> None:
+def test_thread_pool_logs_that_its_thread_limit_is_reached_if_queued_work_waits_too_long(
+    reached_limits, monkeypatch
+) -> None:
     now, running, release = [0.0], threading.Barrier(3), threading.Event()
     monkeypatch.setattr(work_thread, "monotonic", lambda: now[0])
     with ThreadPool("test", 2) as pool:

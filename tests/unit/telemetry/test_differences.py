@@ -10,9 +10,9 @@ from pyconsul.telemetry.names import ALL
 NAMES = [metric.name for metric in ALL]
 
 
-def test_each_metric_that_is_listed_as_different_exists() -> None:
+def test_each_metric_listed_as_differing_from_consuls_is_defined() -> None:
     assert [pattern for pattern in " ".join(DIFFERENT).split() if not fnmatch.filter(NAMES, pattern)] == []
 
 
-def test_no_metric_that_is_listed_as_absent_exists() -> None:
+def test_no_consul_metric_listed_as_unimplemented_is_defined() -> None:
     assert [pattern for pattern in " ".join(ABSENT).split() if fnmatch.filter(NAMES, pattern)] == []

@@ -42,6 +42,6 @@ def test_a_steady_key_overtakes_the_keys_that_filled_the_sketch_before():
     assert sketch_of(early + late).heaviest(1)[0][2] == "steady"
 
 
-def test_heaviest_returns_the_top_keys_of_both_measures_without_duplicates():
+def test_heaviest_returns_the_top_keys_by_each_of_the_sketchs_two_weights_without_duplicates():
     sketch = sketch_of([(9, 9, "both"), (1, 5, "second"), (5, 1, "first"), (2, 2, "neither")])
     assert [key for *_, key in sketch.heaviest(2)] == ["both", "first", "second"]

@@ -35,7 +35,7 @@ def test_ended_interval_holds_its_counters_gauges_and_sample_summaries() -> None
     assert metrics.last is ended
 
 
-def test_the_next_interval_begins_empty() -> None:
+def test_a_metrics_interval_carries_over_no_counts_gauges_or_samples_from_the_previous_interval() -> None:
     metrics = Metrics()
     metrics.count(RAFT_APPLY).total += 3
     metrics.sample(KVS_APPLY).add(1.0)
@@ -46,7 +46,7 @@ def test_the_next_interval_begins_empty() -> None:
     assert metrics.count(RAFT_APPLY).total == 3 and metrics.sample(KVS_APPLY).totals == (1, 1.0)
 
 
-def test_watchers_are_told_of_each_interval() -> None:
+def test_ending_a_metrics_interval_calls_the_registered_callbacks() -> None:
     metrics, told = Metrics(), []
     metrics.watchers.add(lambda: told.append(metrics.last))
     ended = metrics.end_interval(10.0)

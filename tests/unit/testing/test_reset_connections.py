@@ -45,7 +45,9 @@ def test_the_server_closes_a_reset_connection_and_keeps_serving(caplog: pytest.L
 
 
 @pytest.mark.parametrize("shutdown_error", [None, ConnectionResetError])
-def test_an_error_of_the_protocol_while_a_connection_closes_stops_the_server(shutdown_error: type | None) -> None:
+def test_an_exception_in_connection_lost_is_reported_as_a_failure_of_the_test_server(
+    shutdown_error: type | None,
+) -> None:
     failures, error = [], BrokenPipeError()
     sock = Mock(shutdown=Mock(side_effect=[shutdown_error, None]))
     with running_in_thread(on_failure=failures.append) as running:

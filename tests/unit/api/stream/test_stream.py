@@ -127,7 +127,7 @@ async def test_a_raft_entry_becomes_one_event_that_lists_its_changes_in_order(
         ("index=21", None, subscription.UNKNOWN_INDEX),
     ],
 )
-async def test_a_stream_resumes_or_is_reset_with_a_reason(
+async def test_a_reconnecting_stream_gets_the_missed_changes_or_a_reset_reason_and_a_new_snapshot(
     server, query: str, last_id, reason, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 5 * recent_changes.CHANGE_BYTES)

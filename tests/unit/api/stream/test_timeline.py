@@ -50,7 +50,7 @@ def cluster(timeline: str, inherits_up_to: int = 0) -> FeedServer:
         (RECOVERED, 0, RECOVERED, 15, True),
     ],
 )
-async def test_resuming_with_an_index_from_another_timeline_resets_the_stream(
+async def test_resuming_with_an_index_from_another_cluster_history_gives_a_reset_and_a_new_snapshot(
     current, inherits_up_to, given, index, resets
 ) -> None:
     reader = await Reader(f"kv=a/&index={index}&timeline={given}").connect(cluster(current, inherits_up_to).app)

@@ -67,7 +67,7 @@ def grant(local: MemoryAgent, monkeypatch: pytest.MonkeyPatch, rules: str) -> No
     local.api.resolver = SimpleNamespace(prefetch=None)
 
 
-async def test_the_cursor_of_another_cluster_gives_a_reset() -> None:
+async def test_catalog_changes_sets_the_reset_flag_for_a_cursor_from_another_cluster() -> None:
     lost, rebuilt = MemoryAgent(), MemoryAgent()
     register(lost, "a")
     register(rebuilt, "b")
@@ -152,7 +152,9 @@ async def test_acl_filtering_matches_the_catalog_api_when_a_name_changes_case(
 
 
 @pytest.mark.access_control
-async def test_a_change_of_catalog_permissions_gives_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_catalog_changes_sets_the_reset_flag_when_the_tokens_catalog_permissions_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     reader = Reader(local := MemoryAgent())
     register(local, "a")
     for rules, resets, sees in (
@@ -165,7 +167,9 @@ async def test_a_change_of_catalog_permissions_gives_a_reset(monkeypatch: pytest
         assert ((await reader.read())["Reset"], ("services", "a", "i") in reader.copy) == (resets, sees)
 
 
-async def test_a_cursor_that_cannot_be_resumed_gives_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_catalog_changes_sets_the_reset_flag_for_an_evicted_future_or_pre_snapshot_cursor(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("pyconsul.state.changes.changed_rows.CHANGES_MAX", 5)
     reader = Reader(local := MemoryAgent())
     await reader.read()

@@ -47,7 +47,7 @@ def with_dead_node() -> TimedAgent:
     return agent
 
 
-async def test_instances_fail_with_their_node_and_maintenance_degrades_no_service() -> None:
+async def test_summary_lists_services_on_a_dead_node_and_services_with_all_instances_in_maintenance() -> None:
     agent = with_dead_node()
     postgres, batch, api = ("postgres", 0, 2, at(4)), ("batch", 0, 1, at(5)), ("api", 1, 2, None)
     assert await agent.effects() == [postgres, batch, api]

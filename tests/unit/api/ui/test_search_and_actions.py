@@ -86,7 +86,9 @@ async def test_readable_keys_lists_the_keys_and_prefixes_that_the_token_may_read
 @pytest.mark.parametrize(
     "target", ["maintenance?enable=true", "service/maintenance/web?enable=true", "service/deregister/web?"]
 )
-async def test_an_action_gives_409_if_the_if_node_parameter_names_another_node(target: str) -> None:
+async def test_an_agent_write_gives_409_and_changes_nothing_if_the_if_node_parameter_names_another_node(
+    target: str,
+) -> None:
     agent = MemoryAgent()
     await agent.ask("PUT", "/v1/agent/service/register", {"Name": "web"})
 

@@ -221,7 +221,7 @@ def test_forgetting_a_dead_host_removes_its_record_and_endpoints(stored: Stored)
         changes.forget_host(stored.view, "docker2")
 
 
-def test_a_host_that_others_reach_cannot_be_forgotten_unless_another_has_replaced_it(stored: Stored) -> None:
+def test_forgetting_a_reachable_host_is_refused_unless_a_new_host_has_taken_its_address(stored: Stored) -> None:
     stored.host("docker1", Host("192.0.2.1", reaches=["docker2"]), "session")
     stored.host("docker2", Host("192.0.2.2"))
     with pytest.raises(Refused, match="docker2 is alive: other hosts reach it"):

@@ -56,7 +56,7 @@ async def fill_and_restart_plugin(host: QuietHost) -> None:
 
 @pytest.mark.parametrize("wanted", ["", ADDRESSES[0]], ids=["dynamic", "fixed"])
 @pytest.mark.parametrize("is_known", [False, True], ids=["interfaces-unknown", "interfaces-known"])
-async def test_an_address_that_may_have_an_interface_is_not_given_to_another_container(
+async def test_an_allocated_address_is_not_reassigned_if_its_interface_exists_or_its_state_is_unknown(
     host: QuietHost, wanted: str, is_known: bool
 ) -> None:
     await fill_and_restart_plugin(host)
@@ -77,7 +77,9 @@ async def test_adding_an_endpoint_to_a_full_network_frees_all_addresses_without_
     assert host.allocated() == [*attached, address]
 
 
-async def test_a_fixed_address_without_an_interface_is_reused_and_frees_no_other(host: QuietHost) -> None:
+async def test_requesting_an_allocated_address_without_an_interface_reuses_it_and_keeps_other_allocations(
+    host: QuietHost,
+) -> None:
     await fill_and_restart_plugin(host)
     host.interfaces[host.vni] = set()
     assert await host.controller.add_endpoint(host.vni, ADDRESSES[2]) == ADDRESSES[2]
@@ -92,7 +94,7 @@ async def test_an_address_whose_interface_is_still_being_created_is_not_reused(h
     assert host.allocated() == [address]
 
 
-async def test_the_mtu_option_is_refused_until_all_plugins_know_it(host: QuietHost) -> None:
+async def test_the_mtu_option_is_refused_while_another_host_runs_an_older_plugin(host: QuietHost) -> None:
     def run_other_plugin(format_: int) -> None:
         key, record = f"{HOSTS}docker2", msgspec.json.encode(records.Host("192.0.2.2", format=format_))
         host.runtime.entries[key] = KVEntry(key.encode(), record, 0, format_, format_, session="alive")

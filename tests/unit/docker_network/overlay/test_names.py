@@ -89,7 +89,7 @@ def test_containers_of_a_host_without_a_session_are_found_while_it_answers_pings
     assert directory("192.0.2.3").find_addresses(1, "10.77.0.2", "lost") == ["10.77.0.4"]
 
 
-def test_containers_of_a_replaced_host_are_not_found_although_its_address_answers() -> None:
+def test_containers_of_a_host_whose_address_a_new_host_has_taken_do_not_resolve() -> None:
     found = directory("192.0.2.3")
     successor = KVEntry(f"{HOSTS}new".encode(), msgspec.json.encode(Host("192.0.2.3")), 0, 2, 2)
     found.view = View([successor, *view().entries()])

@@ -16,7 +16,7 @@ EXPECTATION = b"417 Expectation Failed"
 TOO_LARGE = b"431 Request Header Fields Too Large"
 
 
-async def test_pipelined_requests_are_answered_in_order_and_see_each_other() -> None:
+async def test_pipelined_requests_are_answered_in_order_and_reads_see_earlier_writes() -> None:
     async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(

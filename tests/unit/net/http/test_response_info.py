@@ -19,7 +19,7 @@ HEAD = (
 )
 
 
-def test_every_field_is_rendered_as_released_agents_expect_and_is_read_back():
+def test_response_info_renders_to_the_headers_of_earlier_releases_and_parses_back_unchanged():
     assert all(getattr(FULL, name) != getattr(NO_INFO, name) for name in ResponseInfo.__struct_fields__)
     assert FULL.render() == HEAD
     assert parse_head(JSON_HEAD + HEAD + b"X-Of-A-Newer-Server: 1\r\n") == (

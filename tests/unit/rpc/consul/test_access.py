@@ -76,7 +76,7 @@ async def test_a_token_has_the_policies_of_its_roles(endpoints: RpcEndpoints) ->
     assert await ask(answers, "ACL.PolicyResolve", "", PolicyIDs=[policy["ID"]]) == "Permission denied"
 
 
-async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints: RpcEndpoints) -> None:
+async def test_a_blocking_token_read_by_secret_id_returns_when_the_token_is_updated(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one"}, Create=True)
     own = {"TokenID": token["SecretID"], "TokenIDType": "secret"}

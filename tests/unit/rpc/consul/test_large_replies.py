@@ -70,7 +70,9 @@ async def test_a_stalled_readers_connection_is_closed_to_free_memory_for_another
         assert len(port.listener.accepted) == 3, "one of the three is closed"
 
 
-async def test_a_cancelled_large_reply_delays_no_other(client: ConsulClient) -> None:
+async def test_a_large_reply_arrives_after_earlier_calls_with_large_replies_were_cancelled(
+    client: ConsulClient,
+) -> None:
     for _ in range(5):
         stream = client.begin()
         client.send(stream, "KVS.List", LIST)
@@ -102,7 +104,7 @@ async def test_one_unread_large_reply_delays_no_call_and_a_second_one_pauses_the
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(("bytes_per_second", "waits"), [(2_500_000, True), (1000, False)])
-async def test_a_large_reply_waits_for_room_while_earlier_ones_cross_a_slow_link(
+async def test_a_large_reply_waits_for_buffer_space_while_earlier_replies_drain_over_a_slow_link(
     bytes_per_second: int, waits: bool
 ) -> None:
     loop, limit = asyncio.get_running_loop(), large_replies.BYTES_MAX

@@ -14,7 +14,7 @@ from pyconsul.rpc.wire.argument import Argument
 
 
 @pytest.mark.parametrize("endpoint", ["GET /v1/health/service/{service}", "PUT /v1/kv/{key}", SAVE_SNAPSHOT])
-def test_the_table_is_refused_if_an_http_parameter_has_no_rpc_mapping(
+def test_building_the_rpc_method_table_fails_if_an_http_parameter_has_no_rpc_mapping(
     endpoint: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ENDPOINTS[endpoint], "parameters", [*ENDPOINTS[endpoint].parameters, "colour"])

@@ -152,7 +152,7 @@ async def test_the_first_change_is_sent_at_once_and_later_changes_wait_for_the_b
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("since", ["changes", "another token", "its policy", "hidden instances", "a restore", "lag"])
-async def test_a_subscriber_resumes_at_another_server_only_if_its_view_is_provably_valid(since: str) -> None:
+async def test_a_subscription_resumes_at_another_server_barring_lag_restore_acl_change_or_filtering(since: str) -> None:
     servers = first, second = FeedServer(), FeedServer()
     for server in servers:
         grant(server, "t", READ_WEB + (' node "n0" { policy = "deny" }' if since == "hidden instances" else ""))
@@ -178,7 +178,9 @@ async def test_a_subscriber_resumes_at_another_server_only_if_its_view_is_provab
 
 @pytest.mark.access_control
 @pytest.mark.parametrize("lenient", ["allow", "disabled"])
-async def test_a_view_is_not_resumed_under_another_acl_configuration(lenient: str) -> None:
+async def test_resubscribing_at_a_server_with_other_acl_settings_gives_the_instances_that_those_allow(
+    lenient: str,
+) -> None:
     def allowing(server: FeedServer, _: Resolver) -> Resolver:
         return TokenResolver(lambda: server.consensus.store, server.clock, "dc1", default=True)
 

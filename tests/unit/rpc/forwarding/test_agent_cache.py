@@ -59,7 +59,9 @@ def has(node: str) -> Callable[[Reply], bool]:
 
 @pytest.mark.parametrize("is_old", [False, True], ids=["server", "older server"])
 @pytest.mark.parametrize("target", REFRESHED)
-async def test_a_cache_entry_follows_changes_and_outlasts_an_outage(pair: Pair, target: str, is_old: bool) -> None:
+async def test_a_cache_entry_is_refreshed_on_changes_and_still_served_during_a_server_outage(
+    pair: Pair, target: str, is_old: bool
+) -> None:
     pair.is_old = is_old
     first = await pair.ask(target)
     assert (first.headers["X-Cache"], "Age" in first.headers) == ("MISS", False)

@@ -60,7 +60,7 @@ async def test_only_an_authorized_agent_gets_a_certificate(allowed: bool, may_wr
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("gets_one", [True, False])
-async def test_a_dial_waits_for_the_first_certificate_but_not_for_ever(
+async def test_a_dial_waits_a_bounded_time_for_the_first_auto_encrypt_certificate(
     gets_one: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Dialer, "reach", reach := AsyncMock())

@@ -172,7 +172,9 @@ async def test_the_next_server_is_asked_when_one_cannot_be_reached(start: Start)
     client.pool.close()
 
 
-async def test_a_write_that_was_sent_is_not_sent_again(start: Start) -> None:
+async def test_a_write_whose_server_stops_before_replying_fails_and_is_not_retried_on_another_server(
+    start: Start,
+) -> None:
     first, second = await start("first"), await start("second")
     client = client_of(info("first", first.port), info("second", second.port))
     asked = asyncio.ensure_future(client.request("n", b"PUT", b"/later"))

@@ -210,7 +210,7 @@ def token_handlers(pair: Pair) -> TokenHandlers:
 
 
 @pytest.mark.access_control
-async def test_without_a_quorum_a_server_resolves_the_tokens_that_it_knows(
+async def test_without_a_quorum_a_server_resolves_stored_tokens_and_gives_no_leader_for_unknown_tokens(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     token = await new_token(pair, "db", WRITES_DB)
@@ -235,7 +235,7 @@ async def test_authorize_and_ca_roots_are_served_from_a_cold_cache_without_a_quo
 
 
 @pytest.mark.parametrize("has_leader", [False, True])
-async def test_cache_accepts_a_lower_index_only_with_a_leader(
+async def test_cached_intentions_are_replaced_by_a_lower_index_result_only_if_the_server_has_a_leader(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, has_leader: bool
 ) -> None:
     """The blocking query moves to a server that has missed a change, or whose state was replaced."""

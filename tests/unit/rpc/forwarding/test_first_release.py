@@ -62,7 +62,7 @@ def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | 
         done(HttpAnswer(200, b"", True, call.body or b""), None)
 
 
-async def test_first_release_client_agents_fetch_large_responses_in_parts(listener: Listener) -> None:
+async def test_client_agents_of_version_0_1_0_fetch_large_responses_in_parts(listener: Listener) -> None:
     rpc, backend = RpcServer(), LocalBackend()
     http = HttpService(serve, TimeSlices(SystemClock()))
     http.register(rpc)
@@ -130,7 +130,9 @@ async def client(listener: Listener, server: FirstRelease) -> AsyncIterator[Clie
     client.pool.close()
 
 
-async def test_first_release_servers_get_requests_in_their_format(server: FirstRelease, client: ClientRpc) -> None:
+async def test_requests_to_a_0_1_0_server_succeed_and_token_resolution_asks_for_an_upgrade(
+    server: FirstRelease, client: ClientRpc
+) -> None:
     assert await client.request("n", b"PUT", b"/small", b"body") == HttpAnswer(200, b"", True, b"body")
     assert (await client.request("n", b"GET", b"/large")).body == LARGE
     assert await await_server_call(client, CLIENT_APPLY, ("secret", b"command")) == b"command"
@@ -142,7 +144,7 @@ async def test_first_release_servers_get_requests_in_their_format(server: FirstR
 
 
 @pytest.mark.parametrize("limit", [first_release.REQUEST_BYTES_MAX, 100_000])
-async def test_first_release_servers_get_an_upload_in_one_call_unless_it_exceeds_their_size_limit(
+async def test_servers_of_version_0_1_0_get_an_upload_in_one_call_unless_it_exceeds_their_size_limit(
     server: FirstRelease, client: ClientRpc, limit: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(first_release, "REQUEST_BYTES_MAX", limit)
@@ -161,7 +163,9 @@ async def test_first_release_servers_get_an_upload_in_one_call_unless_it_exceeds
         assert [call.body for call in server.calls] == [LARGE]
 
 
-async def test_first_release_servers_learn_of_a_cancellation(server: FirstRelease, client: ClientRpc) -> None:
+async def test_cancelling_a_request_to_a_0_1_0_server_sends_it_the_cancellation(
+    server: FirstRelease, client: ClientRpc
+) -> None:
     exchange = client.http("n", b"GET", b"/never", {}, b"", 0, lambda answer, body: None)
     async with asyncio.timeout(10):
         while not server.calls:

@@ -81,7 +81,7 @@ async def test_a_paused_streamed_response_is_closed_when_its_connection_closes()
 
 
 @pytest.mark.virtual_time
-async def test_woken_streams_send_nothing_while_the_connection_has_backpressure() -> None:
+async def test_streamed_responses_with_new_events_send_nothing_while_the_connection_has_backpressure() -> None:
     changed, sent = asyncio.Event(), []
 
     async def events() -> Chunks:

@@ -209,7 +209,7 @@ async def test_a_blocking_query_moves_to_the_leader_on_follower_lag_and_back_on_
     assert await body_of(query) == b"new" and not pair.forwarder.waiting
 
 
-async def test_a_client_that_goes_away_cancels_its_moved_query_at_the_leader(pair):
+async def test_cancelling_a_blocking_query_that_a_lagging_follower_forwarded_cancels_it_at_the_leader(pair):
     query = pair.begin(f"/v1/kv/a?index={pair.index}")
     pair.fall_behind()
     await until(lambda: in_progress(pair.leader.service) == 1, "the move")

@@ -144,7 +144,9 @@ async def test_use_streaming_backend_false_forwards_each_query():
         assert (await pair.ask(f"{WEB}?index=1")).headers[BACKEND] == "blocking-query"
 
 
-async def test_queries_are_forwarded_to_an_older_server(pair, monkeypatch):
+async def test_health_queries_fall_back_to_forwarded_blocking_queries_if_the_server_is_too_old_to_stream(
+    pair, monkeypatch
+):
     monkeypatch.setattr(view_messages.VIEW_OPEN, "since", 99)
     for _ in range(3):
         assert (await pair.ask(f"{WEB}?index=1")).headers[BACKEND] == "blocking-query"
@@ -238,7 +240,7 @@ async def test_a_view_query_times_out_after_the_servers_default_or_maximum_query
         assert seconds <= elapsed() < seconds + 2
 
 
-async def test_a_query_of_a_stopping_agent_returns_at_once(pair):
+async def test_a_blocking_health_query_returns_200_at_once_when_its_client_agent_shuts_down(pair):
     answer = pair.client.begin("GET", f"{WEB}?index=999", token=MANAGEMENT)
     answer.then((responses := []).append)
     assert answer.waits_for_news

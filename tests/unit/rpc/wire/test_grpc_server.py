@@ -93,7 +93,7 @@ def reset(number: int, code: int) -> bytes:
 
 
 @pytest.mark.parametrize("piece", [1, 7, 2**20])
-def test_a_request_gets_its_reply(piece: int) -> None:
+def test_a_grpc_request_is_decoded_and_its_reply_ends_with_status_and_escaped_message_trailers(piece: int) -> None:
     pair = Pair(piece)
     pair.client.update_settings({SettingCodes.HEADER_TABLE_SIZE: 100, SettingCodes.MAX_FRAME_SIZE: 2**20})
     for _ in range(2):  # the second takes its headers from the dynamic table

@@ -176,7 +176,9 @@ async def test_a_blocking_query_fails_over_when_its_server_is_removed(wan_router
 
 
 @pytest.mark.parametrize("status", [FAILED, LEAVING, LEFT])
-async def test_a_blocking_query_fails_when_the_last_server_goes(wan_router: WanRouter, port: Port, status: int) -> None:
+async def test_a_blocking_query_fails_when_the_last_server_of_the_remote_datacenter_fails_or_leaves(
+    wan_router: WanRouter, port: Port, status: int
+) -> None:
     index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
     watches = port.backend.consensus.store.watches
     before = len(watches)
@@ -294,7 +296,9 @@ async def test_a_call_that_all_servers_refuse_is_retried_until_the_hold_timeout(
     assert (len(remote.calls), remote.results, wan_router.in_flight) == (6, [refusal], {})
 
 
-async def test_a_refused_blocking_query_waits_only_for_the_rest_of_its_time(wan_router, monkeypatch) -> None:
+async def test_a_refused_blocking_query_is_retried_with_max_query_time_reduced_by_the_elapsed_time(
+    wan_router, monkeypatch
+) -> None:
     remote, argument = Scripted(wan_router, monkeypatch, 2), {"MinQueryIndex": 7, "MaxQueryTime": 600 * SECOND}
     wan_router.begin("dc1", "KVS.Get", argument, remote.results.append, seconds_max=timeout_for(argument))
     for _ in range(3):

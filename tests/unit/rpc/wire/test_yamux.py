@@ -95,7 +95,7 @@ def test_a_stream_sends_no_more_data_than_its_send_window_allows(seed: bytes, st
     assert session.moves == turn
 
 
-def test_consumed_data_reopens_the_window() -> None:
+def test_consuming_received_data_sends_a_window_update_of_the_same_size() -> None:
     session, frames = begun(1), Frames()
     half = bytes(WINDOW_BYTES // 2)
     for _ in range(10):
