@@ -65,5 +65,5 @@ async def test_the_fast_and_general_kv_operation_decoders_give_the_same_result(o
     assert answers[0] == answers[1]
 
 
-async def test_a_key_operation_may_name_the_default_partition() -> None:
+async def test_a_kv_operation_with_an_empty_partition_field_is_accepted() -> None:
     await MemoryAgent().ask("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "a", "Value": "", "Partition": ""}}])

@@ -48,7 +48,7 @@ def test_acl_commands_accept_an_id_prefix(acl: Run) -> None:
     )  # fmt: skip
 
 
-def test_an_empty_list_prints_nothing(acl: Run) -> None:
+def test_an_empty_list_prints_nothing_as_text_and_an_empty_array_as_json(acl: Run) -> None:
     assert [acl(kind, "list") for kind in ("role", "auth-method", "binding-rule")] == [(0, "", "")] * 3
     assert acl("role", "list", "-format=json") == (0, "[]\n", "")
 

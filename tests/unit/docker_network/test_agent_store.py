@@ -84,7 +84,7 @@ async def test_host_record_is_locked_by_its_session_against_other_sessions(store
     assert list(view.sessions.values()) == [session]
 
 
-async def test_a_missing_read_permission_is_not_taken_for_an_empty_store(
+async def test_reading_an_empty_store_raises_an_error_that_suggests_a_missing_read_permission(
     store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It looks the same: no hosts and no networks."""

@@ -102,7 +102,7 @@ def test_a_read_index_that_is_refused_or_beyond_the_recovered_log_is_no_conflict
     assert bench.drain().reads == [ReadState(7, index)]
 
 
-def test_a_heartbeat_does_not_acknowledge_a_recovered_log_for_entries_that_the_leader_has_yet_to_commit() -> None:
+def test_a_follower_recovered_by_peers_json_acks_no_entry_if_a_heartbeat_has_a_lower_commit_index() -> None:
     assert recovered().append(TERM, (0, 0), commit=99).match == 0
 
 

@@ -345,7 +345,9 @@ MISSED = {
 
 
 @pytest.mark.parametrize(("commands", "reason"), MISSED.values(), ids=MISSED)
-async def test_a_resume_replays_every_value_unless_a_rule_keeps_it_out_of_the_history(server, follow, commands, reason):
+async def test_a_resumed_stream_replays_all_missed_changes_or_resets_if_the_key_history_lacks_one(
+    server, follow, commands, reason
+):
     for each in (*commands, KVSet(b"a/last", b"")):
         server.apply(each)
     reader = await follow(server, "kv=a/&index=10")

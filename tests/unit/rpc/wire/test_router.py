@@ -425,7 +425,7 @@ async def test_a_stream_aborted_with_no_cluster_leader_switches_the_current_serv
         "rate limit exceeded, try again later",
     ],
 )
-async def test_an_error_reply_fails_the_write_and_later_calls_go_to_the_next_server(
+async def test_a_leadership_connection_or_rate_limit_error_fails_the_write_and_switches_the_server(
     wan_router: WanRouter, port: Port, error: str
 ) -> None:
     async with first_server(wan_router, port, error):

@@ -333,7 +333,9 @@ def fail_a_transfer(cluster: ReplicaSet, leader: Replica) -> None:
     assert not leader.raft.lease_is_valid
 
 
-def test_after_a_failed_transfer_a_new_term_brings_back_the_lease_and_loses_no_write(cluster: ReplicaSet) -> None:
+def test_after_a_failed_transfer_the_leader_regains_its_lease_in_a_new_term_and_answers_every_write(
+    cluster: ReplicaSet,
+) -> None:
     leader, *_ = servers = cluster.start()
     Disks(cluster)
     term, outcomes = leader.core.term, []
