@@ -343,9 +343,8 @@ class KVTable:
         self._cleared_up_to = oldest  # The oldest key would not have survived a later delete of all keys.
 
     def extend(self, rows: Iterable[KVEntry]) -> None:
-        entries = list(rows)
-        self._rows.add_all({entry.key: entry for entry in entries})
-        for entry in entries:
+        for entry in rows:
+            self._rows.add(entry.key, entry)
             self.size += entry_size(entry)
             if entry.session:
                 self._hold(entry)

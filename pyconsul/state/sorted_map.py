@@ -249,25 +249,6 @@ class SortedMap(Generic[V]):
         block = self._set(name, value)
         block.newest = max(block.newest, self._index_of(value))
 
-    def add_all(self, rows: dict[bytes, V]) -> None:
-        """Adds several values as ``add`` does, but at once if their names sort after all names in the map.
-
-        That is the case in a restore, since archives list their keys in order.
-        """
-        last = self._blocks[-1]
-        if not (last.rows and 0 < len(rows) <= BLOCK_MAX // 2 and min(rows) > max(last.rows)):
-            for name, value in rows.items():
-                self.add(name, value)
-            return
-        if len(last) + len(rows) > BLOCK_MAX * 2 // 3:  # Python would double the memory of a fuller dict.
-            self._blocks.append(Block({}, 0))
-            self._bounds.append(min(rows))
-        block = self._writable(len(self._blocks) - 1)
-        block.rows.update(rows)
-        block.names_changed()
-        block.newest = max(block.newest, self._newest(rows))
-        self._size += len(rows)
-
     def _set(self, name: bytes, value: V) -> Block[V]:
         """Stores a value, splitting its block if that overflows, and returns the block that holds the value."""
         number = bisect_right(self._bounds, name) - 1

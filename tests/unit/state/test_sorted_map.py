@@ -153,19 +153,3 @@ def test_undoing_a_prefix_delete_restores_its_keys_after_their_block_was_split()
             rows.remove(name)
         rows.restore(removed)
         assert [name for name in names if rows.get(name) is None] == []
-
-
-@given(st.dictionaries(names, st.integers(1, 99), min_size=10), st.integers(1, 3), st.booleans())
-def test_add_all_behaves_like_a_dict_for_sorted_and_unsorted_batches(values, batch_size, is_sorted):
-    items = sorted(values.items()) if is_sorted else list(values.items())
-    rows, model = SortedMap(int), {}
-    for at in range(0, len(items), batch_size):
-        earlier_view, earlier_model = rows.under(b""), under(model, b"")
-        batch = dict(items[at : at + batch_size])
-        rows.add_all(batch)
-        model |= batch
-        check(earlier_view, earlier_model)
-        assert len(rows) == len(model) and all(rows.get(name) == model.get(name) for name in values)
-        for prefix in (b"", b"a", b"b"):
-            check(rows.under(prefix), under(model, prefix))
-            assert rows.newest_under(prefix) == max(under(model, prefix).values(), default=0)
