@@ -110,7 +110,7 @@ class Archives:
                 await _threads.run(write, piece)
                 await self._time_slices.next()
         except BaseException:
-            await _threads.run(file.close)
+            await _threads.clean_up(file.close)
             raise
         pieces = self._compressed(file, meta)
         # The generator may never be started, and then cannot close the file itself.
@@ -210,7 +210,7 @@ async def _closing(file: IO[bytes]) -> AsyncIterator[IO[bytes]]:
     try:
         yield file
     finally:
-        await _threads.run(close)
+        await _threads.clean_up(close)
 
 
 @dataclass(slots=True)

@@ -88,3 +88,7 @@ class WorkThread:
 
     async def run(self, work: Callable[[*Values], T], *arguments: *Values) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
+
+    async def clean_up(self, work: Callable[[], object]) -> None:
+        """Runs ``work`` even if the caller is cancelled while it waits for a thread; ``run`` would then drop it."""
+        await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._executor, work))

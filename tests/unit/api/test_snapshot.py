@@ -24,6 +24,7 @@ from pyconsul.state.store import PendingRestore
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.descriptors import memory_file
 from pyconsul.system.time_slices import TimeSlices
+from pyconsul.system.work_thread import WorkThread
 from pyconsul.testing.local_backend import tokens_of
 from tests.kit.memory import MemoryAgent
 from tests.support.paths import ROOT
@@ -102,6 +103,27 @@ async def test_a_save_that_is_cancelled_while_its_temporary_file_is_made_closes_
     await asyncio.wait([saving])
     cancelled.set()
     assert await asyncio.to_thread(closed.wait, 30)
+
+
+async def test_a_restore_that_is_cancelled_while_it_waits_to_close_its_temporary_file_closes_it(monkeypatch) -> None:
+    thread, is_free, is_closing = WorkThread("test"), threading.Event(), asyncio.Event()
+
+    async def interrupted_upload():
+        yield b""
+        thread.submit(is_free.wait, 30)
+        is_closing.set()
+        raise ConnectionResetError
+
+    with tempfile.TemporaryFile() as file:
+        monkeypatch.setattr(tempfile, "TemporaryFile", lambda: file)
+        monkeypatch.setattr("pyconsul.server.archives._threads", thread)
+        archives = Archives(MemoryAgent().backend.consensus, SystemClock(), TimeSlices(SystemClock()))
+        restoring = asyncio.create_task(archives.restore(interrupted_upload()))
+        await is_closing.wait()
+        restoring.cancel()
+        await asyncio.wait([restoring])
+        is_free.set()
+        assert await thread.run(lambda: file.closed)
 
 
 async def test_writes_after_a_restore_get_higher_indexes_than_those_in_the_archive() -> None:
