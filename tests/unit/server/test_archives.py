@@ -98,6 +98,8 @@ class ScratchDisk:
                 raise OSError(errno.ENOSPC, "No space left on device")
         return work(*arguments)
 
+    clean_up = run
+
 
 @pytest.fixture
 def disk(monkeypatch: pytest.MonkeyPatch) -> ScratchDisk:
