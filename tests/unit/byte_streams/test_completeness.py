@@ -41,6 +41,7 @@ EXEMPT = {
         server/restore_spool:RestoreSpool._read_batch""",
     "only calls a reader that is in a conversation": """
         gossip/pool/exchanges:Exchanges._exchange gossip/pool/exchanges:Exchanges.serve snapshot_file:_records
+        snapshot_file:ArchiveVerifier.catch_up
         state/archive/preview:problems_in_consul state/archive/preview:restore_warnings""",
     "copies, joins or discards chunks without looking into them": """
         client/http/http1:FileBody.__iter__ client/http/http1:_recv_in_steps commands/debug:_capture_log
