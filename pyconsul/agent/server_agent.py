@@ -293,6 +293,7 @@ class ServerAgent(MemberAgent):
             server.raft.peers.silent_voters,
             server.bootstrap.silent,
             server.bootstrap.knows_of_cluster,
+            server.raft.core.is_unconfirmed and not server.raft.machine.store.timeline.is_set,
         )
 
     async def _why_not_serving(self, node: str) -> str:

@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection
 from contextlib import AsyncExitStack
+from functools import partial
 
 import msgspec
 
@@ -38,6 +39,7 @@ from pyconsul.server.leadership.duties import LeaderDuties
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.timeline_duties import finish_recovery
 from pyconsul.server.membership import Membership, addresses, by_id
+from pyconsul.server.needless_recovery import find_server_with_leader
 from pyconsul.server.operators import Operators
 from pyconsul.server.outside_leaders import OutsideLeaders
 from pyconsul.server.outsider_probe import OutsiderProbe
@@ -134,7 +136,7 @@ class ConsensusServer:
         """
         config, clock, pool, logger = self.config, self._clock, self.connections.pool, self._logger
         storage, machine, core, applier, restore_seconds = await open_stored(
-            config, clock, self._random, self._raft_logger
+            config, clock, self._random, self._raft_logger, partial(find_server_with_leader, self.connections)
         )
         self._storage = storage
         self._writer = DiskWriter(

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
+from msgspec.structs import replace
+
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.messages import Configuration
 from pyconsul.raft.quorum import majority
@@ -17,6 +19,10 @@ RECOVER = (
     '(more: "When most servers are lost" in docs/reference/repair.md)'
 )
 LOST = f"If they are lost for good, {RECOVER}."
+UNFINISHED_RECOVERY = (
+    "This server has started with peers.json, and counts only the servers of that file. If the old cluster has a "
+    'leader again, follow "Abandon a recovery" in docs/reference/recovery.md instead of the advice below.'
+)
 NOT_JOINED = "If they are running, run pyconsul join here with the address of one. "
 FORMER_ID = (
     f"If a server has lost its data, {RECOVER}. If it still has its raft folder, set node_id to its former ID and "
@@ -48,6 +54,7 @@ def explain(
     silent: Collection[str] = (),
     unconfirmed: Sequence[ServerInfo] = (),
     knows_of_cluster: bool = False,
+    is_recovering: bool = False,
 ) -> Leaderless:
     """Explains why a server knows no leader, from that server's point of view.
 
@@ -58,9 +65,11 @@ def explain(
     - ``silent`` are the IDs of the voters that do not respond to its requests for votes.
     - ``unconfirmed`` are the alive servers that have not told it whether they have a cluster.
     - ``knows_of_cluster`` says that it has a log or a stored term, and so will not bootstrap.
+    - ``is_recovering`` says that it has started with ``peers.json``, and has had no leader since.
     """
     if configuration.servers:
-        return _without_quorum(configuration, servers, silent)
+        found = _without_quorum(configuration, servers, silent)
+        return replace(found, cause=f"{UNFINISHED_RECOVERY} {found.cause}") if is_recovering else found
     for one, other in name_conflicts:
         return Leaderless(
             f"The agents at {one} and {other} have the same node name, so one of them is left out.",

@@ -49,6 +49,14 @@ def is_recovered_since(later: Lineage, earlier: Lineage) -> bool:
     return 0 < earlier.last_term <= later.last_term - TERM_GAP and not _have_same_origin(later, earlier)
 
 
+def has_leader_for(other: Lineage, own_id: str, own_term: int) -> bool:
+    """Returns whether the cluster of ``other`` has a leader, and has the server ``own_id`` as a member.
+
+    A cluster that was recovered after ``own_term`` does not count: ``own_id`` may be a survivor that starts late.
+    """
+    return bool(other.leader) and own_id in other.peers and other.last_term < own_term + TERM_GAP
+
+
 def is_superseded(own: Lineage, other: Lineage) -> bool:
     """Returns whether the server ``own`` must stop, because its voter ``other`` leads a cluster recovered without it.
 

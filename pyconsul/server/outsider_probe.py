@@ -40,6 +40,10 @@ LEFT_OUT = (
     "A server that was left out of the recovery with peers.json is running. It is not added to Raft, and while its "
     "cluster can elect a leader, no new server is. Follow 'If the lost servers return' in docs/reference/recovery.md"
 )
+UNFINISHED = (
+    "This server's recovery with peers.json has no leader yet, and a server that it left out is running. If that "
+    "server has a leader, follow 'Abandon a recovery' in docs/reference/recovery.md"
+)
 
 
 class OutsiderProbe:
@@ -69,8 +73,10 @@ class OutsiderProbe:
         if server.bootstrap and self._config.bootstrap:
             self.log(TWO_CLUSTERS, server.name, other=server.name)
         message = OTHER_CLUSTER
-        if own.id in other.peers:
-            message = LEFT_OUT if is_recovered_since(own, other) else CLAIMED
+        if own.id in other.peers and is_recovered_since(own, other):
+            message = UNFINISHED if self._raft.core.is_unconfirmed else LEFT_OUT
+        elif own.id in other.peers:
+            message = CLAIMED
         self.log(message, server.name, other=server.name)
 
     def log(self, message: str, name: str, **fields: object) -> None:

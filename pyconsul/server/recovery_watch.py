@@ -17,7 +17,7 @@ from pyconsul.gossip.member import ALIVE
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.server.connections import Connections
-from pyconsul.server.lineage import Lineage, are_split_by_recovery, is_superseded
+from pyconsul.server.lineage import TERM_GAP, Lineage, are_split_by_recovery, is_superseded
 from pyconsul.server.lineage_rpc import ASK_SECONDS_MAX, ask_lineage, own_lineage
 from pyconsul.server.membership import is_outsider
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -142,9 +142,10 @@ class RecoveryWatch:
         raft.fail(self._file.error(voter.address))
 
     async def _store(self, voter: Server) -> None:
+        recovered_term = own_lineage(self._raft).last_term + TERM_GAP
         try:
             async with asyncio.timeout(WRITE_SECONDS_MAX):
-                await asyncio.get_running_loop().run_in_executor(None, self._file.write, voter.address)
+                await asyncio.get_running_loop().run_in_executor(None, self._file.write, voter.address, recovered_term)
         except (StorageError, TimeoutError) as error:
             self._logger.error(NOT_STORED, extra=pairs(error=str(error) or "the disk does not respond"))
 

@@ -15,6 +15,7 @@ from pyconsul.storage.files import Files, Guard, read_part
 from pyconsul.storage.text_file import TextFile
 
 NAME = "peers.json"
+UNUSED_NAME = "peers.json.unused"
 INFO_NAME = "peers.info"
 BYTES_MAX = 1 << 20
 
@@ -95,6 +96,14 @@ class PeersFile:
             raise ConfigError(
                 f'{self.path}: {error}: it must be a list of objects with "id" and "address" (see {INFO_NAME} there)'
             ) from error
+
+    def set_aside(self) -> Path:
+        """Renames ``peers.json`` durably, so that no later start uses it. Returns the new path. Raises StorageError."""
+        unused = self.path.with_name(UNUSED_NAME)
+        with self._guard.final("rename", self.path):
+            self._files.rename(self.path, unused)
+            self._files.sync_dir(self.path.parent)
+        return unused
 
     def remove(self) -> None:
         """Deletes ``peers.json`` durably. Raises StorageError on failure."""

@@ -17,24 +17,29 @@ NAME = "superseded"
 class SupersededFile:
     """The marker file that keeps a server from starting after it was left out of a ``peers.json`` recovery.
 
-    It holds the address of the recovered cluster's leader. It lies beside the log, so moving the log away removes it
-    too.
+    It holds the address of the recovered cluster's leader, and a term that only the recovered cluster has reached. It
+    lies beside the log, so moving the log away removes it too.
     """
 
     def __init__(self, folder: Path, files: Files) -> None:
         self._path = folder / NAME
         self._file = TextFile(self._path, files)
 
-    def write(self, address: str) -> None:
-        """Stores the address durably. Blocks, and raises StorageError."""
-        self._file.write(f"{address}\n")
+    def write(self, address: str, recovered_term: int) -> None:
+        """Stores the marker durably. Blocks, and raises StorageError."""
+        self._file.write(f"{address} {recovered_term}\n")
 
-    def check(self) -> None:
+    def check(self, last_term: int) -> None:
         """Refuses the server's start, by raising SupersededError, if the marker file exists.
 
-        Blocks, and raises StorageError if the file cannot be read.
+        The marker no longer counts once the log's ``last_term`` has reached the stored term: the server has then joined
+        the recovered cluster, under an older version that ignores the file. Blocks, and raises StorageError if the file
+        cannot be read.
         """
-        if (address := self._file.read()) is not None:
+        if (text := self._file.read()) is None:
+            return
+        address, _, recovered_term = text.partition(" ")
+        if not (recovered_term.isdecimal() and last_term >= int(recovered_term)):
             raise self.error(address)
 
     def error(self, address: str) -> SupersededError:

@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.formats import FORMAT_7, FORMAT_TAG
 from pyconsul.server import tags
-from pyconsul.server.outsider_probe import CLAIMED
+from pyconsul.server.outsider_probe import CLAIMED, UNFINISHED
 from pyconsul.server.recovery_watch import NOT_STORED
 from pyconsul.server.rpc_methods import CHECK_RECOVERY
 from tests.sim.agents.http import request
@@ -107,13 +107,63 @@ def test_an_old_majority_that_is_reachable_before_the_recovered_cluster_has_a_le
         for each in (first, second):
             await each.stop()
             each.write_peers([first, second])
+        cluster.cut_off([first, second])
         first.start()
+        assert await cluster.operator.until(lambda: first.agent)
+        cluster.cut_off([second])
         await asyncio.sleep(20.0)
+        cluster.cut_off(lost)
         second.start()
+        assert await cluster.operator.until(lambda: second.agent)
+        cluster.cut_off([])
         assert await cluster.operator.until(lambda: all(each.is_superseded for each in lost))
         await assert_all_serve([first, second])
 
     play(scenario, "expect-5")
+
+
+@pytest.mark.parametrize(
+    ("founding", "was_leader", "down_seconds"),
+    [pytest.param("expect-3", True, 0.0, marks=pytest.mark.gate), ("expect-3", False, 8.0), ("expect-5", True, 60.0)],
+)
+def test_a_forgotten_peers_json_costs_one_failed_start_and_stops_no_other_server(
+    founding: str, was_leader: bool, down_seconds: float
+) -> None:
+    async def scenario(cluster) -> None:
+        forgetful, *others = sorted(cluster.servers, key=lambda each: each.leads != was_leader)
+        forgetful.kill()
+        forgetful.write_peers([forgetful])
+        await asyncio.sleep(down_seconds)
+        forgetful.start()
+        assert await cluster.operator.until(lambda: forgetful.refused_recoveries)
+        await assert_all_serve(others)
+        forgetful.start()
+        await asyncio.sleep(LONG_SECONDS)
+        await assert_all_serve(cluster.servers)
+        assert forgetful.refused_recoveries == 1 and len(forgetful.core.voters) == len(cluster.servers)
+
+    play(scenario, founding)
+
+
+@pytest.mark.gate
+def test_a_server_whose_recovery_was_abandoned_says_so_and_a_second_peers_json_stops_no_other_server() -> None:
+    async def scenario(cluster) -> None:
+        first, second, leader = sorted(cluster.servers, key=lambda each: each.leads)
+        await first.stop()
+        first.write_peers([first, second])
+        cluster.cut_off([first])
+        first.start()
+        assert await cluster.operator.until(lambda: first.agent)
+        cluster.cut_off([])
+        assert await cluster.operator.until(lambda: first.says(UNFINISHED))
+        assert "Abandon a recovery" in str(first.agent.leaderless())
+        await first.stop()
+        first.write_peers([first])
+        first.start()
+        assert await cluster.operator.until(lambda: first.refused_recoveries)
+        await assert_all_serve([second, leader])
+
+    play(scenario)
 
 
 def test_a_follower_of_the_old_majority_also_stops_if_it_reaches_the_recovered_server_later_than_its_leader() -> None:
@@ -136,7 +186,9 @@ def test_peers_json_recovery_of_a_non_voter_stops_no_server_and_is_logged_by_the
         leader, new = next(each for each in cluster.servers if each.leads), Host(cluster, "s4")
         cluster.operator.start(new)
         assert await cluster.operator.until(lambda: new.applied)
+        cluster.cut_off([new])
         await recover_alone(cluster, new)
+        cluster.cut_off([])
         assert await cluster.operator.until(lambda: leader.says(NAMES_RECOVERY) and new.says(NAMES_RECOVERY))
         await assert_all_serve(cluster.servers)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection
+from contextlib import closing
 from zlib import crc32
 
 from pyconsul.errors import ConfigError, DiskFullError
@@ -28,9 +29,9 @@ from pyconsul.system.log import pairs
 
 
 def open_storage(
-    open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str, skip_entries: Collection[str] = ()
-) -> RaftStorage:
-    """Opens the log, and performs a recovery if ``peers.json`` exists.
+    open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str
+) -> tuple[RaftStorage, Configuration | None]:
+    """Opens the log, and returns it with the Raft configuration of ``peers.json``, or with None without that file.
 
     Raises ConfigError if that file is invalid, SupersededError if this server has stopped because its cluster was
     recovered without it, and the errors of ``open_``. This can take seconds: run it in a thread.
@@ -39,26 +40,36 @@ def open_storage(
     _log_damage(storage.recovered, logger)
     peers = PeersFile(storage.path, storage.files)
     try:
-        SupersededFile(storage.path, storage.files).check()
+        SupersededFile(storage.path, storage.files).check(_last_term(storage.recovered))
         try:
             peers.explain()
         except DiskFullError as error:  # The server can start without the file of recovery instructions.
             logger.warning("no disk space for the recovery instructions", extra=pairs(error=error))
         configuration = peers.read()
-        if configuration is None:
-            return storage
-        if node_id not in [server.id for server in configuration.servers]:
+        if configuration is not None and not configuration.has(node_id):
             raise ConfigError(f"{peers.path}: this server is missing; its id is {node_id}")
+    except BaseException:
+        storage.close()
+        raise
+    return storage, configuration
+
+
+def recover(
+    storage: RaftStorage, open_: Callable[[], RaftStorage], configuration: Configuration, logger: logging.Logger,
+    node_id: str, skip_entries: Collection[str] = (),
+) -> RaftStorage:  # fmt: skip
+    """Gives the log the ``configuration`` of ``peers.json``, deletes that file, and returns the storage, opened anew.
+
+    ``storage`` is closed in any case. This can take seconds: run it in a thread.
+    """
+    peers = PeersFile(storage.path, storage.files)
+    with closing(storage):
         applier = EntryApplier(logger, remember_skipped(storage.path, storage.files, skip_entries), storage.last_index)
-        _recover(storage, configuration, peers, applier, logger)
+        _rewrite_log(storage, configuration, peers, applier, logger)
         quarantine = QuarantineFiles(storage.path, storage.files)
         if [server.id for server in configuration.servers if server.voter] == [node_id] and quarantine.is_marked():
             logger.warning("peers.json makes this quarantined server the only voter: it serves its state as it is")
             quarantine.set_marked(False)
-    except BaseException:
-        storage.close()
-        raise
-    storage.close()
     storage = open_()
     # ``peers.json`` is deleted last, so that a crash at any earlier point leads to the same recovery again.
     peers.remove()
@@ -89,13 +100,20 @@ def _log_damage(recovered: Recovered, logger: logging.Logger) -> None:
         logger.error("ignored a damaged snapshot: the log still has its entries", extra=pairs(file=recovered.damaged))
 
 
-def _recover(
+def _last_term(recovered: Recovered) -> int:
+    """Returns the term of the log's last entry, which may be in the snapshot, or 0 for an empty log."""
+    if recovered.entries:
+        return recovered.entries[-1].term
+    return recovered.snapshot.term if recovered.snapshot is not None else 0
+
+
+def _rewrite_log(
     storage: RaftStorage, configuration: Configuration, peers: PeersFile, applier: EntryApplier, logger: logging.Logger
 ) -> None:
     """Applies the whole log, writes the result as a snapshot with the new configuration, and discards the log."""
     recovered = storage.recovered
     snapshot = recovered.snapshot
-    last_index = storage.last_index
+    last_index, last_term = storage.last_index, _last_term(recovered)
     if last_index == 0:
         raise ConfigError(f"{peers.path}: there is nothing to recover, as this server has no log: remove the file")
     logger.info(
@@ -103,10 +121,8 @@ def _recover(
         extra=pairs(path=peers.path, servers=",".join(each.address for each in configuration.servers)),
     )
     machine = restore_newest(storage, logger)
-    last_term = snapshot.term if snapshot is not None else 0
     for entry in recovered.entries:
         applier.apply(machine, entry)
-        last_term = entry.term
     machine.store.abort_restore()  # The rest of an unfinished restore was lost with the quorum.
     machine.store.end_timeline()
     meta = SnapshotMeta(last_index, last_term, configuration, last_index)

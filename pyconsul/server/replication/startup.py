@@ -4,19 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
 
+from pyconsul.errors import ConfigError
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft
+from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.config import ELECTION_TICKS, HEARTBEAT_TICKS, ServerConfig
 from pyconsul.server.replication.apply import EntryApplier, entry_id
-from pyconsul.server.replication.recovery import log_progress, open_storage
+from pyconsul.server.replication.recovery import log_progress, open_storage, recover
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.storage.peers_file import PeersFile
+from pyconsul.storage.raft_storage import RaftStorage, Recovered
 from pyconsul.storage.skipped_entries import remember_skipped
 from pyconsul.system.clock import Clock, Random
+
+FindServerWithLeader = Callable[[Raft, Configuration], Awaitable[Server | None]]
+"""Takes the stored log and the content of ``peers.json``. Returns a server that shows the recovery to be needless."""
+
+NEEDLESS = (
+    "{path} was not used, because the cluster has not lost its quorum: the server at {address}, which that file leaves "
+    "out, has a leader. The file is now {unused}. Start this server again, and it rejoins that cluster. To recover "
+    "from this server's data all the same, first stop the servers that the file leaves out, and rename the file back"
+)
 
 
 class StoredState(NamedTuple):
@@ -32,29 +45,47 @@ class StoredState(NamedTuple):
     restore_seconds: float
 
 
-async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger) -> StoredState:
+async def open_stored(
+    config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger, find_server: FindServerWithLeader
+) -> StoredState:
     """Opens the server's storage, restores the newest snapshot, and creates the Raft core from the log.
 
-    Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError for an invalid ``peers.json``.
+    Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError for a ``peers.json`` that is
+    invalid or needless.
     """
     loop = asyncio.get_running_loop()
     path, progress = config.data_dir / "raft", log_progress(clock, logger)
     open_ = partial(RaftStorage.open, path, progress=progress)
-    storage = await loop.run_in_executor(None, open_storage, open_, logger, config.node_id, config.raft_skip_entries)
+    storage, wanted = await loop.run_in_executor(None, open_storage, open_, logger, config.node_id)
+    if wanted is not None:
+        try:
+            if server := await find_server(_create_core(config, random, storage.recovered), wanted):
+                peers = PeersFile(path, storage.files)
+                unused = await loop.run_in_executor(None, peers.set_aside)
+                raise ConfigError(NEEDLESS.format(path=peers.path, address=server.address, unused=unused.name))
+        except BaseException:
+            storage.close()
+            raise
+        storage = await loop.run_in_executor(
+            None, recover, storage, open_, wanted, logger, config.node_id, config.raft_skip_entries
+        )
     began = clock.monotonic()
     machine = await loop.run_in_executor(None, restore_newest, storage, logger)
     restore_seconds = clock.monotonic() - began if storage.recovered.snapshot is not None else 0.0
+    core = _create_core(config, random, storage.recovered)
+    skipped = await loop.run_in_executor(None, remember_skipped, path, storage.files, config.raft_skip_entries)
+    # Compact the log past skipped entries, so that a follower which needs one of them gets the snapshot instead.
+    covered = (entry.index for entry in storage.recovered.trailing if entry_id(entry) in skipped)
+    core.compact(max(covered, default=0))
+    return StoredState(storage, machine, core, EntryApplier(logger, skipped, core.last_index), restore_seconds)
+
+
+def _create_core(config: ServerConfig, random: Random, recovered: Recovered) -> Raft:
     raft_config = RaftConfig(
         id=config.node_id,
         election_ticks=ELECTION_TICKS,
         heartbeat_ticks=HEARTBEAT_TICKS,
         trailing_entries=config.raft.trailing_logs,
     )
-    recovered = storage.recovered
     entries = [*recovered.trailing, *recovered.entries]
-    core = Raft(raft_config, random, recovered.hard_state, entries, recovered.snapshot)
-    skipped = await loop.run_in_executor(None, remember_skipped, path, storage.files, config.raft_skip_entries)
-    # Compact the log past skipped entries, so that a follower which needs one of them gets the snapshot instead.
-    covered = (entry.index for entry in recovered.trailing if entry_id(entry) in skipped)
-    core.compact(max(covered, default=0))
-    return StoredState(storage, machine, core, EntryApplier(logger, skipped, core.last_index), restore_seconds)
+    return Raft(raft_config, random, recovered.hard_state, entries, recovered.snapshot)

@@ -100,16 +100,42 @@ def test_one_of_three_servers_recovers_the_quorum_with_peers_json(tmp_path: Path
         wait_for("the key is kept", lambda: survivor.kv_get("kept") == b"1")
 
 
+def write_peers_file(server: AgentProcess) -> Path:
+    """Writes a ``peers.json`` that names only this server."""
+    peer = {"id": (server.data_dir / "node-id").read_text().strip(), "address": f"{server.address}:8300"}
+    path = server.data_dir / "raft" / "peers.json"
+    path.write_text(json.dumps([peer]))
+    return path
+
+
+@pytest.mark.gate
+def test_a_server_with_a_forgotten_peers_json_exits_once_and_then_rejoins_its_cluster(tmp_path: Path) -> None:
+    with cluster_with_client(tmp_path, 3, "a") as cluster:
+        forgetful = cluster.followers()[0]
+        peers = write_peers_file(forgetful)
+        forgetful.terminate()
+        cluster.clients[0].kv_put("meanwhile", b"1")
+        refused = run_command("agent", "-server", f"-bind={forgetful.address}", f"-data-dir={forgetful.data_dir}")
+        assert refused.returncode == 1 and "the cluster has not lost its quorum" in refused.stdout + refused.stderr
+        assert not peers.exists() and peers.with_name("peers.json.unused").exists()
+        forgetful.start()
+        cluster.wait_until_whole()
+        assert forgetful.kv_get("meanwhile") == b"1"
+
+
 def supersede_two_servers(cluster: Cluster, message: str) -> tuple[AgentProcess, list[AgentProcess]]:
-    """Recovers one server beside two that run. Each side has a key that the other lacks: ``old``, and ``recovered``."""
+    """Recovers one server while two are paused. Each side has a key that the other lacks: ``old``, ``recovered``."""
     command_output(cluster.leader(), "operator", "autopilot", "set-config", "-min-quorum=3")
     survivor = cluster.followers()[0]
     lost = [each for each in cluster.agents if each is not survivor]
     survivor.terminate()
     lost[0].kv_put("old", b"1")
-    peer = {"id": (survivor.data_dir / "node-id").read_text().strip(), "address": f"{survivor.address}:8300"}
-    (survivor.data_dir / "raft" / "peers.json").write_text(json.dumps([peer]))
+    write_peers_file(survivor)
+    for server in lost:
+        server.pause()
     survivor.start()
+    for server in lost:
+        server.resume()
     for server in lost:
         wait_for_log(server, message)
         assert server.wait_exit() == 70

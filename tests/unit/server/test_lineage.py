@@ -12,6 +12,7 @@ from pyconsul.server.lineage import (
     are_split_by_recovery,
     can_elect,
     foreign_servers,
+    has_leader_for,
     is_superseded,
     may_lead,
 )
@@ -88,6 +89,23 @@ def test_a_server_must_stop_only_if_a_voter_of_its_configuration_leads_a_recover
 ) -> None:
     replace = msgspec.structs.replace
     assert is_superseded(replace(LEFT_OUT, **own), replace(RECOVERY, **other)) is stops
+
+
+@pytest.mark.parametrize(
+    ("other", "expected"),
+    [
+        pytest.param({}, True, id="the same cluster"),
+        pytest.param({"last_term": 4 + TERM_GAP}, True, id="many elections later"),
+        pytest.param({"last_term": 5 + TERM_GAP}, False, id="recovered since"),
+        pytest.param({"leader": ""}, False, id="no leader"),
+        pytest.param({"peers": ["b", "c"]}, False, id="without this server"),
+    ],
+)
+def test_a_recovery_is_needless_only_if_an_unrecovered_cluster_has_a_leader_and_includes_the_server(
+    other: dict, expected: bool
+) -> None:
+    working = Lineage("b", ["a", "b", "c"], ["a", "b", "c"], "c", "one", 5)
+    assert has_leader_for(msgspec.structs.replace(working, **other), "a", 5) is expected
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.errors import ConfigError, StorageError
+from pyconsul.errors import ConfigError, StorageError, SupersededError
 from pyconsul.raft.config import encode_configuration
 from pyconsul.raft.messages import (
     CONFIG,
@@ -22,13 +22,16 @@ from pyconsul.raft.messages import (
     SnapshotMeta,
 )
 from pyconsul.server.replication.apply import apply_entry
-from pyconsul.server.replication.recovery import TERM_GAP, open_storage
+from pyconsul.server.replication.recovery import TERM_GAP
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.state.store import Store
+from pyconsul.storage.files import Files
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.storage.superseded_file import SupersededFile
+from tests.unit.server.replication.kit import open_and_recover
 
 LOGGER = logging.getLogger("test")
 OLD = Configuration(tuple(Server(id_, f"10.0.0.{number}:8300", True) for number, id_ in enumerate("abc", 1)))
@@ -53,7 +56,7 @@ def entries() -> list[Entry]:
 def path(tmp_path: Path) -> Path:
     """A log of five entries, of which three were known to be committed."""
     folder = tmp_path / "raft"
-    storage = open_storage(opener(folder), LOGGER, "a")
+    storage = open_and_recover(opener(folder), LOGGER, "a")
     storage.save(HardState(2, "a", 3), entries())
     storage.close()
     return folder
@@ -67,7 +70,7 @@ def test_an_unknown_kind_of_entry_fails_with_the_advice_to_start_the_newer_versi
 
 def recovered(path: Path) -> tuple[SnapshotMeta | None, bytes | None]:
     """What a start finds: the newest snapshot, and the value of the key in it."""
-    storage = open_storage(opener(path), LOGGER, "a")
+    storage = open_and_recover(opener(path), LOGGER, "a")
     try:
         assert storage.recovered.entries == []
         assert storage.recovered.hard_state.term >= 2 + TERM_GAP
@@ -79,7 +82,7 @@ def recovered(path: Path) -> tuple[SnapshotMeta | None, bytes | None]:
 
 
 def test_without_peers_json_nothing_is_recovered(path: Path) -> None:
-    storage = open_storage(opener(path), LOGGER, "a")
+    storage = open_and_recover(opener(path), LOGGER, "a")
     assert storage.recovered.snapshot is None
     assert storage.recovered.entries == entries()
     storage.close()
@@ -97,7 +100,7 @@ def test_a_recovery_takes_the_configuration_from_peers_json_and_applies_the_whol
     assert not (path / "peers.json").exists()
     assert any("recovering Raft configuration" in record.message for record in caplog.records)
     assert recovered(path) == (meta, value)
-    storage = open_storage(opener(path), LOGGER, "a")
+    storage = open_and_recover(opener(path), LOGGER, "a")
     assert storage.recovered.trailing == [], "others would get the old configuration with them"
     storage.close()
 
@@ -134,7 +137,7 @@ def test_a_crash_before_peers_json_is_removed_leads_to_the_same_recovery(
             return opened[-1]
 
         with pytest.raises(KeyboardInterrupt):
-            open_storage(open_, LOGGER, "a")
+            open_and_recover(open_, LOGGER, "a")
         opened[-1].close()
     assert recovered(path) == (SnapshotMeta(5, 2, NEW, 5), b"2")
 
@@ -157,11 +160,11 @@ def test_a_crash_before_peers_json_is_removed_leads_to_the_same_recovery(
 def test_an_invalid_peers_json_stops_the_start_and_changes_nothing(path: Path, text: str, why: str) -> None:
     (path / "peers.json").write_text(text)
     with pytest.raises(ConfigError) as refused:
-        open_storage(opener(path), LOGGER, "a")
+        open_and_recover(opener(path), LOGGER, "a")
     assert why in str(refused.value)
     assert str(path / "peers.json") in str(refused.value)
     (path / "peers.json").unlink()
-    storage = open_storage(opener(path), LOGGER, "a")
+    storage = open_and_recover(opener(path), LOGGER, "a")
     assert storage.recovered.entries == entries()
     storage.close()
 
@@ -171,15 +174,15 @@ def test_a_server_without_a_log_has_nothing_to_recover(tmp_path: Path) -> None:
     folder.mkdir()
     (folder / "peers.json").write_text(PEERS)
     with pytest.raises(ConfigError, match="nothing to recover"):
-        open_storage(opener(folder), LOGGER, "a")
+        open_and_recover(opener(folder), LOGGER, "a")
 
 
 def test_a_recovery_clears_the_record_of_an_earlier_disk_loss(path: Path) -> None:
-    storage = open_storage(opener(path), LOGGER, "a")
+    storage = open_and_recover(opener(path), LOGGER, "a")
     storage.save(HardState(2, "a", 3, (2, 900)), ())
     storage.close()
     (path / "peers.json").write_text(PEERS)
-    storage = open_storage(opener(path), LOGGER, "a")
+    storage = open_and_recover(opener(path), LOGGER, "a")
     assert storage.recovered.hard_state.forgotten == NOTHING
     storage.close()
 
@@ -189,7 +192,7 @@ def term_after_recovery(folder: Path, term: int, peers: str) -> int:
     storage.save(HardState(term, "a", 3), entries())
     storage.close()
     (folder / "peers.json").write_text(peers)
-    storage = open_storage(opener(folder), LOGGER, "a")
+    storage = open_and_recover(opener(folder), LOGGER, "a")
     storage.close()
     return storage.recovered.hard_state.term
 
@@ -209,5 +212,21 @@ def test_the_term_after_a_recovery_is_the_same_for_one_list_of_servers_and_diffe
 
 def test_a_start_with_what_is_left_of_a_truncated_log_is_logged(path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (path / "accept-loss").touch()
-    open_storage(opener(path), LOGGER, "a").close()
+    open_and_recover(opener(path), LOGGER, "a").close()
     assert "starting with what is left of the log" in caplog.text
+
+
+def test_a_superseded_server_starts_again_once_its_log_has_entries_of_the_recovered_cluster(path: Path) -> None:
+    """That happens after a rollback, because older versions ignore the marker."""
+    SupersededFile(path, Files()).write("10.0.0.2:8300", 2 + TERM_GAP)
+
+    def append(term: int) -> None:
+        storage = RaftStorage.open(path)
+        storage.save(HardState(3 * TERM_GAP), [Entry(term, storage.last_index + 1, NOOP, b"")])
+        storage.close()
+
+    append(1 + TERM_GAP)
+    with pytest.raises(SupersededError, match=r"the server at 10\.0\.0\.2:8300 was recovered"):
+        open_and_recover(opener(path), LOGGER, "a")
+    append(2 + TERM_GAP)
+    open_and_recover(opener(path), LOGGER, "a").close()

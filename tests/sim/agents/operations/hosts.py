@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 from pyconsul.agent.client_agent import ClientAgent
 from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import LogConflictError, SupersededError
+from pyconsul.errors import ConfigError, LogConflictError, SupersededError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.core import Raft
+from pyconsul.storage.peers_file import UNUSED_NAME
 from tests.sim.agents.cluster import ACLS, TOKENS
 from tests.sim.agents.discovery.clients import DNS_PORT
 from tests.sim.agents.http import request
@@ -36,6 +37,7 @@ class Host(AgentMachine):
     ``messages``: the warnings and errors of its agent since its start, each with the time at which it was last logged.
     ``log``: the one that its disk has a part of. ``applied``: how much of that it has ever applied.
     ``is_superseded``: its agent has given way to a recovery, or has refused to start for that reason.
+    ``refused_recoveries``: how often its agent has exited at the start because its ``peers.json`` was needless.
     """
 
     cluster: OperatorSimulation
@@ -47,6 +49,7 @@ class Host(AgentMachine):
         self.messages: dict[str, float] = {}
         self.log: Log | None = None
         self.applied = 0
+        self.refused_recoveries = 0
         self.was_ready = self.began_empty = self.is_superseded = False
         cluster.nodes[name] = cluster.network.by_host[self.host] = self
 
@@ -146,6 +149,9 @@ class Host(AgentMachine):
     def _start_failed(self, error: Exception) -> None:
         if isinstance(error, SupersededError):
             self._gave_way()
+            self._exit(self.process)
+        elif isinstance(error, ConfigError) and UNUSED_NAME in str(error):
+            self.refused_recoveries += 1
             self._exit(self.process)
         else:
             super()._start_failed(error)

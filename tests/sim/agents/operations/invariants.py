@@ -99,7 +99,7 @@ class OperatorChecker:
             after(Raft, "become_leader", self._elected),
             after(EntryApplier, "apply", self._entry_applied),
             after(Consensus, "read_now", self._read),
-            after(recovery, "_recover", self._recovered),
+            after(recovery, "_rewrite_log", self._recovered),
         ):
             yield
 

@@ -28,6 +28,7 @@ from pyconsul.server.config import ELECTION_TICKS, ServerConfig
 from pyconsul.server.replication import startup
 from pyconsul.server.replication.disk_writer import DiskWriter, Item
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.recovery import open_storage, recover
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.state.fsm.commands import Command, KVSet, encode
 from pyconsul.storage.files import Guard, replace_file
@@ -184,7 +185,7 @@ class Replica:
         )  # fmt: skip
         in_memory = SimpleNamespace(open=partial(RaftStorage.open, files=self.files, segment_bytes=SEGMENT_BYTES))
         with mock.patch.object(startup, "RaftStorage", in_memory):
-            stored = self.run(startup.open_stored(config, clock, seeded_random(ord(self.id)), LOGGER))
+            stored = self.run(startup.open_stored(config, clock, seeded_random(ord(self.id)), LOGGER, _find_none))
         loop.is_starting = False
         self.storage, machine, self.core, applier, _ = stored
         writer = _Writer(
@@ -389,3 +390,13 @@ class ReplicaSet:
         self.isolate(follower)
         leader.write(b"missed", *(b"%d" % number for number in range(TRAILING + 1)))
         return leader.take_snapshot()
+
+
+async def _find_none(core: object, wanted: Configuration) -> None:
+    """Stands in for the search for a server with a leader, which would prevent a recovery with ``peers.json``."""
+
+
+def open_and_recover(open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str) -> RaftStorage:
+    """Opens a log as the start of a server does, and performs the recovery if there is a ``peers.json``."""
+    storage, wanted = open_storage(open_, logger, node_id)
+    return storage if wanted is None else recover(storage, open_, wanted, logger, node_id)

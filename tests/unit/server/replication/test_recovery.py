@@ -15,7 +15,7 @@ from pyconsul.formats import FORMAT_5, RELEASES
 from pyconsul.raft import messages
 from pyconsul.raft.messages import Configuration, SnapshotMeta
 from pyconsul.server.replication.apply import entry_id
-from pyconsul.server.replication.recovery import TERM_GAP, log_progress, open_storage
+from pyconsul.server.replication.recovery import TERM_GAP, log_progress
 from pyconsul.state.changes.timeline import RECOVERED
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import FormatSet, KVSet
@@ -27,6 +27,7 @@ from tests.unit.server.replication.kit import (
     ReplicaSet,
     address,
     logged,
+    open_and_recover,
     raising,
     stop_with_peers,
 )
@@ -38,7 +39,9 @@ def has_peers_file(server: Replica) -> bool:
 
 def opened(server: Replica) -> RaftStorage:
     """Without a crash before it, so it fails if an earlier attempt has kept the lock."""
-    return open_storage(partial(RaftStorage.open, server.path, server.files, None, SEGMENT_BYTES), LOGGER, server.id)
+    return open_and_recover(
+        partial(RaftStorage.open, server.path, server.files, None, SEGMENT_BYTES), LOGGER, server.id
+    )
 
 
 def survivor(cluster: ReplicaSet) -> Replica:
@@ -227,7 +230,7 @@ def test_peers_info_is_written_at_a_start_and_a_full_disk_only_postpones_it(
     server.files.remove(server.path / "peers.info")
     storage = RaftStorage.open(server.path, server.files)
     server.fail_disk()
-    assert open_storage(lambda: storage, LOGGER, server.id) is storage
+    assert open_and_recover(lambda: storage, LOGGER, server.id) is storage
     assert len(logged(caplog, "no disk space for the recovery instructions")) == 1
     server.mend_disk()
     server.restart()
@@ -249,7 +252,7 @@ def test_damage_that_a_start_has_repaired_is_logged(
     server = cluster.add("a")
     setattr(server.storage.recovered, field, value)
     caplog.clear()
-    open_storage(lambda: server.storage, LOGGER, server.id)
+    open_and_recover(lambda: server.storage, LOGGER, server.id)
     assert [(record.levelname, getattr(record, "pairs", {})) for record in caplog.records] == expected
 
 
