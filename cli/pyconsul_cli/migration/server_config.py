@@ -122,7 +122,7 @@ def _lines(old: ClusterView, keys: GossipKeys | None) -> dict[str, Line]:
         lines["encrypt"] = Line(first, f"SECRET{others}")
     for key, default in DEFAULTS.items():
         value: Any = values.get(key, default)
-        if (not is_default(key, value) or (key in _ALWAYS_PRINTED and key in values)) and is_in_force(key, values):
+        if (not is_default(key, values) or (key in _ALWAYS_PRINTED and key in values)) and is_in_force(key, values):
             lines[key] = Line(None, SECRET) if is_hidden(value) else Line(value)
             if key.endswith(".cert_file"):
                 lines[key] = Line(value, "copy it, and the other files, to the new server")

@@ -26,6 +26,11 @@ AUTO_CONFIG = "auto_config.authorization."
 KEY_HISTORY = "key_history."
 REQUEST_LIMITS = "limits.request_limits."
 HTTP_CONNS = "limits.http_max_conns_per_client"
+HTTP_CONNS_IS_SET = f"{HTTP_CONNS} is set"
+"""The entry of ``Values`` that says whether the server's operator has set ``HTTP_CONNS``.
+
+The limit's value cannot tell, because pyconsul derives its default from the limit of open files.
+"""
 
 ONLY_IN_PYCONSUL = (
     KEY_HISTORY, "raft_verification.", "limits.quota_bytes", "format_upgrade_delay", "http_config.allow_pages_from",
@@ -119,9 +124,11 @@ DEFAULTS: Values = {key.name: _default(key) for key in _KEYS}
 """The default of each setting that new servers inherit, in the form that ``read_settings`` returns."""
 
 
-def is_default(key: str, value: Any) -> bool:
-    """Returns whether ``value`` is the default of the configuration key in pyconsul or in Consul."""
-    return bool(value == DEFAULTS[key] or (key == HTTP_CONNS and value == CONSUL_HTTP_CONNS_PER_CLIENT))
+def is_default(key: str, values: Values) -> bool:
+    """Returns whether a server with these settings has the default of the configuration key, or does not report it."""
+    if key == HTTP_CONNS:
+        return not values.get(HTTP_CONNS_IS_SET)
+    return bool(values.get(key, DEFAULTS[key]) == DEFAULTS[key])
 
 
 def paths_of(key: str) -> list[str]:
@@ -157,6 +164,9 @@ def read_settings(debug_config: Mapping[str, Any]) -> Values:
     for key in _KEYS:
         if path := next(filter(shown.__contains__, paths_of(key.name)), ""):
             values[key.name] = _as_configured(key, shown[path])
+    # Consul and pyconsul before 0.7.0 do not say whether the limit is set, but their default is always the same.
+    differs = values.get(HTTP_CONNS, CONSUL_HTTP_CONNS_PER_CLIENT) != CONSUL_HTTP_CONNS_PER_CLIENT
+    values[HTTP_CONNS_IS_SET] = debug_config.get("HTTPMaxConnsPerClientIsSet", differs)
     if debug_config.get("VerifyIncoming"):  # Before Consul 1.12, this one field covers both RPC and HTTPS.
         values[f"{RPC_TLS}verify_incoming"] = values["tls.https.verify_incoming"] = True
     if "datacenter" in values and not values.get("primary_datacenter"):

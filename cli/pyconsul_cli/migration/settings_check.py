@@ -35,14 +35,6 @@ def _at_least(old: int, new: int) -> bool:
     return new == 0 or 0 < old <= new
 
 
-def _enough_connections(old: int, new: int) -> bool:
-    """Returns whether the new limit of HTTP connections per client is at least as high as the old one.
-
-    ``-print-config`` leaves defaults out, so Consul's and pyconsul's default limits may replace each other.
-    """
-    return _at_least(CONSUL_HTTP_CONNS_PER_CLIENT if is_default(HTTP_CONNS, old) else old, new)
-
-
 def _as_long(old: str, new: str) -> bool:
     return parse_duration(old) <= parse_duration(new)
 
@@ -88,7 +80,7 @@ _COMPARED: Rules = {
     "limits.kv_max_value_size": _at_least,
     "limits.txn_max_req_len": _at_least,
     "limits.rpc_max_conns_per_client": _at_least,
-    HTTP_CONNS: _enough_connections,
+    HTTP_CONNS: _at_least,
     "limits.rpc_handshake_timeout": _as_long,
     "http_config.block_endpoints": _same,
     "http_config.allow_write_http_from": _same,
@@ -110,7 +102,10 @@ def compare_settings(old: Values, new: Values, name: str, old_name: str = OLD_SE
 
     In the messages, ``name`` stands for the new server and ``old_name`` for the old one.
     """
-    return _compare(_rules_for(old, new), _NO_REQUEST_LIMITS | old, _NO_REQUEST_LIMITS | new, name, old_name)
+    rules = dict(_rules_for(old, new))
+    if is_default(HTTP_CONNS, old):  # ``-print-config`` leaves a default out, so any other default may replace it.
+        rules[HTTP_CONNS] = lambda _, limit: _at_least(CONSUL_HTTP_CONNS_PER_CLIENT, limit)
+    return _compare(rules, _NO_REQUEST_LIMITS | old, _NO_REQUEST_LIMITS | new, name, old_name)
 
 
 def compare_key_history(old: ClusterView, new: ClusterView) -> Verdict:

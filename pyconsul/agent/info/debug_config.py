@@ -227,6 +227,7 @@ def _http(config: RuntimeConfig) -> dict[str, Any]:
         **_same(config.http, "BlockEndpoints UseCache", "HTTP"),
         **_same(limits, "HTTPMaxConnsPerClient"),
         "DefaultQueryTime": format_seconds(config.default_query_seconds),
+        "HTTPMaxConnsPerClientIsSet": not limits.http_roomy_conns_per_client,
         "HTTPMaxHeaderBytes": config.http.max_header_bytes,
         "HTTPResponseHeaders": without_secrets(config.http.response_headers),
         "HTTPSHandshakeTimeout": format_seconds(limits.https_handshake_seconds),

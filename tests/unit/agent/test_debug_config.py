@@ -21,6 +21,7 @@ DIFFERENT = {
     *(f"/ConsulRaft{name}Timeout" for name in ("Election", "Heartbeat", "LeaderLease")),  # our own
     *("/GRPCTLSAddrs", "/GRPCTLSAddrs/0", "/GRPCTLSPort"),  # not served
     "/FormatUpgradeDelay",
+    "/HTTPMaxConnsPerClientIsSet",  # for `migrate`, because our default varies
     *(f"/KeyHistory/{name}" for name in ("Enabled", "ExcludePrefixes", "RequireWrite")),  # Consul has no history
     *(f"/KeyHistory/{name}" for name in ("MaxAge", "MaxSize", "UpgradeDelay")),
     "/Telemetry/BlockedPrefixes/1",  # a metric that only Consul has

@@ -14,7 +14,6 @@ import pytest
 from pyconsul.agent.info.debug_config import debug_config
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.hcl import parse_hcl
-from pyconsul.config import checks
 from pyconsul.config.build import read
 from pyconsul.config.keys import keys_with_effect
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -84,25 +83,32 @@ def test_print_config_omits_settings_that_have_their_default_value(run: Run) -> 
     assert set(parse_hcl(out)) == {"server", "bootstrap_expect", "data_dir", "datacenter", "connect"} and not err
 
 
-@pytest.mark.parametrize(("limit", "is_printed"), [(200, False), (6000, False), (100, True), (400, True), (0, True)])
-def test_connection_limit_is_printed_unless_it_is_the_default_of_consul_or_pyconsul(
-    run: Run, monkeypatch: pytest.MonkeyPatch, limit: int, is_printed: bool
+@pytest.mark.parametrize("descriptors", [400, 15_840, 1_000_000])
+def test_print_config_omits_the_default_connection_limit_whatever_the_limit_of_open_files(
+    run: Run, monkeypatch: pytest.MonkeyPatch, descriptors: int
 ) -> None:
-    monkeypatch.setattr(checks, "check_descriptors", lambda _: None)  # the old server's host may allow more files
-    out, _ = printed(run, limits={"http_max_conns_per_client": limit})
-    assert ("http_max_conns_per_client" in out) == is_printed
+    """Consul refuses to start with a limit for which it has too few files."""
+    monkeypatch.setattr("pyconsul.config.build.unreserved", lambda from_agent: descriptors)
+    assert "http_max_conns_per_client" not in printed(run)[0]
+
+
+@pytest.mark.parametrize("limit", [0, 100, 200, 6000])
+def test_print_config_keeps_a_connection_limit_that_was_set_even_if_it_equals_a_default(run: Run, limit: int) -> None:
+    assert f"http_max_conns_per_client = {limit}" in printed(run, limits={"http_max_conns_per_client": limit})[0]
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "is_loss"),
-    [(200, 6000, False), (200, 248, False), (6000, 248, False), (6000, 200, False), (400, 0, False),
-     (200, 100, True), (6000, 100, True), (400, 248, True), (0, 6000, True)],
+    ("old", "is_set", "new", "is_loss"),
+    [(200, None, 6000, False), (200, None, 100, True), (6000, None, 3960, True), (400, None, 0, False),
+     (0, None, 6000, True), (3960, False, 200, False), (6000, False, 100, True), (3960, True, 200, True)],
 )  # fmt: skip
-def test_lower_connection_limit_is_reported_unless_both_limits_may_be_defaults(
-    old: int, new: int, is_loss: bool
+def test_lower_connection_limit_is_reported_unless_one_default_may_replace_another(
+    old: int, is_set: bool | None, new: int, is_loss: bool
 ) -> None:
-    key = "limits.http_max_conns_per_client"
-    assert bool(compare_settings(DEFAULTS | {key: old}, DEFAULTS | {key: new}, "new1").losses) == is_loss
+    """``is_set`` is None for a server of Consul, which does not say whether its limit was set."""
+    says = {} if is_set is None else {"HTTPMaxConnsPerClientIsSet": is_set}
+    before, after = read_settings({"HTTPMaxConnsPerClient": old, **says}), {"limits.http_max_conns_per_client": new}
+    assert bool(compare_settings(DEFAULTS | before, DEFAULTS | after, "new1").losses) == is_loss
 
 
 def test_print_config_lists_settings_that_the_old_server_does_not_expose(run: Run) -> None:
