@@ -121,7 +121,7 @@ datacenter that runs Consul. pyconsul refuses to write such an entry itself. It 
 - The API has no HTTP/2, not even over HTTPS. With Consul, Go clients use HTTP/2 over HTTPS to send all their requests
   on one connection. With pyconsul, each concurrent request needs its own connection. The default of
   `limits.http_max_conns_per_client` is therefore [up to 6,000](reference/errors.md#limits-of-connections), not 200.
-  Remove or raise a low value that was set for Consul. `pyconsul migrate -print-config` omits the values 200 and 6,000.
+  Remove or raise a low value that was set for Consul. `pyconsul migrate -print-config` omits Consul's default, 200.
 - `acl policy update -rules ''` keeps the policy's rules, and warns. Consul removes them.
 - A key may contain characters that are newer than Consul's Unicode tables. Consul answers 400.
 - The transaction `[null]` counts as empty. Consul closes the connection.
