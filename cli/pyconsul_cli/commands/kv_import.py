@@ -7,6 +7,7 @@ import os
 from pyconsul.client.http.urls import clean_path
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.go_flags import STRING, Flag
+from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.hint_tools import command_line
@@ -101,7 +102,7 @@ def _entry(item: object, number: int) -> ImportedKey:
             raise _unmarshal_error(
                 f"json: cannot unmarshal {_kind(text)} into Go struct field Entry.{name} of type string"
             )
-        texts[name] = text or ""
+        texts[name] = valid_text(text or "")
     if "value" not in fields and (unknown := [name for name in item if name.lower() not in _FIELDS]):
         raise _unmarshal_error(f'entry {number} ({texts["key"]}) has no "value", but "{unknown[0]}"\n{EXPECTED}')
     with failing(f"Error base 64 decoding value for key {texts['key']}"):

@@ -57,6 +57,13 @@ def test_kv_import_preserves_unusual_key_names_binary_values_and_large_flags(run
     assert exported(run, environ) == entries
 
 
+@pytest.mark.parametrize("surrogate", ["\ud800", "\udc80"], ids=["high", "low"])
+def test_kv_import_replaces_a_lone_surrogate_in_a_key_as_consul_does(run, environ, surrogate):
+    replaced = [entry("a\ufffd")]
+    assert import_entries(run, environ, [entry(f"a{surrogate}")]) == (0, lines_for(replaced), "")
+    assert exported(run, environ) == replaced
+
+
 def test_kv_import_writes_a_duplicate_key_by_a_separate_put_in_input_order(run, agent):
     agent.otherwise = 200, b'{"Results":[]}'
     assert import_entries(run, agent.environ, list(map(entry, "abcbde")), "-datacenter=dc2")[0] == 0
