@@ -57,7 +57,8 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
     context.out(f"This took {took_seconds:.1f} s. What was written to the source meanwhile is not in the target.")
     left = difference(before.keys, after.keys)
     if left or before.locked != after.locked or sessions[0] != sessions[1]:
-        context.out(f"{len(left):,} keys differ: somebody writes to one of the sides. Stop that and run this again.")
+        what = f"{len(left):,} keys differ" if left else "0 keys differ, but the sessions or locks do"
+        context.out(f"{what}: somebody writes to one of the sides. Stop that and run this again.")
         return 1
     context.out("Both sides have the same keys.")
     return 0

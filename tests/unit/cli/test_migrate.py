@@ -219,6 +219,21 @@ def test_keys_held_by_sessions_with_delete_behavior_are_migrated_only_by_snapsho
         assert entry is not None and entry.session == ends.id
 
 
+def test_snapshot_migration_names_sessions_as_the_difference_if_the_keys_are_equal(
+    two: tuple[TestServer, TestServer], run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = two
+    transfer = by_snapshot._transfer
+
+    def transfer_and_create_session(*arguments: Any) -> None:
+        transfer(*arguments)
+        old.client.request("PUT", "/v1/session/create")
+
+    monkeypatch.setattr(by_snapshot, "_transfer", transfer_and_create_session)
+    code, out, _ = run("migrate", f"-http-addr={new.url}", f"-from={old.url}", "-snapshot", "-overwrite")
+    assert code == 1 and "0 keys differ, but the sessions or locks do: somebody writes" in out
+
+
 def test_snapshot_migration_needs_confirmation_to_replace_services_or_tokens(run: Run) -> None:
     settings = agent_config(acl={"enabled": True, "default_policy": "deny"})
     with (
