@@ -18,7 +18,7 @@ from pyconsul_cli.terminal import INDENT, one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from pyconsul.client.http.client import Answer, Client
     from pyconsul.client.http.settings import Settings
@@ -127,9 +127,17 @@ def _misplaced(context: Context, words: Sequence[str]) -> str:
             from shlex import join
 
             first = words[: len(words) - len(arguments)]
-            line = join([*context.command.name.split(), *first, *arguments[at:], *arguments[:at]])
+            line = join([*context.command.name.split(), *_without_token([*first, *arguments[at:]]), *arguments[:at]])
             return f"Options stand before the arguments:\n{INDENT}pyconsul {line}"
     return ""
+
+
+def _without_token(words: Sequence[str]) -> Iterator[str]:
+    """Yields the words of a command line, with a placeholder for the value of -token, as in ``command_line``."""
+    names = ("-token", "--token")
+    for previous, word in zip(["", *words], words, strict=False):
+        name, equals, _ = word.partition("=")
+        yield "TOKEN" if previous in names else f"{name}=TOKEN" if equals and name in names else word
 
 
 def _of_rules(context: Context) -> str:

@@ -99,6 +99,21 @@ def test_flag_after_an_argument_gets_a_hint_with_the_corrected_order(at_terminal
     ]
 
 
+@pytest.mark.parametrize(
+    ("given", "corrected"),
+    [
+        ("a -token=secret", "-token=TOKEN a"),
+        ("--token secret a -stale", "--token TOKEN -stale a"),
+        ("token -token-file=b", "-token-file=b token"),
+    ],
+)
+def test_hint_with_the_corrected_order_does_not_repeat_the_token(
+    at_terminal: AtTerminal, given: str, corrected: str
+) -> None:
+    _, shown = at_terminal("kv", "get", *given.split())
+    assert shown.splitlines()[-1] == f"    pyconsul kv get {corrected}"
+
+
 # --- who does not answer, and why -------------------------------------------------------------------------------------
 
 
