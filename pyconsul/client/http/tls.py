@@ -84,7 +84,7 @@ def wrap(connection: socket.socket, settings: Settings) -> socket.socket:
     except ssl.SSLCertVerificationError as error:
         connection.close()
         if error.verify_code in _HOST_MISMATCH:
-            raise Failure(_name_mismatch(settings, name)) from error
+            raise Failure(_name_mismatch(settings, name, connection.gettimeout())) from error
         if error.verify_code == _EXPIRED:
             raise Failure("x509: certificate has expired or is not yet valid") from error
         raise Failure("x509: certificate signed by unknown authority") from error
@@ -93,14 +93,14 @@ def wrap(connection: socket.socket, settings: Settings) -> socket.socket:
         raise Failure(describe(error) or str(error)) from error
 
 
-def _name_mismatch(settings: Settings, name: str) -> str:
+def _name_mismatch(settings: Settings, name: str, timeout_s: float | None) -> str:
     """Returns the error message for a host name mismatch, listing the names that the certificate is valid for.
 
     The names are fetched by a second handshake without the name check. No application data is sent on that connection.
     """
     try:
         with (
-            connect_tcp(settings.host, settings.connect_port) as plain,
+            connect_tcp(settings.host, settings.connect_port, timeout_s) as plain,
             context(settings, check_name=False).wrap_socket(plain, server_hostname=name) as wrapped,
         ):
             certificate = wrapped.getpeercert() or {}

@@ -248,6 +248,18 @@ def test_https_verifies_the_certificate_of_the_server(serve: Serve, tmp_path: Pa
         fetch({}, {**flags, "tls-server-name": "other"})
 
 
+def test_name_mismatch_is_reported_within_the_timeout_if_the_server_then_stalls(serve: Serve, tmp_path: Path) -> None:
+    """The server answers the first handshake, but not the second, which fetches the certificate's names."""
+    authority, certificate, key = _files(tmp_path, ["s", "other"], [])
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    flags = {"http-addr": f"https://{serve([], context=context)}", "ca-file": str(authority)}
+    with Client(resolve({}, flags)) as client:
+        client.timeout_s = 1.0
+        with pytest.raises(RequestError, match=r"x509: certificate is .* 127\.0\.0\.1"):
+            client.get("/")
+
+
 @pytest.mark.parametrize("is_secure", [False, True])
 def test_client_stops_sending_a_large_body_after_an_early_413_response(is_secure: bool, tmp_path: Path) -> None:
     authority, certificate, key = _files(tmp_path, ["s"], ["127.0.0.1"])
