@@ -416,7 +416,7 @@ def put(tree: Tree, path: str, value: object) -> None:
 def merge(schema: Schema, below: Tree, above: Tree) -> Tree:
     """Combines two trees. Scalars of ``above`` win, objects and maps are merged by key, lists are appended.
 
-    An object of the kind ``NAMED`` is replaced as a whole.
+    An object of the kind ``ANY``, such as ``connect.ca_config``, or of the kind ``NAMED`` is replaced as a whole.
     """
     result = _copied(below)
     _merge_into(schema, result, above)
@@ -439,7 +439,7 @@ def _merge_into(schema: Schema, result: Tree, above: Tree) -> None:
             result[name] = value
         elif key.kind == OBJECT and isinstance(earlier, dict) and isinstance(value, dict):
             _merge_into(schema.child(name), earlier, value)
-        elif key.kind in (ANY, MAP, DURATIONS, LISTS) and isinstance(earlier, dict) and isinstance(value, dict):
+        elif key.kind in (MAP, DURATIONS, LISTS) and isinstance(earlier, dict) and isinstance(value, dict):
             earlier.update(value)
         elif isinstance(earlier, list) and isinstance(value, list):
             earlier.extend(value)

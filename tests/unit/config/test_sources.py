@@ -264,12 +264,6 @@ def test_lock_files_of_editors_are_ignored(folder: Path) -> None:
     assert from_files(["conf"]).tree == {}
 
 
-def test_ca_config_of_several_files_is_merged_key_by_key(folder: Path) -> None:
-    (folder / "a.hcl").write_text('connect { ca_config { leaf_cert_ttl = "24h" root_cert_ttl = "2400h" } }')
-    (folder / "b.json").write_text('{"connect": {"ca_config": {"leaf_cert_ttl": "48h"}}}')
-    assert from_files(["conf"]).tree == {"connect": {"ca_config": {"leaf_cert_ttl": "48h", "root_cert_ttl": "2400h"}}}
-
-
 def test_unreadable_config_file_raises_an_error_with_its_name(folder: Path) -> None:
     (folder / "loop.hcl").mkdir()
     Path("a.hcl").symlink_to("a.hcl")
