@@ -39,7 +39,7 @@ from pyconsul.server.leadership.duties import LeaderDuties
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.timeline_duties import finish_recovery
 from pyconsul.server.membership import Membership, addresses, by_id
-from pyconsul.server.needless_recovery import find_server_with_leader
+from pyconsul.server.needless_recovery import find_quorum
 from pyconsul.server.operators import Operators
 from pyconsul.server.outside_leaders import OutsideLeaders
 from pyconsul.server.outsider_probe import OutsiderProbe
@@ -136,7 +136,7 @@ class ConsensusServer:
         """
         config, clock, pool, logger = self.config, self._clock, self.connections.pool, self._logger
         storage, machine, core, applier, restore_seconds = await open_stored(
-            config, clock, self._random, self._raft_logger, partial(find_server_with_leader, self.connections)
+            config, clock, self._random, self._raft_logger, partial(find_quorum, self.connections)
         )
         self._storage = storage
         self._writer = DiskWriter(

@@ -49,12 +49,22 @@ def is_recovered_since(later: Lineage, earlier: Lineage) -> bool:
     return 0 < earlier.last_term <= later.last_term - TERM_GAP and not _have_same_origin(later, earlier)
 
 
-def has_leader_for(other: Lineage, own_id: str, own_term: int) -> bool:
-    """Returns whether the cluster of ``other`` has a leader, and has the server ``own_id`` as a member.
+def quorum_without(own: Lineage, answers: Sequence[Lineage]) -> list[str]:
+    """Returns the IDs of the running peers of ``own`` if their cluster has a quorum without it, and otherwise none.
 
-    A cluster that was recovered after ``own_term`` does not count: ``own_id`` may be a survivor that starts late.
+    ``answers`` are the lineages of the peers that have answered. Only peers of the same cluster count: a peer that was
+    recovered since may be a fellow survivor. A leader that has not answered may have died a moment ago.
     """
-    return bool(other.leader) and own_id in other.peers and other.last_term < own_term + TERM_GAP
+
+    def is_same_cluster(other: Lineage) -> bool:
+        if own.origin:
+            return _have_same_origin(own, other)
+        return own.id in other.peers and not is_recovered_since(other, own)
+
+    running = [each for each in answers if is_same_cluster(each)]
+    ids = [each.id for each in running]
+    has_leader = any(each.leader and (each.leader in ids or each.leader not in own.peers) for each in running)
+    return ids if has_leader or can_elect(own, ids) else []
 
 
 def is_superseded(own: Lineage, other: Lineage) -> bool:

@@ -145,6 +145,34 @@ def test_a_forgotten_peers_json_costs_one_failed_start_and_stops_no_other_server
     play(scenario, founding)
 
 
+def test_a_forgotten_peers_json_is_refused_after_autopilot_has_removed_its_server() -> None:
+    async def scenario(cluster) -> None:
+        forgetful, *others = cluster.servers
+        forgetful.kill()
+        forgetful.write_peers([forgetful])
+        assert await cluster.operator.until(lambda: all(len(each.core.voters) == 2 for each in others))
+        forgetful.start()
+        assert await cluster.operator.until(lambda: forgetful.refused_recoveries)
+
+    play(scenario, cleans_up=True)
+
+
+def test_a_forgotten_peers_json_is_refused_after_a_power_cut_although_the_others_have_no_leader_yet() -> None:
+    async def scenario(cluster) -> None:
+        forgetful, *others = cluster.servers
+        for each in cluster.servers:
+            each.kill(power=True)
+        forgetful.write_peers([forgetful])
+        cluster.network.blocked = {(others[0].name, others[1].name), (others[1].name, others[0].name)}
+        for each in others:
+            each.start()
+        assert await cluster.operator.until(lambda: all(each.agent for each in others))
+        forgetful.start()
+        assert await cluster.operator.until(lambda: forgetful.refused_recoveries)
+
+    play(scenario)
+
+
 @pytest.mark.gate
 def test_a_server_whose_recovery_was_abandoned_says_so_and_a_second_peers_json_stops_no_other_server() -> None:
     async def scenario(cluster) -> None:
@@ -227,7 +255,9 @@ def test_peers_json_recovery_of_a_server_removed_from_raft_stops_no_server_and_m
         removed, *others = cluster.servers
         removed.kill()
         assert await cluster.operator.until(lambda: all(len(each.core.voters) == 2 for each in others))
+        cluster.cut_off([removed])
         await recover_alone(cluster, removed)
+        cluster.cut_off([])
         await asyncio.sleep(LONG_SECONDS)
         await assert_all_serve(cluster.servers)
         for each in cluster.servers:

@@ -54,18 +54,38 @@ def open_storage(
     return storage, configuration
 
 
-def recover(
-    storage: RaftStorage, open_: Callable[[], RaftStorage], configuration: Configuration, logger: logging.Logger,
-    node_id: str, skip_entries: Collection[str] = (),
-) -> RaftStorage:  # fmt: skip
-    """Gives the log the ``configuration`` of ``peers.json``, deletes that file, and returns the storage, opened anew.
+def replay_log(
+    storage: RaftStorage, configuration: Configuration, logger: logging.Logger, skip_entries: Collection[str] = ()
+) -> StateMachine:
+    """Begins a recovery: returns the state after all log entries, committed or not. The log stays unchanged.
 
-    ``storage`` is closed in any case. This can take seconds: run it in a thread.
+    Raises ConfigError if there is no log. This can take seconds: run it in a thread.
+    """
+    path = PeersFile(storage.path, storage.files).path
+    if storage.last_index == 0:
+        raise ConfigError(f"{path}: there is nothing to recover, as this server has no log: remove the file")
+    logger.info(
+        "found peers.json file, recovering Raft configuration",
+        extra=pairs(path=path, servers=",".join(each.address for each in configuration.servers)),
+    )
+    applier = EntryApplier(logger, remember_skipped(storage.path, storage.files, skip_entries), storage.last_index)
+    machine = restore_newest(storage, logger)
+    for entry in storage.recovered.entries:
+        applier.apply(machine, entry)
+    return machine
+
+
+def recover(
+    storage: RaftStorage, open_: Callable[[], RaftStorage], configuration: Configuration, machine: StateMachine,
+    logger: logging.Logger, node_id: str,
+) -> RaftStorage:  # fmt: skip
+    """Stores the state from ``replay_log`` with the ``configuration`` of ``peers.json``, and deletes that file.
+
+    Closes ``storage`` in any case, and returns it opened anew. This can take seconds: run it in a thread.
     """
     peers = PeersFile(storage.path, storage.files)
     with closing(storage):
-        applier = EntryApplier(logger, remember_skipped(storage.path, storage.files, skip_entries), storage.last_index)
-        _rewrite_log(storage, configuration, peers, applier, logger)
+        _rewrite_log(storage, configuration, machine)
         quarantine = QuarantineFiles(storage.path, storage.files)
         if [server.id for server in configuration.servers if server.voter] == [node_id] and quarantine.is_marked():
             logger.warning("peers.json makes this quarantined server the only voter: it serves its state as it is")
@@ -107,22 +127,11 @@ def _last_term(recovered: Recovered) -> int:
     return recovered.snapshot.term if recovered.snapshot is not None else 0
 
 
-def _rewrite_log(
-    storage: RaftStorage, configuration: Configuration, peers: PeersFile, applier: EntryApplier, logger: logging.Logger
-) -> None:
-    """Applies the whole log, writes the result as a snapshot with the new configuration, and discards the log."""
+def _rewrite_log(storage: RaftStorage, configuration: Configuration, machine: StateMachine) -> None:
+    """Writes the state as a snapshot with the new configuration, and discards the log."""
     recovered = storage.recovered
     snapshot = recovered.snapshot
     last_index, last_term = storage.last_index, _last_term(recovered)
-    if last_index == 0:
-        raise ConfigError(f"{peers.path}: there is nothing to recover, as this server has no log: remove the file")
-    logger.info(
-        "found peers.json file, recovering Raft configuration",
-        extra=pairs(path=peers.path, servers=",".join(each.address for each in configuration.servers)),
-    )
-    machine = restore_newest(storage, logger)
-    for entry in recovered.entries:
-        applier.apply(machine, entry)
     machine.store.abort_restore()  # The rest of an unfinished restore was lost with the quorum.
     machine.store.end_timeline()
     meta = SnapshotMeta(last_index, last_term, configuration, last_index)

@@ -11,10 +11,10 @@ from typing import NamedTuple
 from pyconsul.errors import ConfigError
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft
-from pyconsul.raft.messages import Configuration, Server
+from pyconsul.raft.messages import Configuration
 from pyconsul.server.config import ELECTION_TICKS, HEARTBEAT_TICKS, ServerConfig
 from pyconsul.server.replication.apply import EntryApplier, entry_id
-from pyconsul.server.replication.recovery import log_progress, open_storage, recover
+from pyconsul.server.replication.recovery import log_progress, open_storage, recover, replay_log
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage.peers_file import PeersFile
@@ -22,13 +22,13 @@ from pyconsul.storage.raft_storage import RaftStorage, Recovered
 from pyconsul.storage.skipped_entries import remember_skipped
 from pyconsul.system.clock import Clock, Random
 
-FindServerWithLeader = Callable[[Raft, Configuration], Awaitable[Server | None]]
-"""Takes the stored log and the content of ``peers.json``. Returns a server that shows the recovery to be needless."""
+FindQuorum = Callable[[Raft, str, Configuration], Awaitable[list[str]]]
+"""``needless_recovery.find_quorum``: takes the stored log, its origin and ``peers.json``, and returns addresses."""
 
 NEEDLESS = (
-    "{path} was not used, because the cluster has not lost its quorum: the server at {address}, which that file leaves "
-    "out, has a leader. The file is now {unused}. Start this server again, and it rejoins that cluster. To recover "
-    "from this server's data all the same, first stop the servers that the file leaves out, and rename the file back"
+    "{path} was not used, because the cluster has not lost its quorum: it is running at {addresses}. The file is now "
+    "{unused}. At its next start, this server rejoins that cluster, and gets the writes that it has missed. If you do "
+    "want a recovery, stop all servers first, and rename the file back"
 )
 
 
@@ -46,7 +46,7 @@ class StoredState(NamedTuple):
 
 
 async def open_stored(
-    config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger, find_server: FindServerWithLeader
+    config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger, find_quorum: FindQuorum
 ) -> StoredState:
     """Opens the server's storage, restores the newest snapshot, and creates the Raft core from the log.
 
@@ -58,17 +58,7 @@ async def open_stored(
     open_ = partial(RaftStorage.open, path, progress=progress)
     storage, wanted = await loop.run_in_executor(None, open_storage, open_, logger, config.node_id)
     if wanted is not None:
-        try:
-            if server := await find_server(_create_core(config, random, storage.recovered), wanted):
-                peers = PeersFile(path, storage.files)
-                unused = await loop.run_in_executor(None, peers.set_aside)
-                raise ConfigError(NEEDLESS.format(path=peers.path, address=server.address, unused=unused.name))
-        except BaseException:
-            storage.close()
-            raise
-        storage = await loop.run_in_executor(
-            None, recover, storage, open_, wanted, logger, config.node_id, config.raft_skip_entries
-        )
+        storage = await _recover_if_needed(config, storage, open_, wanted, random, logger, find_quorum)
     began = clock.monotonic()
     machine = await loop.run_in_executor(None, restore_newest, storage, logger)
     restore_seconds = clock.monotonic() - began if storage.recovered.snapshot is not None else 0.0
@@ -78,6 +68,28 @@ async def open_stored(
     covered = (entry.index for entry in storage.recovered.trailing if entry_id(entry) in skipped)
     core.compact(max(covered, default=0))
     return StoredState(storage, machine, core, EntryApplier(logger, skipped, core.last_index), restore_seconds)
+
+
+async def _recover_if_needed(
+    config: ServerConfig, storage: RaftStorage, open_: Callable[[], RaftStorage], wanted: Configuration,
+    random: Random, logger: logging.Logger, find_quorum: FindQuorum,
+) -> RaftStorage:  # fmt: skip
+    """Performs the recovery that ``peers.json`` asks for, and returns the storage, opened anew.
+
+    If the cluster still has a quorum, this sets the file aside instead, and raises ConfigError.
+    """
+    loop = asyncio.get_running_loop()
+    try:
+        machine = await loop.run_in_executor(None, replay_log, storage, wanted, logger, config.raft_skip_entries)
+        core = _create_core(config, random, storage.recovered)
+        if addresses := await find_quorum(core, machine.store.timeline.origin, wanted):
+            peers = PeersFile(storage.path, storage.files)
+            unused = await loop.run_in_executor(None, peers.set_aside)
+            raise ConfigError(NEEDLESS.format(path=peers.path, addresses=", ".join(addresses), unused=unused.name))
+    except BaseException:
+        storage.close()
+        raise
+    return await loop.run_in_executor(None, recover, storage, open_, wanted, machine, logger, config.node_id)
 
 
 def _create_core(config: ServerConfig, random: Random, recovered: Recovered) -> Raft:

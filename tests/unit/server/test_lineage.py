@@ -12,9 +12,9 @@ from pyconsul.server.lineage import (
     are_split_by_recovery,
     can_elect,
     foreign_servers,
-    has_leader_for,
     is_superseded,
     may_lead,
+    quorum_without,
 )
 from pyconsul.state.changes.timeline import RECOVERED, Timeline
 from pyconsul.state.fsm.apply import StateMachine
@@ -92,20 +92,29 @@ def test_a_server_must_stop_only_if_a_voter_of_its_configuration_leads_a_recover
 
 
 @pytest.mark.parametrize(
-    ("other", "expected"),
+    ("own", "answers", "expected"),
     [
-        pytest.param({}, True, id="the same cluster"),
-        pytest.param({"last_term": 4 + TERM_GAP}, True, id="many elections later"),
-        pytest.param({"last_term": 5 + TERM_GAP}, False, id="recovered since"),
-        pytest.param({"leader": ""}, False, id="no leader"),
-        pytest.param({"peers": ["b", "c"]}, False, id="without this server"),
+        pytest.param({}, {"b": {}, "c": {}}, "bc", id="a majority in an election"),
+        pytest.param({}, {"b": {"peers": ["b", "c"]}, "c": {"peers": ["b", "c"]}}, "bc", id="removed meanwhile"),
+        pytest.param({}, {"b": {"leader": "b"}}, "b", id="the leader alone answers"),
+        pytest.param({}, {"b": {"leader": "new"}}, "b", id="a leader that has joined since"),
+        pytest.param({}, {"b": {"leader": "c"}}, "", id="a leader that has just died"),
+        pytest.param({}, {"b": {}}, "", id="a minority"),
+        pytest.param({}, {"b": {"origin": "two", "leader": "b"}, "c": {"origin": "two"}}, "", id="founded anew"),
+        pytest.param({}, {"b": {"origin": ""}, "c": {"origin": ""}}, "", id="emptied or being recovered"),
+        pytest.param({"origin": ""}, {"b": {"leader": "b"}}, "b", id="no origin"),
+        pytest.param({"origin": ""}, {"b": {"leader": "b", "peers": ["b"]}}, "", id="no origin, and no member"),
+        pytest.param(
+            {"origin": ""}, {"b": {"leader": "b", "last_term": 5 + TERM_GAP}}, "", id="no origin, and recovered since"
+        ),
     ],
 )
-def test_a_recovery_is_needless_only_if_an_unrecovered_cluster_has_a_leader_and_includes_the_server(
-    other: dict, expected: bool
+def test_a_recovery_is_needless_only_if_the_servers_own_cluster_has_a_quorum_without_it(
+    own: dict, answers: dict, expected: str
 ) -> None:
-    working = Lineage("b", ["a", "b", "c"], ["a", "b", "c"], "c", "one", 5)
-    assert has_leader_for(msgspec.structs.replace(working, **other), "a", 5) is expected
+    server, replace = Lineage("a", ["a", "b", "c"], ["a", "b", "c"], "", "one", 5), msgspec.structs.replace
+    others = [replace(server, id=id_, **fields) for id_, fields in answers.items()]
+    assert quorum_without(replace(server, **own), others) == list(expected)
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ import json
 import logging
 from collections import deque
 from collections.abc import Callable, Coroutine
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -28,7 +29,7 @@ from pyconsul.server.config import ELECTION_TICKS, ServerConfig
 from pyconsul.server.replication import startup
 from pyconsul.server.replication.disk_writer import DiskWriter, Item
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.replication.recovery import open_storage, recover
+from pyconsul.server.replication.recovery import open_storage, recover, replay_log
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.state.fsm.commands import Command, KVSet, encode
 from pyconsul.storage.files import Guard, replace_file
@@ -392,11 +393,15 @@ class ReplicaSet:
         return leader.take_snapshot()
 
 
-async def _find_none(core: object, wanted: Configuration) -> None:
-    """Stands in for the search for a server with a leader, which would prevent a recovery with ``peers.json``."""
+async def _find_none(core: object, origin: str, wanted: Configuration) -> list[str]:
+    """Stands in for the search for a running quorum, which would prevent a recovery with ``peers.json``."""
+    return []
 
 
 def open_and_recover(open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str) -> RaftStorage:
     """Opens a log as the start of a server does, and performs the recovery if there is a ``peers.json``."""
     storage, wanted = open_storage(open_, logger, node_id)
-    return storage if wanted is None else recover(storage, open_, wanted, logger, node_id)
+    if wanted is None:
+        return storage
+    with closing(storage):
+        return recover(storage, open_, wanted, replay_log(storage, wanted, logger), logger, node_id)
