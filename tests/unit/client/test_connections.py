@@ -343,7 +343,7 @@ async def test_the_connections_of_an_async_client_share_one_lookup_of_the_agents
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     async with pyconsul.AsyncClient(agent.address.replace("127.0.0.1", "agent.example")) as client:
         await burst(agent, client, 20)
-    assert names == ["agent.example"]
+    assert names.count("agent.example") == 1  # Threads that other tests have left may look up other names.
 
 
 async def test_each_new_connection_of_an_async_client_begins_with_the_next_address_of_the_agents_name(monkeypatch):
