@@ -49,22 +49,17 @@ def is_recovered_since(later: Lineage, earlier: Lineage) -> bool:
     return 0 < earlier.last_term <= later.last_term - TERM_GAP and not _have_same_origin(later, earlier)
 
 
-def quorum_without(own: Lineage, answers: Sequence[Lineage]) -> list[str]:
-    """Returns the IDs of the running peers of ``own`` if their cluster has a quorum without it, and otherwise none.
+def quorum_without(own: Lineage, left_out: Sequence[Lineage]) -> list[str]:
+    """Returns the IDs of the servers that a recovery of ``own`` would leave out, if they have a quorum, or else none.
 
-    ``answers`` are the lineages of the peers that have answered. Only peers of the same cluster count: a peer that was
-    recovered since may be a fellow survivor. A leader that has not answered may have died a moment ago.
+    ``left_out`` are the lineages of those that have answered. Only servers of the same cluster count. Their leader is
+    usually no evidence, because it may have lost its quorum a moment ago.
     """
-
-    def is_same_cluster(other: Lineage) -> bool:
-        if own.origin:
-            return _have_same_origin(own, other)
-        return own.id in other.peers and not is_recovered_since(other, own)
-
-    running = [each for each in answers if is_same_cluster(each)]
-    ids = [each.id for each in running]
-    has_leader = any(each.leader and (each.leader in ids or each.leader not in own.peers) for each in running)
-    return ids if has_leader or can_elect(own, ids) else []
+    if own.origin:
+        ids = [each.id for each in left_out if _have_same_origin(own, each)]
+        return ids if can_elect(own, ids) else []
+    # An unfinished recovery has erased the origin, and has replaced the voters by which a majority could be counted.
+    return [each.id for each in left_out if each.leader and own.id in each.peers and not is_recovered_since(each, own)]
 
 
 def is_superseded(own: Lineage, other: Lineage) -> bool:

@@ -145,6 +145,25 @@ def test_a_forgotten_peers_json_costs_one_failed_start_and_stops_no_other_server
     play(scenario, founding)
 
 
+@pytest.mark.gate
+def test_survivors_that_are_restarted_one_by_one_with_the_same_peers_json_all_use_it() -> None:
+    """The second already follows the first. If it refused the file, it would keep the lost servers as voters."""
+
+    async def scenario(cluster) -> None:
+        first, second, *lost = cluster.servers
+        for each in lost:
+            each.kill(power=True)
+        for each in (first, second):
+            await each.stop()
+            each.write_peers([first, second])
+            each.start()
+            await asyncio.sleep(30.0)
+        await assert_all_serve([first, second])
+        assert not second.refused_recoveries and set(second.core.voters) == {first.node_id, second.node_id}
+
+    play(scenario, "expect-5")
+
+
 def test_a_forgotten_peers_json_is_refused_after_autopilot_has_removed_its_server() -> None:
     async def scenario(cluster) -> None:
         forgetful, *others = cluster.servers

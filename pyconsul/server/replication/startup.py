@@ -27,8 +27,8 @@ FindQuorum = Callable[[Raft, str, Configuration], Awaitable[list[str]]]
 
 NEEDLESS = (
     "{path} was not used, because the cluster has not lost its quorum: it is running at {addresses}. The file is now "
-    "{unused}. At its next start, this server rejoins that cluster, and gets the writes that it has missed. If you do "
-    "want a recovery, stop all servers first, and rename the file back"
+    "{unused}. At its next start, this server tries to rejoin that cluster, which updates its data. If you do want a "
+    "recovery, stop all servers first, and rename the file back"
 )
 
 

@@ -96,13 +96,13 @@ def test_a_server_must_stop_only_if_a_voter_of_its_configuration_leads_a_recover
     [
         pytest.param({}, {"b": {}, "c": {}}, "bc", id="a majority in an election"),
         pytest.param({}, {"b": {"peers": ["b", "c"]}, "c": {"peers": ["b", "c"]}}, "bc", id="removed meanwhile"),
-        pytest.param({}, {"b": {"leader": "b"}}, "b", id="the leader alone answers"),
-        pytest.param({}, {"b": {"leader": "new"}}, "b", id="a leader that has joined since"),
+        pytest.param({}, {"b": {"leader": "b"}}, "", id="a leader that has just lost its quorum"),
         pytest.param({}, {"b": {"leader": "c"}}, "", id="a leader that has just died"),
         pytest.param({}, {"b": {}}, "", id="a minority"),
         pytest.param({}, {"b": {"origin": "two", "leader": "b"}, "c": {"origin": "two"}}, "", id="founded anew"),
         pytest.param({}, {"b": {"origin": ""}, "c": {"origin": ""}}, "", id="emptied or being recovered"),
         pytest.param({"origin": ""}, {"b": {"leader": "b"}}, "b", id="no origin"),
+        pytest.param({"origin": ""}, {"b": {}}, "", id="no origin, and no leader"),
         pytest.param({"origin": ""}, {"b": {"leader": "b", "peers": ["b"]}}, "", id="no origin, and no member"),
         pytest.param(
             {"origin": ""}, {"b": {"leader": "b", "last_term": 5 + TERM_GAP}}, "", id="no origin, and recovered since"
