@@ -90,7 +90,8 @@ class _IdleClients:
             owner, thread, closed = self._trimmer
             if not owner.is_inherited:
                 closed.set()
-                thread.join(HELPER_END_S)
+                with suppress(RuntimeError):  # The thread has not been started.
+                    thread.join(HELPER_END_S)
 
     def trim_later(self, pool: Pool[Client]) -> None:
         """Starts the thread that closes surplus idle connections, if ``pool`` has any.
@@ -100,9 +101,9 @@ class _IdleClients:
         if pool.has_surplus and (trimming := self._trimming.get()).acquire(blocking=False):
             closed = threading.Event()
             thread = threading.Thread(target=self._trim, args=(trimming, closed), name="pyconsul", daemon=True)
+            self._trimmer = Owner(), thread, closed  # Once the thread runs, it may end and get a successor at any time.
             try:
                 thread.start()
-                self._trimmer = Owner(), thread, closed
             except RuntimeError:  # the interpreter is exiting, or has too many threads
                 trimming.release()
                 self._close_expired(math.inf)

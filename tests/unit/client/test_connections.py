@@ -6,8 +6,10 @@ import asyncio
 import gc
 import inspect
 import socket
+import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
@@ -250,6 +252,32 @@ async def test_an_idle_client_closes_all_but_a_few_connections_after_each_burst(
         await agent.until(lambda: len(agent.open) == IDLE_KEPT)
     await call(client.close)
     await agent.until(lambda: not agent.open)
+
+
+def test_closing_a_sync_client_ends_the_latest_of_two_trimming_threads_whose_starts_have_overlapped(monkeypatch):
+    monkeypatch.setattr(threads, "TRIM_INTERVAL_SECONDS", 60)
+    clients, started, start = threads._IdleClients(), [], threading.Thread.start
+    idle = clients.at("", lambda _: Mock())
+
+    def return_surplus():
+        for _ in range(IDLE_KEPT + 1):
+            idle.put(Mock(), READ, OK, 0)
+        clients.trim_later(idle)
+
+    def start_slowly(thread):
+        """Lets the first thread end, and a request start the second, before the first start returns."""
+        started.append(thread)
+        if len(started) > 1:
+            return start(thread)
+        list(idle.take_all())
+        start(thread)
+        thread.join()
+        return return_surplus()
+
+    monkeypatch.setattr(threading.Thread, "start", start_slowly)
+    return_surplus()
+    clients.close()
+    assert [each.is_alive() for each in started] == [False, False]
 
 
 async def test_bursts_in_quick_succession_reuse_their_connections(agent, client, monkeypatch):
