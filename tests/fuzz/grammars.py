@@ -22,7 +22,7 @@ from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.filter_compiler import compile_filter
 from pyconsul.codec.interpolation import interpolate
 from pyconsul.codec.join_entry import parse_pairs
-from pyconsul.codec.pattern import Pattern
+from pyconsul.codec.pattern import SEARCH_MAX, Pattern
 from pyconsul.codec.quote import quote
 from pyconsul.codec.redact import without_secrets
 from pyconsul.codec.text import decode_text
@@ -45,6 +45,8 @@ from tests.fuzz import targets
 from tests.kit.memory import MemoryAgent
 
 MEGABYTE = 1_000_000
+NESTED_REPEAT = Pattern("(a+)+$")
+"""An expression that takes exponential time in an engine that backtracks."""
 
 
 class Grammar(NamedTuple):
@@ -161,7 +163,7 @@ GRAMMARS: dict[str, Grammar] = {
         lambda text: compile_filter(text, tuple(HEALTH)), ['«Node.Node matches "(a+)+№" or »a in Service.Tags'],
         {"«Node.Node == a or »x == 1": '"x" is not valid'}, expression.EXPRESSION_MAX,
     ),
-    "codec.pattern": Grammar(Pattern("(a+)+$").search, ["«a»b"]),
+    "codec.pattern": Grammar(NESTED_REPEAT.search, ["«a»b"], size=SEARCH_MAX // NESTED_REPEAT.size),
     "codec.interpolation": Grammar(
         lambda text: interpolate(text, {"a": ""}, [], ""), ["«${a}$${$»"], {"«${a}»${«a»": "without '}'"}
     ),
