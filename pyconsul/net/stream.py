@@ -106,6 +106,7 @@ class StreamServer:
         self._socket = sock
         self._handle = handle
         self._server: asyncio.Server | None = None
+        self._is_stopped = False
         self._tasks = Tasks(reported_as("a gossip stream"))
         self._refusals = RefusalLog(logging.getLogger("agent"), "Gossip connection refused")
 
@@ -116,14 +117,17 @@ class StreamServer:
         return asyncio.StreamReaderProtocol(asyncio.StreamReader(CHUNK), self._connected)
 
     def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if len(self._tasks) >= CONNECTIONS_MAX:
+        if self._is_stopped:  # The connection was accepted just before the stop.
+            writer.close()
+        elif len(self._tasks) >= CONNECTIONS_MAX:
             limit_reached("gossip.streams", CONNECTIONS_MAX, "further connections are closed")
             writer.close()
         elif are_descriptors_short(writer.transport, from_agent=True):
             self._refusals.log(writer.transport, NO_DESCRIPTORS)
             writer.close()
         else:
-            self._tasks.start(self._run(reader, writer))
+            # A task that is cancelled before it has begun does not run its ``finally`` clause.
+            self._tasks.start(self._run(reader, writer)).add_done_callback(lambda _: writer.close())
 
     async def _run(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -132,6 +136,7 @@ class StreamServer:
             await close(writer)
 
     async def stop(self) -> None:
+        self._is_stopped = True
         if self._server is None:
             self._socket.close()
             return
