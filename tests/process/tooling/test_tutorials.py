@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shutil
 from importlib.metadata import entry_points
 from pathlib import Path
 
@@ -35,11 +37,14 @@ def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 def test_the_examples_of_a_page_print_what_it_shows(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The page must start its own agent, which gets addresses other than 127.0.0.x, whose ports may be in use."""
+    text = page.read_text(encoding="utf-8")
+    if shutil.which("curl") is None and re.search(r"(?m)^\$ .*\bcurl ", text):
+        pytest.skip("curl is not on this machine")
     with AddressBlock() as block:
         address = block.address(1)
         monkeypatch.setenv("CONSUL_HTTP_ADDR", f"{address}:8500")
         with Reader(agent_flags=f"-bind={address} -client={address}") as reader:
-            reader.follow(page.read_text(encoding="utf-8").replace("127.0.0", block.prefix), str(page))
+            reader.follow(text.replace("127.0.0", block.prefix), str(page))
 
 
 @pytest.mark.gate
