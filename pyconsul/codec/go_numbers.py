@@ -102,15 +102,15 @@ def parse_duration(text: str) -> int:
         return 0
     if not rest:
         raise ValueError(_invalid(text))
-    total = 0
+    total, limit = 0, INT64_MAX + 1 if text[0] == "-" else INT64_MAX
     known: dict[bytes, int] = {}
     for term in _terms(rest):
         if (ns := known.get(term)) is None:
-            if total > INT64_MAX:
+            if total > limit:
                 break
             ns = known[term] = _term_ns(term.decode("utf-8", "surrogatepass"), text)
         total += ns
-    if total > INT64_MAX:
+    if total > limit:
         raise RangeError(_invalid(text))
     return -total if text[0] == "-" else total
 
@@ -136,7 +136,7 @@ def _term_ns(term: str, duration: str) -> int:
     if not whole and not fraction:
         raise ValueError(_invalid(duration))
     count = _bounded(whole, 10)
-    if count > INT64_MAX:
+    if count > INT64_MAX + 1:
         raise RangeError(_invalid(duration))
     if unit not in UNITS_NS:
         for first in f".{_DIGITS}":

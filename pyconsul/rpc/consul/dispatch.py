@@ -179,8 +179,7 @@ def _reply_in_task(
         try:
             data = await reply()
         except Exception as error:
-            why = str(error) if isinstance(error, PyconsulError) else error_of(error_response(error))
-            data = encode_reply(call, EMPTY_RESULT, why)
+            data = _error_reply(call, error)
         done(data)
 
     return Deferred(asyncio.get_running_loop().create_task(time_slices.charged(run())).cancel)
@@ -191,4 +190,12 @@ def _small_reply(call: RpcCall, binding: RpcBinding, response: Response) -> byte
         return encode_reply(call, EMPTY_RESULT, binding.error_for_404)
     if not has_value(response) and not (binding.may_miss and response.status == 404):
         return encode_reply(call, EMPTY_RESULT, error_of(response))
-    return encode_reply(call, encode_result(binding, response))
+    try:
+        return encode_reply(call, encode_result(binding, response))
+    except Exception as error:  # Without a reply, the caller would wait until its timeout.
+        return _error_reply(call, error)
+
+
+def _error_reply(call: RpcCall, error: Exception) -> bytes:
+    why = str(error) if isinstance(error, PyconsulError) else error_of(error_response(error))
+    return encode_reply(call, EMPTY_RESULT, why)

@@ -30,6 +30,8 @@ from pyconsul.errors import DecodeError
         ("5ns", 5),
         ("0.3333333333333333333h", 1_199_999_999_999),
         ("2562047h47m16.854775807s", 2**63 - 1),
+        ("-2562047h47m16.854775808s", -(2**63)),
+        ("-9223372036854775808ns", -(2**63)),
     ],
 )
 def test_valid_durations_are_parsed_to_nanoseconds(text: str, duration_ns: int) -> None:
@@ -51,6 +53,7 @@ def test_valid_durations_are_parsed_to_nanoseconds(text: str, duration_ns: int) 
         ("1 h", 'time: unknown unit " h" in duration "1 h"'),
         ('a"\\', 'time: invalid duration "a\\"\\\\"'),
         ("2562047h47m16.854775808s", 'time: invalid duration "2562047h47m16.854775808s"'),
+        ("-9223372036854775809ns", 'time: invalid duration "-9223372036854775809ns"'),
         ("5é", 'time: unknown unit "\\xc3\\xa9" in duration "5\\xc3\\xa9"'),
         ("99999999999999999999x", 'time: invalid duration "99999999999999999999x"'),
         ("9" * 5000 + "s", f'time: invalid duration "{"9" * 5000}s"'),
@@ -80,7 +83,7 @@ def test_durations_are_formatted_in_their_normal_form(duration_ns: int, text: st
     assert format_duration(duration_ns) == text
 
 
-@given(st.integers(-(2**63) + 1, 2**63 - 1))
+@given(st.integers(-(2**63), 2**63 - 1))
 def test_a_formatted_duration_parses_to_the_same_value(duration_ns: int) -> None:
     assert parse_duration(format_duration(duration_ns)) == duration_ns
 

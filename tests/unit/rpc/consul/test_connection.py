@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest.mock import Mock
 
 import msgpack
 import pytest
 
+from pyconsul.errors import DecodeError
 from pyconsul.net.buffer_budget import SECONDS_MAX, BufferBudget
 from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.yamux import ACK, DATA, PING, RST, SYN, WINDOW, header
@@ -64,6 +66,15 @@ async def test_an_invalid_call_gets_an_error_reply(client: ConsulClient) -> None
         await client.call("KVS.Get", {"Key": 5})
     with pytest.raises(CallError, match="No path to datacenter"):
         await client.call("KVS.Get", {"Key": "a", "Datacenter": "elsewhere"})
+
+
+@pytest.mark.parametrize(("method", "argument"), [("KVS.Get", {"Key": "a"}), ("KVS.Apply", entry("a"))])
+async def test_a_call_whose_result_cannot_be_encoded_gets_an_error_reply(
+    client: ConsulClient, monkeypatch: pytest.MonkeyPatch, method: str, argument: dict[str, Any]
+) -> None:
+    monkeypatch.setattr("pyconsul.rpc.consul.dispatch.encode_result", Mock(side_effect=DecodeError("cannot encode")))
+    with pytest.raises(CallError, match="cannot encode"):
+        await asyncio.wait_for(client.call(method, argument), 10)
 
 
 async def test_calls_are_served_without_yamux(port: Any) -> None:
