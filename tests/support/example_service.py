@@ -19,8 +19,8 @@ from tests.kit.processes import (
     AddressBlock,
     acl_flags,
     agent_at,
+    call_api,
     closing_agents,
-    new_token,
     request,
     running,
     wait_for,
@@ -189,6 +189,16 @@ class Nemesis:
         print(f"after {after}: a leader in {led - healed:.1f} s, all views in {time.monotonic() - healed:.1f} s")
 
 
+def shop_token(server, has_identity):
+    """Creates the example's token. With Consul's agents it needs a service identity, as the manual says.
+
+    A Consul agent that restarts in an outage can lose a policy until its next restart, but not a service identity.
+    """
+    call_api(server, "PUT", "/v1/acl/policy", {"Name": "shop", "Rules": RULES})
+    token = {"Policies": [{"Name": "shop"}], "ServiceIdentities": [{"ServiceName": "shop"}] if has_identity else []}
+    return call_api(server, "PUT", "/v1/acl/token", token)["SecretID"]
+
+
 @contextmanager
 def three_copies(folder, program=PYCONSUL):
     """``program``: of all agents. The first copy knows only its own agent, the others fail over to the servers."""
@@ -208,7 +218,7 @@ def three_copies(folder, program=PYCONSUL):
         for each in servers + clients:
             each.start(wait=False)
         wait_for("all are alive", lambda: len(servers[0].healthy_nodes()) == 6 and len(servers[0].voters()) == 3)
-        token = new_token(servers[0], "shop", RULES)
+        token = shop_token(servers[0], has_identity=program != PYCONSUL)
         copies = [Copy(stack, each, servers if number else (), token) for number, each in enumerate(clients)]
         client = stack.enter_context(pyconsul.Client([each.http_url for each in servers], MANAGEMENT))
         yield Nemesis(servers, copies, client)
