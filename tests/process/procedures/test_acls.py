@@ -179,6 +179,9 @@ def test_the_policy_for_a_python_service_lets_it_register_and_lead(tmp_path: Pat
         cluster.wait_until_whole()
         with Procedure(PAGE, "A Python service", tmp_path) as page:
             token = new_token(agent, "shop", page.configuration())
+            with_identity = secret_in(page.run("-service-identity", at=agent))
+        identities = call_api(agent, "GET", "/v1/acl/token/self", token=with_identity)["ServiceIdentities"]
+        assert [each["ServiceName"] for each in identities] == ["shop"]
         with pyconsul.Client(agent.http_url, token=token) as client, client.services.registered("shop", port=8080):
             wait_for("the service is healthy", lambda: call_api(agent, "GET", "/v1/health/service/shop?passing"))
             election, values = client.election("shop/leader", "host-1"), []
