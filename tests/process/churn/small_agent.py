@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import functools
 import gc
+import logging
 import os
 import signal
 import sys
@@ -64,6 +65,18 @@ def small_lru_cache(maxsize=128, typed=False, lru_cache=functools.lru_cache):
     return lru_cache(min(maxsize, 4 * ENTRIES) if isinstance(maxsize, int) else maxsize, typed)
 
 
+def import_lazy_modules():
+    """Imports now what an agent imports in a thread after its start.
+
+    On a busy machine, that thread may outlast a test's first look at the agent. The objects and reference cycles that
+    the imports leave once would then count as a leak.
+    """
+    from pyconsul.agent.process.lazy_modules import OF_ALL_AGENTS, OF_SERVERS
+    from pyconsul.system.lazy_import import preload
+
+    preload([*OF_ALL_AGENTS, *OF_SERVERS, "aiohttp", "jwt"], logging.getLogger())
+
+
 def main():
     from pyconsul.system.clock import GracePeriod
 
@@ -71,6 +84,7 @@ def main():
     GracePeriod.__init__.__defaults__ = (SECONDS,)
     for name, value in (LIMITS | PATIENCE | (TIMEOUTS if os.environ.get("IMPATIENT") else {})).items():
         patch(f"pyconsul.{name}", value).start()
+    import_lazy_modules()
     gc.callbacks.append(lambda *_: gc.freeze())
     if os.environ.get("PLANT_LEAK"):
         patch("pyconsul.server.leadership.lock_delays.LockDelays._expire", lambda *_: None).start()
