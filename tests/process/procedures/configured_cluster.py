@@ -18,8 +18,8 @@ OWN_RESTART = (
 
 
 class ConfiguredCluster(Cluster):
-    def __init__(self, folder: Path, extra: Sequence[str], token: str) -> None:
-        super().__init__(folder, 3, extra, token=token, failover=True)
+    def __init__(self, folder: Path, extra: Sequence[str], token: str, *, failover: bool = True) -> None:
+        super().__init__(folder, 3, extra, token=token, failover=failover)
         self.client = self.new_client(9)
         self.everyone = [*self.agents, self.client]
         for agent in self.everyone:
@@ -50,8 +50,10 @@ class ConfiguredCluster(Cluster):
 
 
 @contextmanager
-def configured_cluster(folder: Path, extra: Sequence[str] = (), token: str = "") -> Iterator[ConfiguredCluster]:
-    with ConfiguredCluster(folder, extra, token) as cluster:
+def configured_cluster(
+    folder: Path, extra: Sequence[str] = (), token: str = "", *, failover: bool = True
+) -> Iterator[ConfiguredCluster]:
+    with ConfiguredCluster(folder, extra, token, failover=failover) as cluster:
         cluster.start()
         cluster.client.start()
         cluster.wait_until_whole()

@@ -23,7 +23,8 @@ CA = "consul-agent-ca.pem"
 
 def test_tls_is_enabled_and_its_ca_replaced_without_interruption(tmp_path: Path) -> None:
     files = create_certificates(tmp_path / "tls")
-    with configured_cluster(tmp_path) as cluster:
+    # The servers reconnect at each step. Beside other tests, the handshakes can outlast the default election timeout.
+    with configured_cluster(tmp_path, failover=False) as cluster:
         with (
             Procedure(PAGE, "TLS between agents", tmp_path, {"/etc/consul": files}) as page,
             cluster.bystander(page) as bystander,
