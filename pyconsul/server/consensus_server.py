@@ -212,8 +212,7 @@ class ConsensusServer:
             config.node_name, raft, connections, file, self._gossip_servers, clock, tasks, logger
         )
         self.recovery_watch.on_service = self._service_changed
-        for part in (probe, self.recovery_watch):
-            part.register(connections.rpc)
+        self.recovery_watch.register(connections.rpc)
         return Admission(self.consensus, probe, self._known_servers, clock)
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:

@@ -15,7 +15,10 @@ ASK_SECONDS_MAX = 5.0
 
 
 class LineageAnswer(NamedTuple):
-    """A server's lineage, or the error of the call. A server that is still replaying its log gives neither."""
+    """A server's lineage, or the error of the call.
+
+    A server gives neither while it replays its log, or while a recovery may have superseded it.
+    """
 
     lineage: Lineage | None = None
     error: RpcError | None = None

@@ -8,13 +8,10 @@ from __future__ import annotations
 
 import logging
 
-from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.lineage import Lineage, is_recovered_since
-from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage, settled_lineage
-from pyconsul.server.rpc_methods import LINEAGE
-from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
@@ -47,7 +44,7 @@ UNFINISHED = (
 
 
 class OutsiderProbe:
-    """Both ends of the request for a server's lineage, and the rate-limited log of why outsiders are refused."""
+    """The request for an outsider's lineage, and the rate-limited log of why outsiders are refused."""
 
     def __init__(self, config: ServerConfig, consensus: Consensus, clock: Clock, logger: logging.Logger) -> None:
         self._config = config
@@ -56,12 +53,6 @@ class OutsiderProbe:
         self._clock = clock
         self._logger = logger
         self._logged_at: dict[tuple[str, str], float] = {}  # When each message was last logged about each node name.
-
-    def register(self, server: RpcServer) -> None:
-        server.register(LINEAGE, self._on_lineage)
-
-    def _on_lineage(self, argument: None, reply: Reply) -> None:
-        send_reply(reply, settled_lineage(self._raft))
 
     async def ask(self, server: ServerInfo) -> LineageAnswer:
         await self._consensus.format_gate.probed_format(server)  # ``FormatGate.can_join`` needs the server's format.

@@ -18,7 +18,7 @@ from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.server.connections import Connections
 from pyconsul.server.lineage import TERM_GAP, Lineage, are_split_by_recovery, is_superseded
-from pyconsul.server.lineage_rpc import ASK_SECONDS_MAX, ask_lineage, own_lineage
+from pyconsul.server.lineage_rpc import ASK_SECONDS_MAX, ask_lineage, own_lineage, settled_lineage
 from pyconsul.server.membership import is_outsider
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import CHECK_RECOVERY, LINEAGE
@@ -75,6 +75,17 @@ class RecoveryWatch:
 
     def register(self, server: RpcServer) -> None:
         server.register(CHECK_RECOVERY, self._on_check)
+        server.register(LINEAGE, self._on_lineage)
+
+    def _on_lineage(self, argument: None, reply: Reply) -> None:
+        """Tells another server this server's lineage, unless this server is superseded or may be.
+
+        A leader adds no server whose lineage it does not know. Otherwise the recovered leader could add this server,
+        and overwrite its data, before this server has stopped.
+        """
+        core = self._raft.core
+        may_be_superseded = not core.leader_id and not self._reported.isdisjoint(core.voters)
+        send_reply(reply, None if self._is_stopping or may_be_superseded else settled_lineage(self._raft))
 
     # Stopping a superseded server
 

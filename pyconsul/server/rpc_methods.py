@@ -76,7 +76,8 @@ PEER_IDS = Method[None, list[str]]("status.peer-ids", FORMAT_2)
 """Returns the IDs of the server's Raft peers; an empty list before the bootstrap."""
 
 LINEAGE = Method[None, Lineage | None]("status.lineage", FORMAT_7)
-"""Returns the server's lineage, or None while the server replays its log and does not know the lineage yet."""
+"""Returns the server's lineage. The result is None while the server replays its log and does not know the lineage yet,
+and while a recovery may have superseded the server."""
 
 CHECK_RECOVERY = Method[str, None]("status.check-recovery", FORMAT_8)
 """Tells a follower the ID of the voter whose recovery has superseded the leader. The follower then asks that voter."""

@@ -15,6 +15,7 @@ from pyconsul.server.rpc_methods import CHECK_RECOVERY
 from tests.sim.agents.http import request
 from tests.sim.agents.operations.cluster import OperatorSimulation
 from tests.sim.agents.operations.hosts import BOOTSTRAP, Host
+from tests.sim.agents.operations.operator import SERVER_PORT
 from tests.sim.runtime import current_process
 
 pytestmark = [pytest.mark.slow, pytest.mark.consensus]
@@ -227,6 +228,23 @@ def test_a_follower_of_the_old_majority_also_stops_if_it_reaches_the_recovered_s
     play(scenario)
 
 
+@pytest.mark.gate
+def test_a_follower_of_the_old_majority_keeps_its_data_if_the_recovered_server_reaches_it_before_it_can_ask() -> None:
+    async def scenario(cluster) -> None:
+        survivor, lost = await split(cluster)
+        follower, leader = sorted(lost, key=lambda each: each.leads)
+        cluster.network.close_port(SERVER_PORT, {(follower.name, survivor.name)})
+        cluster.cut_off([])
+        assert await cluster.operator.until(lambda: leader.is_superseded)
+        await asyncio.sleep(30.0)
+        assert not survivor.core.configuration.has(follower.node_id)
+        cluster.network.close_port(SERVER_PORT, set())
+        assert await cluster.operator.until(lambda: follower.is_superseded)
+        assert follower.log is not survivor.log
+
+    play(scenario)
+
+
 def test_peers_json_recovery_of_a_non_voter_stops_no_server_and_is_logged_by_the_leaders_of_both_clusters() -> None:
     async def scenario(cluster) -> None:
         await asyncio.sleep(15.0)  # a new leader would promote it at once
@@ -317,7 +335,7 @@ def test_raft_does_not_adopt_the_address_of_a_dead_servers_leaderless_clone_that
         original.kill(power=True)
         copies[0].write_peers(copies)
         copies[0].retry_join = [leader.host]
-        cluster.network.close_port(8300, {(copies[0].name, follower.name)})
+        cluster.network.close_port(SERVER_PORT, {(copies[0].name, follower.name)})
         copies[0].start()
         await asyncio.sleep(LONG_SECONDS)
         assert leader.knows(copies[0])
