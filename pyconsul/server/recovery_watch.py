@@ -38,6 +38,11 @@ WRITE_SECONDS_MAX = 30.0
 OUT_OF_SERVICE = "this server was left out of a recovery with peers.json, and is stopping"
 NOT_STORED = "The stop of this server could not be stored. Keep the server from being started again"
 NOT_TOLD = "A server could not be told that this cluster was left out of a recovery. Stop it, if it still runs"
+REPORTED = (
+    "The leader reports that a server was recovered with peers.json, without this cluster. This server keeps its data, "
+    "and stops when the recovered server confirms that. Do not restart this server before you have read "
+    "'If the lost servers return' in docs/reference/recovery.md"
+)
 SPLIT = (
     "Two clusters are running: that of {recovered} was recovered with peers.json, and that of {left_out} was not part "
     "of the recovery. Both accept writes and grant locks, so stop the servers of one of them now, and follow "
@@ -78,14 +83,14 @@ class RecoveryWatch:
         server.register(LINEAGE, self._on_lineage)
 
     def _on_lineage(self, argument: None, reply: Reply) -> None:
-        """Tells another server this server's lineage, unless this server is superseded or may be.
+        """Replies with this server's lineage, or with None to keep a recovered leader from overwriting its data.
 
-        A leader adds no server whose lineage it does not know. Otherwise the recovered leader could add this server,
-        and overwrite its data, before this server has stopped.
+        A leader adds no server whose lineage it does not know. So the reply is None while this server is stopping as
+        superseded, and while it has no leader and waits for the answer of a voter that was reported as recovered.
         """
         core = self._raft.core
-        may_be_superseded = not core.leader_id and not self._reported.isdisjoint(core.voters)
-        send_reply(reply, None if self._is_stopping or may_be_superseded else settled_lineage(self._raft))
+        is_waiting = not core.leader_id and not self._reported.isdisjoint(core.voters)
+        send_reply(reply, None if self._is_stopping or is_waiting else settled_lineage(self._raft))
 
     # Stopping a superseded server
 
@@ -116,9 +121,11 @@ class RecoveryWatch:
 
         This follower asks that voter, and stops only if it gets the same evidence itself.
         """
-        if voter_id in self._raft.core.voters:
-            self._reported.add(voter_id)
-            self.check_voters()
+        for server in self._raft.core.configuration.servers:
+            if server.voter and server.id == voter_id:
+                self._logger.warning(REPORTED, extra=pairs(address=server.address))
+                self._reported.add(voter_id)
+        self.check_voters()
         send_reply(reply, None)
 
     async def _check(self, voter: Server) -> None:
