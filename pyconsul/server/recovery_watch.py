@@ -38,10 +38,10 @@ WRITE_SECONDS_MAX = 30.0
 OUT_OF_SERVICE = "this server was left out of a recovery with peers.json, and is stopping"
 NOT_STORED = "The stop of this server could not be stored. Keep the server from being started again"
 NOT_TOLD = "A server could not be told that this cluster was left out of a recovery. Stop it, if it still runs"
-REPORTED = (
-    "The leader reports that a server was recovered with peers.json, without this cluster. This server keeps its data, "
-    "and stops when the recovered server confirms that. Do not restart this server before you have read "
-    "'If the lost servers return' in docs/reference/recovery.md"
+WAITING = (
+    "The former leader has reported that the server at {address} was recovered with peers.json, without this cluster. "
+    "This server keeps its data and waits for that server to confirm it, so let it reach that address. A restart can "
+    "cost this server's data: first read 'If the lost servers return' in docs/reference/recovery.md"
 )
 SPLIT = (
     "Two clusters are running: that of {recovered} was recovered with peers.json, and that of {left_out} was not part "
@@ -56,7 +56,7 @@ class RecoveryWatch:
 
     ``servers()`` returns the servers that gossip knows. ``on_service()`` is called when this server goes out of
     service. ``warnings`` is for ``pyconsul doctor``, and has an entry while a recovery separates this cluster from a
-    second one that is running.
+    second one that is running, and while this server waits to learn whether it is superseded.
     """
 
     def __init__(
@@ -83,14 +83,18 @@ class RecoveryWatch:
         server.register(LINEAGE, self._on_lineage)
 
     def _on_lineage(self, argument: None, reply: Reply) -> None:
-        """Replies with this server's lineage, or with None to keep a recovered leader from overwriting its data.
+        """Replies with this server's lineage, or with None if this server is superseded or waits to learn that.
 
-        A leader adds no server whose lineage it does not know. So the reply is None while this server is stopping as
-        superseded, and while it has no leader and waits for the answer of a voter that was reported as recovered.
+        A leader adds no server whose lineage it does not know. So None keeps a recovered leader from overwriting this
+        server's data.
         """
+        send_reply(reply, None if self._is_stopping or self._awaited_voter() else settled_lineage(self._raft))
+
+    def _awaited_voter(self) -> Server | None:
+        """Returns a voter that the former leader has reported as recovered, if this server has no leader now."""
         core = self._raft.core
-        is_waiting = not core.leader_id and not self._reported.isdisjoint(core.voters)
-        send_reply(reply, None if self._is_stopping or is_waiting else settled_lineage(self._raft))
+        reported = (each for each in core.configuration.servers if each.voter and each.id in self._reported)
+        return None if core.leader_id else next(reported, None)
 
     # Stopping a superseded server
 
@@ -121,11 +125,9 @@ class RecoveryWatch:
 
         This follower asks that voter, and stops only if it gets the same evidence itself.
         """
-        for server in self._raft.core.configuration.servers:
-            if server.voter and server.id == voter_id:
-                self._logger.warning(REPORTED, extra=pairs(address=server.address))
-                self._reported.add(voter_id)
-        self.check_voters()
+        if voter_id in self._raft.core.voters:
+            self._reported.add(voter_id)
+            self.check_voters()
         send_reply(reply, None)
 
     async def _check(self, voter: Server) -> None:
@@ -181,7 +183,8 @@ class RecoveryWatch:
         log_at = self._clock.monotonic()
         while True:
             await asyncio.sleep(SPLIT_SECONDS)
-            warning = await self._find_split()
+            awaited = self._awaited_voter()
+            warning = WAITING.format(address=awaited.address) if awaited else await self._find_split()
             self.warnings = [warning] if warning else []
             if warning and self._clock.monotonic() >= log_at:
                 log_at = self._clock.monotonic() + LOG_SECONDS

@@ -10,7 +10,7 @@ import pytest
 from pyconsul.formats import FORMAT_7, FORMAT_TAG
 from pyconsul.server import tags
 from pyconsul.server.outsider_probe import CLAIMED, UNFINISHED
-from pyconsul.server.recovery_watch import NOT_STORED, REPORTED
+from pyconsul.server.recovery_watch import NOT_STORED, WAITING
 from pyconsul.server.rpc_methods import CHECK_RECOVERY
 from tests.sim.agents.http import request
 from tests.sim.agents.operations.cluster import OperatorSimulation
@@ -236,8 +236,9 @@ def test_a_follower_of_the_old_majority_keeps_its_data_if_the_recovered_server_r
         cluster.network.close_port(SERVER_PORT, {(follower.name, survivor.name)})
         cluster.cut_off([])
         assert await cluster.operator.until(lambda: leader.is_superseded)
-        await asyncio.sleep(30.0)
-        assert follower.says(REPORTED) and not survivor.core.configuration.has(follower.node_id)
+        await asyncio.sleep(LONG_SECONDS)
+        assert follower.says(WAITING.format(address=survivor.address))
+        assert not survivor.core.configuration.has(follower.node_id)
         cluster.network.close_port(SERVER_PORT, set())
         assert await cluster.operator.until(lambda: follower.is_superseded)
         assert follower.log is not survivor.log
