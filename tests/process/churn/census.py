@@ -19,10 +19,8 @@ CONTAINERS = (dict, list, set, deque, bytearray)
 BLOCKS, RSS = "allocated blocks", "RSS in KiB"
 NOISE = 200
 SWINGING = (
-    "items of pyconsul.state.history.key_history.History.closed",
     "items of pyconsul.telemetry.metrics.Summary.kept",
     "items of each builtins.list",
-    "pyconsul.model.history.Change",
     *(f"builtins.{name}" for name in ("str", "int", "float", "bytes", "tuple")),
 )
 """Buffers that fill with hundreds of items and then empty, and the counts that rise and fall with such buffers."""

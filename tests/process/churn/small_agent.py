@@ -48,6 +48,7 @@ LIMITS = {
     "state.changes.changed_rows.CHANGES_MAX": ENTRIES,
     "state.changes.feed.BUFFER_BYTES_MAX": 4 * BYTES,
     "state.history.key_history.OPEN_MAX": 8 * ENTRIES,
+    "state.history.key_history.PAGE_BYTES": BYTES // 2,
     "state.changes.recent_changes.RECENT_BYTES_MAX": BYTES,
     "telemetry.metrics.RETAINED_MAX": ENTRIES,
 }
