@@ -85,8 +85,10 @@ def compare(
             service = json.dumps({"Name": "odd", "Checks": checks}).encode()
             response = agent.request("PUT", "/v1/agent/service/register", service, timeout_s=120)
             assert response.status == 200, response
-        with suppress(WaitedTooLong):  # a busy machine may let the first run time out
-            wait_for("all checks agree", lambda: not any(differences(*sides)), 25)
+        # On a busy machine, the servers above can miss a check's timeout of 2 s, for either agent and in any round. So
+        # the wait spans many rounds.
+        with suppress(WaitedTooLong):
+            wait_for("all checks agree", lambda: not any(differences(*sides)), 180)
             return
         pytest.fail("\n".join(differences(*sides)), pytrace=False)
 
