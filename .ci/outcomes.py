@@ -32,7 +32,9 @@ class _Recorder:
             self._note_failure(report)
 
     def _note_failure(self, report: pytest.TestReport) -> None:
-        lines = [line[:400] for line in report.longreprtext.splitlines() if line.startswith("E ")]
+        report_lines = [line[:400] for line in report.longreprtext.splitlines()]
+        # In a traceback, pytest marks the lines of the message with "E". A report without one is only the message.
+        lines = [line for line in report_lines if line.startswith("E ")] or report_lines
         del lines[6:-14]
         with self._path.with_suffix(".failures").open("a", encoding="utf-8", errors="replace") as file:
             print(f"{report.nodeid} ({report.when})", *lines, sep="\n", file=file)

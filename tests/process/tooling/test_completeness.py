@@ -125,3 +125,9 @@ def test_a_long_failure_message_is_shortened_in_the_stages_failures_file(project
     test, first, *others, last = (tmp_path / "stage.failures").read_text().splitlines()
     assert test == "test_it.py::test_a (call)" and first.endswith("first") and last.endswith("last")
     assert len(others) < 20
+
+
+def test_a_failure_without_a_traceback_has_its_message_in_the_stages_failures_file(project, tmp_path):
+    project.write("def test_a(): pytest.fail('the cause', pytrace=False)")
+    project.stage()
+    assert "the cause" in (tmp_path / "stage.failures").read_text()
