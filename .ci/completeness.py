@@ -24,7 +24,7 @@ def listed_reason(allowed: list[dict[str, str]], test: str, message: str, marker
         if "marker" in entry:
             if message == IN_NO_STAGE and entry["marker"] in markers:
                 return entry["reason"]
-        elif entry["test"] == test.partition("[")[0] and message.startswith(entry["message"]):
+        elif entry.get("test") in (None, test.partition("[")[0]) and message.startswith(entry["message"]):
             return entry["reason"]
     return None
 

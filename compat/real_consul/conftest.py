@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from compat.real_consul import consul_release
 from compat.real_consul.consul_release import Old
+from compat.real_consul.fleet import nodes_synced_to_consul
 from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess, agent_at, wait_for
 
 SYNCED_S = 180.0
 """Consul's leader may overwrite the first sync, and the next one comes after one to two minutes."""
+
+MESH = "-hcl=connect { enabled = true }"
+"""The default of pyconsul and of Consul 1.16.1, but not of 1.12.9."""
 
 OLD_VERSIONS = [
     pytest.param(version, marks=() if version in consul_release.OLD_IN_CI else pytest.mark.explore)
@@ -21,16 +26,32 @@ OLD_VERSIONS = [
 ]
 
 Start = Callable[..., AgentProcess]
-"""Starts a single server: of Consul 1.16.1 with ``real=True``, of an older version with ``real=old_consul``, else ours.
-Further arguments are the agent's."""
+"""Starts a single server: of the fixture ``consul`` with ``real=True``, of an older version with ``real=old_consul``,
+else ours. Further arguments are the agent's."""
 
 
 @pytest.fixture(scope="session")
 def consul() -> Iterator[str]:
-    """The program. Child processes inherit the setting that keeps it from asking its makers for updates."""
+    """The program: 1.12.9, or the one that CONSUL names.
+
+    Child processes inherit the setting that keeps it from asking its makers for updates.
+    """
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CHECKPOINT_DISABLE", "1")
         yield consul_release.program()
+
+
+@pytest.fixture(scope="session")
+def is_reference() -> bool:
+    """Whether the fixture ``consul`` is 1.16.1, the version that pyconsul speaks."""
+    return consul_release.version() == consul_release.REFERENCE
+
+
+@pytest.fixture(scope="session")
+def reference_only(is_reference: bool) -> None:
+    """Skips a test that needs the features or the exact responses of 1.16.1, if the fixture ``consul`` is older."""
+    if not is_reference:
+        pytest.skip(f"needs Consul {consul_release.REFERENCE} itself: name its program in CONSUL")
 
 
 @pytest.fixture(scope="session", params=OLD_VERSIONS)
@@ -45,11 +66,6 @@ def old_consul(request: pytest.FixtureRequest) -> Iterator[Old]:
 def consul_source() -> Path:
     """The folder of its Go module."""
     return consul_release.source()
-
-
-def has_metadata(agent: AgentProcess) -> bool:
-    """Whether an older version has synced its node. Its leader registers nodes without metadata."""
-    return any(node["Meta"] for node in agent.request("GET", "/v1/catalog/nodes").json())
 
 
 @pytest.fixture
@@ -69,6 +85,8 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
                 f'-hcl=acl {{ enabled = true tokens {{ {token} = "{MANAGEMENT}" }} }}',
                 "-hcl=performance { raft_multiplier = 1 }",  # Consul's default elects after 5 to 10 s
             ]  # fmt: skip
+            if real is True:
+                flags.append(MESH)
             agent = agent_at(name, address, tmp_path, *flags, *arguments, program=program, token=MANAGEMENT)
             started.append(agent)
             stack.callback(agent.close)
@@ -76,7 +94,7 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
             wait_for(f"{name} knows its tokens", lambda: agent.request("GET", "/v1/acl/token/self").status == 200)
             wait_for(f"{name} is registered", agent.healthy_nodes)
             if agent.request("GET", "/v1/catalog/nodes", token="").json():  # else its agent may lack the rights
-                synced = (lambda: has_metadata(agent)) if isinstance(real, Old) else agent.synced_nodes
+                synced = partial(nodes_synced_to_consul, agent) if real else agent.synced_nodes
                 wait_for(f"{name} is synced", synced, SYNCED_S)
             return agent
 

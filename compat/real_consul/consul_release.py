@@ -1,11 +1,14 @@
-"""Consul 1.16.1 as a program and as source, and older versions as programs. Run as a module, it builds 1.16.1."""
+"""The versions of Consul that the tests run or read. Run as a module, it builds 1.12.9.
+
+pyconsul speaks the protocols of 1.16.1, but nothing here builds that version: it needs two Go modules whose present
+licence is not a free one. So the live tests run beside 1.12.9, unless the variable CONSUL names a program of 1.16.1.
+"""
 
 from __future__ import annotations
 
 import argparse
 import os
 import re
-import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -15,13 +18,17 @@ from compat.fetching import QUICK_BUILD, conda_package, debian_packages, go_prog
 
 HERE = Path(__file__).parent
 MODULE = "github.com/hashicorp/consul"
-VERSION = "v1.16.1"
+REFERENCE = "1.16.1"
+"""The version that pyconsul speaks."""
+BUILT = "1.12.9"
+"""The version in ``go.mod``."""
 OLD: dict[str, Callable[[], Path]] = {
+    "1.10.3": lambda: go_program("consul", HERE / "consul_1_10", "build", *QUICK_BUILD, MODULE),
     "1.8.7": lambda: debian_packages("bullseye", "usr/bin/consul", "consul") / "usr/bin/consul",
     "1.7.3": lambda: conda_package("consul=1.7.3") / "bin/consul",
 }
 """Older versions, and how each is fetched."""
-OLD_IN_CI = ("1.8.7",)
+OLD_IN_CI = ("1.10.3", "1.8.7")
 
 
 class Old(NamedTuple):
@@ -30,31 +37,47 @@ class Old(NamedTuple):
     version: str
     program: str
 
+    @property
+    def release(self) -> tuple[int, ...]:
+        """The major and minor version, for comparisons."""
+        return tuple(map(int, self.version.split(".")[:2]))
+
+    @property
+    def has_legacy_intentions(self) -> bool:
+        """Whether it keeps intentions in a table of their own, and cannot restore them as config entries."""
+        return self.release < (1, 9)
+
 
 def old(version: str) -> Old:
     return Old(version, str(OLD[version]()))
 
 
-def is_the_release(program: str) -> bool:
-    """Not another version, and not pyconsul under Consul's name."""
+def version_of(program: str) -> str | None:
+    """The version of a Consul program, such as "1.12.9". None for another program, also pyconsul under that name."""
     environment = {**os.environ, "CHECKPOINT_DISABLE": "1"}
     said = subprocess.run([program, "version"], env=environment, capture_output=True, text=True, check=False).stdout
-    return said.startswith(f"Consul {VERSION}\n") and "pyconsul" not in said
+    found = re.match(r"Consul v(\S+)\n", said)
+    return found[1] if found and "pyconsul" not in said else None
+
+
+def version() -> str:
+    """The version of ``program()``, which is not built for this. Raises ValueError if CONSUL names another one."""
+    if not (named := os.environ.get("CONSUL")):
+        return BUILT
+    found = version_of(named)
+    if found not in (REFERENCE, BUILT):
+        raise ValueError(f"CONSUL={named} is not Consul {REFERENCE} or {BUILT}")
+    return found
 
 
 def program() -> str:
-    """The one that CONSUL names; else the one on PATH, if it is this release; else one that is built once."""
-    if named := os.environ.get("CONSUL"):
-        if not is_the_release(named):
-            raise ValueError(f"CONSUL={named} is not Consul {VERSION}")
-        return named
-    if (found := shutil.which("consul")) and is_the_release(found):
-        return found
-    return str(go_program("consul", HERE, "build", *QUICK_BUILD, MODULE))
+    """The Consul of the live tests: the one that CONSUL names, or else 1.12.9, which is built once."""
+    version()  # It refuses any other program.
+    return os.environ.get("CONSUL") or str(go_program("consul", HERE, "build", *QUICK_BUILD, MODULE))
 
 
 def for_benchmarks() -> str:
-    """Built once with Go's default flags. No test needs it."""
+    """Consul 1.12.9, built once with Go's default flags. No test needs it."""
     return str(go_program("consul", HERE, "build", MODULE))
 
 
@@ -69,7 +92,8 @@ def require_inlining(program: str) -> None:
 
 
 def source() -> Path:
-    return go_source(f"{MODULE}@{VERSION}")
+    """The main Go module of 1.16.1, for tests that read it. It has neither of the two modules, and is not compiled."""
+    return go_source(f"{MODULE}@v{REFERENCE}")
 
 
 if __name__ == "__main__":

@@ -39,6 +39,12 @@ def client_agent(
     return agent
 
 
+def nodes_synced_to_consul(server: AgentProcess) -> set[str]:
+    """The nodes whose own agents have synced them to a server of Consul. Its leader never sets the metadata key."""
+    nodes = call_api(server, "GET", "/v1/catalog/nodes")
+    return {node["Node"] for node in nodes if "consul-network-segment" in (node["Meta"] or ())}
+
+
 class Greeter(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.send_response(200)

@@ -2,7 +2,7 @@ module pyconsul/compat/real_consul
 
 go 1.20
 
-require github.com/hashicorp/consul v1.16.1
+require github.com/hashicorp/consul v1.12.9
 
 // As in Consul's own go.mod.
 exclude (

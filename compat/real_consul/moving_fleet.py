@@ -13,6 +13,7 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
+from compat.real_consul.consul_release import Old
 from tests.kit.processes import (
     MANAGEMENT,
     PYCONSUL,
@@ -86,6 +87,15 @@ def knows_tokens(agent: AgentProcess) -> bool:
 
 def put(agent: AgentProcess, path: str, body: Any = None) -> Any:
     return call_api(agent, "PUT", path, body)
+
+
+def add_entry_of_a_later_kind(server: AgentProcess, old: Old) -> str:
+    """Writes a config entry that this version of Consul cannot restore. Returns it as KIND/NAME."""
+    entry = {"Kind": "tcp-route", "Name": "db", "Services": [{"Name": "db"}]}
+    if old.has_legacy_intentions:
+        entry = {"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}
+    put(server, "/v1/config", entry)
+    return f"{entry['Kind']}/db"
 
 
 class Fleet:

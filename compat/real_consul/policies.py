@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 from random import Random
@@ -147,7 +147,8 @@ def _json(random: Random) -> str:
 class PolicyClient:
     """Asks an agent, with the management token unless another one is given."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, questions: Sequence[tuple[str, str, str]] = QUESTIONS) -> None:
+        self._questions = questions
         self._connection = connection_to(url, 60)
         self.close = self._connection.close
 
@@ -175,10 +176,10 @@ class PolicyClient:
     def answers(self, token: str) -> str:
         """A number in hexadecimal: a 1 for each question that is answered with yes, else a 0."""
         found = "1"
-        for at in range(0, len(QUESTIONS), ASKED_AT_ONCE):
+        for at in range(0, len(self._questions), ASKED_AT_ONCE):
             asked = [
                 {"Resource": kind, "Segment": name, "Access": level}
-                for kind, name, level in QUESTIONS[at : at + ASKED_AT_ONCE]
+                for kind, name, level in self._questions[at : at + ASKED_AT_ONCE]
             ]
             told = json.loads(self.ok("POST", "/v1/internal/acl/authorize", asked, token))
             found += "".join(str(int(each["Allow"])) for each in told)

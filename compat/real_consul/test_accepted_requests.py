@@ -128,7 +128,7 @@ def send(agent, method, path, body=None):
     return response.status, response.body
 
 
-def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pair, consul_source):
+def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pair, consul_source, is_reference):
     theirs, ours = pair
     for agent, (path, body) in product(pair, RECORDS.items()):
         wait_for(path, lambda agent=agent, path=path, body=body: send(agent, "PUT", path, body)[0] == 200)
@@ -136,6 +136,8 @@ def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pa
         wait_for("the agent's check", lambda agent=agent: agent.request("GET", "/v1/health/checks/db").json())
     wrong, valid = [], 0
     for endpoint, struct in FILTERED.items():
+        if endpoint.startswith("/v1/config/") and not is_reference:  # Consul 1.12 ignores a filter there.
+            continue
         for selector in sorted({".".join(filter(None, path)) for path, _ in declared(consul_source, struct)}):
             for comparison in COMPARISONS:
                 target = f"{endpoint}?filter={quote(comparison.format(selector))}"
@@ -175,9 +177,11 @@ def test_unusually_formed_http_requests_get_200_from_both_consul_and_pyconsul(pa
             assert response.readline().endswith(b" 200 OK\r\n"), (agent.name, request)
 
 
-def test_byte_array_values_rare_check_types_and_ipv4_mapped_addresses_are_stored_as_in_consul(pair):
+def test_byte_array_values_rare_check_types_and_ipv4_mapped_addresses_are_stored_as_in_consul(pair, is_reference):
+    kinds = ("UDP", "OSService") if is_reference else ()  # Consul 1.12 has neither.
+
     def stored(agent):
-        checks = [{"Name": kind, "Definition": {kind: "a:1", "Interval": "1s"}} for kind in ("UDP", "OSService")]
+        checks = [{"Name": kind, "Definition": {kind: "a:1", "Interval": "1s"}} for kind in kinds]
         for path, body in (
             ("/v1/txn", [{"KV": {"Verb": "set", "Key": "a", "Value": [0, 104, 255] * 10_000}}]),
             ("/v1/catalog/register", {"Node": "host", "Address": "10.0.0.1", "Checks": checks}),

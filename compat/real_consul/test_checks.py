@@ -93,12 +93,17 @@ def compare(
         pytest.fail("\n".join(differences(*sides)), pytrace=False)
 
 
-def test_health_checks_of_unusual_servers_and_urls_behave_as_in_consul(consul: str, tmp_path: Path) -> None:
+def test_health_checks_of_unusual_servers_and_urls_behave_as_in_consul(
+    consul: str, is_reference: bool, tmp_path: Path
+) -> None:
     def environment(servers: Servers) -> list[str]:
         proxy = f"name:p%40ss@127.0.0.1:{servers.http_proxy}"
         return [f"HTTP_PROXY=http://{proxy}", f"https_proxy={proxy}", "no_proxy=.example, 0.0.0.0/8"]
 
-    compare(consul, tmp_path, WITH_SYSTEM_CAS | (IPV6 if has_ipv6() else {}), environment)
+    cases = WITH_SYSTEM_CAS | (IPV6 if has_ipv6() else {})
+    if not is_reference:  # Consul 1.12 has no UDP checks.
+        cases = {name: case for name, case in cases.items() if "UDP" not in case.check}
+    compare(consul, tmp_path, cases, environment)
 
 
 def test_checks_use_the_agents_certificates_as_consul_does(consul: str, tmp_path: Path) -> None:

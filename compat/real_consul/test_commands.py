@@ -40,6 +40,8 @@ rtt ${node}; keyring -list; reload; join 127.0.0.9; force-leave none; logout; pe
 snapshot save ${folder}/one.snap; kv put after 1; snapshot restore ${folder}/one.snap; kv get after
 lock -verbose lk echo locked; lock -n=2 sem echo two; exec -node=${node} echo hi; leave
 """
+NOT_AS_IN_1_12 = ("acl policy list", "logout")
+"""Consul 1.12 has one built-in policy less, and gives no reason when it refuses a logout."""
 
 
 def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
@@ -62,13 +64,15 @@ def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
 
 
 def test_consuls_cli_prints_the_same_output_against_pyconsul_as_against_consul(
-    pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str
+    pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str, is_reference: bool
 ) -> None:
     for agent in pair:  # rtt needs a coordinate, which an agent sends by itself only after 15 to 30 s
         own = call_api(agent, "GET", "/v1/agent/self")["Coord"]
         call_api(agent, "PUT", "/v1/coordinate/update", {"Node": agent.name, "Coord": own})
         wait_for(f"{agent.name} has a coordinate", partial(call_api, agent, "GET", "/v1/coordinate/nodes"))
     wanted, got = (run_all(agent, tmp_path / f"of-{agent.name}", consul) for agent in pair)
+    if not is_reference:
+        wanted = {command: said for command, said in wanted.items() if not command.endswith(NOT_AS_IN_1_12)}
     different = [
         f"{each}\n    want {wanted[each]}\n    got  {got[each]}" for each in wanted if wanted[each] != got[each]
     ]

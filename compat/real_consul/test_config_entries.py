@@ -32,6 +32,7 @@ async def mismatches(module: Any, server: ConfigEntryClient, number: int) -> lis
 
 @pytest.mark.parametrize("numbers", NUMBERS)
 @pytest.mark.parametrize("module", [chains, proxies], ids=["chains", "proxies"])
+@pytest.mark.usefixtures("reference_only")
 async def test_discovery_chains_and_proxy_configs_match_consuls_for_generated_config_entries(
     start: Callable[..., AgentProcess], module: Any, numbers: range
 ) -> None:

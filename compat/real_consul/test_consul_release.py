@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from pathlib import Path
 from unittest import SkipTest
@@ -9,6 +10,7 @@ from unittest import SkipTest
 import pytest
 
 from compat.real_consul import consul_release
+from tests.support.paths import ROOT
 
 
 def fake(folder: Path, version: str) -> str:
@@ -29,11 +31,28 @@ def nothing_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("nothing_installed")
-def test_consul_binary_on_path_is_used_only_if_its_version_matches_exactly(tmp_path: Path) -> None:
-    assert fake(tmp_path, "v1.16.1") == consul_release.program()
-    fake(tmp_path, "v1.16.10")
+def test_consul_on_the_path_is_not_used(tmp_path: Path) -> None:
+    fake(tmp_path, "v1.16.1")
+    assert consul_release.version() == "1.12.9"
     with pytest.raises(SkipTest, match="cannot be fetched"):
         consul_release.program()
+
+
+@pytest.mark.usefixtures("nothing_installed")
+def test_program_in_the_variable_consul_is_used_only_if_its_version_matches_exactly(tmp_path, monkeypatch):
+    for version in ("1.16.1", "1.12.9"):
+        monkeypatch.setenv("CONSUL", program := fake(tmp_path, f"v{version}"))
+        assert (consul_release.version(), consul_release.program()) == (version, program)
+    fake(tmp_path, "v1.16.10")
+    with pytest.raises(ValueError, match=r"is not Consul 1\.16\.1 or 1\.12\.9"):
+        consul_release.program()
+
+
+def test_no_go_module_needs_the_modules_of_consul_whose_licence_is_not_free():
+    files = [file for name in ("go.mod", "go.sum") for file in (ROOT / "compat").rglob(name)]
+    assert f"consul v{consul_release.BUILT}\n" in (consul_release.HERE / "go.mod").read_text()
+    assert consul_release.HERE / "go.sum" in files
+    assert [file for file in files if re.search("consul/(envoyextensions|troubleshoot)", file.read_text())] == []
 
 
 def test_pyconsul_is_rejected_as_the_reference_consul_binary(monkeypatch: pytest.MonkeyPatch) -> None:

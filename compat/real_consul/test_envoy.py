@@ -42,7 +42,11 @@ def agents(
     token, wan, clients = MANAGEMENT if has_acls else "", [], []
     with ExitStack() as stack:
         for datacenter in ("dc1", "dc2"):
-            config: dict[str, Any] = {"datacenter": datacenter, "primary_datacenter": "dc1"}
+            config: dict[str, Any] = {
+                "datacenter": datacenter,
+                "primary_datacenter": "dc1",
+                "connect": {"enabled": True},
+            }
             if has_acls:
                 tokens = dict.fromkeys(("initial_management", "agent", "replication"), token)
                 config["acl"] = {"enabled": True, "default_policy": "deny", "tokens": tokens}

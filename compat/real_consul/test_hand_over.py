@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from compat.real_consul.consul_release import Old
-from compat.real_consul.moving_fleet import HOSTS, Fleet, put
+from compat.real_consul.fleet import nodes_synced_to_consul
+from compat.real_consul.moving_fleet import HOSTS, Fleet, add_entry_of_a_later_kind, put
 from pyconsul.server.leadership.lost_members import LOST_SECONDS
 from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, create_certificates, run_command, wait_for
 from tests.support import history
@@ -179,11 +180,10 @@ def test_old_three_server_consul_cluster_migrates_to_our_servers_and_back(old_co
         fleet = Fleet(stack, tmp_path, old_consul.program)
         fleet.move(fleet.start.servers("new", PYCONSUL))
         last = from_printed_config(fleet, "last", fleet.consul, tmp_path)
-        entry = {"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}
-        put(fleet.servers[0], "/v1/config", entry)
+        entry = add_entry_of_a_later_kind(fleet.servers[0], old_consul)
         code, output = fleet.migrate(last)
-        assert code == 1 and "cannot restore config entries of the kind service-intentions" in output
-        assert fleet.servers[0].request("DELETE", "/v1/config/service-intentions/db").status == 200
+        assert code == 1 and f"cannot restore config entries of the kind {entry.partition('/')[0]}" in output
+        assert fleet.servers[0].request("DELETE", f"/v1/config/{entry}").status == 200
         fleet.move(last)
         wait_for("the CA signs", lambda: last[0].request("GET", "/v1/agent/connect/ca/leaf/db").status == 200)
 
@@ -204,7 +204,7 @@ def test_migration_reports_an_agent_with_an_untrusted_certificate_and_can_be_rol
         own = '-hcl=cert_file = "{}" key_file = "{}"'.format(*files)
         odd = fleet.start.start("odd", fleet.consul, fleet.servers[0].address, fleet.start.security("client"), own)
         fleet.hosts.append(odd)
-        wait_for("it is synced", lambda: "odd" in fleet.servers[0].synced_nodes(), 180)
+        wait_for("it is synced", lambda: "odd" in nodes_synced_to_consul(fleet.servers[0]), 180)
 
         code, output = fleet.migrate(new, f"-agent-cert={files[0]}", f"-agent-key={files[1]}")
         assert code == 1 and "does not accept the agent's certificate" in output and "leaves" not in output

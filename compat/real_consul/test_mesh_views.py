@@ -176,6 +176,7 @@ def compare_sequence(seed: int, consul: AgentProcess, server: AgentProcess, coun
         pytest.param(range(10, 10 + scaled(290)), marks=pytest.mark.soak, id="more"),
     ],
 )
+@pytest.mark.usefixtures("reference_only")
 def test_mesh_endpoints_match_consuls_and_wake_blocking_queries_after_random_changes(
     start: Start, seeds: range
 ) -> None:

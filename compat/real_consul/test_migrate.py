@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from compat.real_consul.consul_release import Old
+from compat.real_consul.moving_fleet import add_entry_of_a_later_kind
 from pyconsul.client import txn
 from pyconsul.client.blocking import Client
 from tests.kit.processes import PYCONSUL, AgentProcess, run_command, wait_for
@@ -98,13 +99,14 @@ def test_migrate_copies_keys_and_snapshots_from_an_old_consul_and_a_snapshot_bac
     own = create(new, "/v1/acl/token", {"Policies": [{"Name": "global-management"}]})["SecretID"]
     for _ in range(2):
         code, output = migrate("from", "-snapshot", "-overwrite", own=own)
-        assert code == 0 and output.count("legacy intentions converted") == 1, output
+        assert code == 0 and output.count("legacy intentions converted") == old_consul.has_legacy_intentions, output
 
     new.kv_put("app/a", b"2")
+    entry = add_entry_of_a_later_kind(new, old_consul)
     code, output = migrate("to", "-snapshot", "-overwrite")
-    assert code == 1 and "cannot restore config entries of the kind service-intentions" in output
+    assert code == 1 and f"cannot restore config entries of the kind {entry.partition('/')[0]}" in output
     assert old.kv_get("app/a") == b"1"
-    assert new.request("DELETE", "/v1/config/service-intentions/db").status == 200
+    assert new.request("DELETE", f"/v1/config/{entry}").status == 200
     code, output = migrate("to", "-snapshot", "-overwrite")
     assert code == 0 and old.kv_get("app/a") == b"2", output
     wait_for("the CA signs", lambda: old.request("GET", "/v1/agent/connect/ca/leaf/db").status == 200)

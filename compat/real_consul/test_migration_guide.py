@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.real_consul.conftest import MESH
 from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, agent_at, call_api, wait_for
 from tests.support.procedure import Procedure
 from tests.support.shown_output import assert_shown
@@ -36,7 +37,7 @@ def test_moving_all_agents_prints_what_the_guide_shows(consul: str, tmp_path: Pa
                 agents[-1].start()
             return agents
 
-        old1, *_ = start_three("old", [consul], "-server")
+        old1, *_ = start_three("old", [consul], "-server", MESH)
         hosts = start_three("host", [consul], joins=old1.address)
         wait_for("the old servers vote", lambda: len(old1.voters()) == 3, SYNCED_SECONDS)
         for host in hosts:

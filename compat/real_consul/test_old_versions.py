@@ -1,4 +1,4 @@
-"""Snapshots, client agents and datacenters of Consul from before 1.9, with legacy intentions and legacy tokens."""
+"""Snapshots, client agents and datacenters of Consul before 1.11, with legacy tokens and intentions with IDs."""
 
 from __future__ import annotations
 
@@ -29,8 +29,9 @@ INTENTIONS = (
     ("default/web", "default/db", "allow"),
     ("default/*", "default/db", "deny"),
     ("default/api", "default/*", "deny"),
-    ("default/db", "default/API", "deny"),
 )
+IN_OTHER_CASE = ("default/db", "default/API", "deny")
+"""Before 1.9, Consul's check of an intention applies it to the service api."""
 LEGACY_RULES = {
     "legacy-keys": 'key "" { policy = "deny" } key "app/" { policy = "write" } key "app/ro" { policy = "read" }',
     "legacy-json": '{"key": {"secret/": {"policy": "deny"}}, "operator": "deny", "service": {"w": {"policy": "read"}}}',
@@ -51,8 +52,8 @@ def add_intention(agent: AgentProcess, source: str, destination: str, action: st
     return str(call_api(agent, "POST", "/v1/connect/intentions", fields)["ID"])
 
 
-def fill(old: AgentProcess) -> None:
-    for intention in INTENTIONS:
+def fill(old: AgentProcess, consul: Old) -> None:
+    for intention in (*INTENTIONS, IN_OTHER_CASE) if consul.has_legacy_intentions else INTENTIONS:
         add_intention(old, *intention)
     for secret, rules in LEGACY_RULES.items():
         call_api(old, "PUT", "/v1/acl/create", {"ID": secret, "Name": "app", "Type": "client", "Rules": rules})
@@ -107,14 +108,15 @@ def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, 
     version = tuple(map(int, old_consul.version.split(".")))
     signs(new, "first")
     own = new.request("GET", "/v1/snapshot").body
-    fill(old)
+    fill(old, old_consul)
     signs(old, "first")
     before, denied = (intentions(old), decisions(old)), denials(old)
     assert ("legacy-keys", "GET", "/v1/kv/secret/a") in denied
     file = tmp_path / "old.snap"
     file.write_bytes(old.request("GET", "/v1/snapshot").body)
 
-    assert "Intention" in run_command("snapshot", "inspect", str(file)).stdout
+    inspected = run_command("snapshot", "inspect", str(file)).stdout
+    assert ("Intention" if old_consul.has_legacy_intentions else "ConfigEntry") in inspected
     done = run_command("snapshot", "restore", f"-token={MANAGEMENT}", str(file), address=new.address)
     warnings = restore_warnings(io.BytesIO(file.read_bytes()))
     assert (done.returncode, done.stderr) == (0, "".join(f"Warning: {warning}\n" for warning in warnings))
@@ -123,15 +125,17 @@ def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, 
     assert ((intentions(new), decisions(new)), denials(new)) == (before, denied)
     signs(new, "second")
 
-    (problem,) = problems_in_consul(io.BytesIO(new.request("GET", "/v1/snapshot").body), version)
-    assert "service-intentions" in problem
-    for id_ in before[0]:
-        call_api(new, "DELETE", f"/v1/connect/intentions/{id_}")
+    if old_consul.has_legacy_intentions:
+        (problem,) = problems_in_consul(io.BytesIO(new.request("GET", "/v1/snapshot").body), version)
+        assert "service-intentions" in problem
+        for id_ in before[0]:
+            call_api(new, "DELETE", f"/v1/connect/intentions/{id_}")
     back = new.request("GET", "/v1/snapshot").body
     assert problems_in_consul(io.BytesIO(back), version) == problems_in_consul(io.BytesIO(own), version) == []
     restore(old, back)
     signs(old, "third")
     assert denials(old) == denied
+    assert intentions(old) == ({} if old_consul.has_legacy_intentions else before[0])
     restore(old, own)
     old.kill9()  # its agent has cached the roots of another trust domain
     old.start()
@@ -141,7 +145,7 @@ def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, 
 @pytest.mark.access_control
 def test_intentions_and_legacy_tokens_replicate_from_an_old_consul_primary(start: Start, old_consul: Old) -> None:
     old = start(MESH, real=old_consul)
-    fill(old)
+    fill(old, old_consul)
     call_api(old, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http"})
     new = secondary(start, old, "-hcl=acl { enable_token_replication = true }")
     becomes("the same intentions", lambda: (intentions(new), decisions(new)), (intentions(old), decisions(old)))
@@ -175,7 +179,7 @@ def test_old_consul_agents_and_secondaries_enforce_our_acls_and_intentions(
     old = secondary(start, new, DENY, "-hcl=acl { enable_token_replication = true }", real=old_consul)
     becomes("the same intentions", lambda: decisions(old), decisions(new))
     wait_for("config entries", lambda: call_api(old, "GET", "/v1/config/service-defaults/db"))
-    assert (old.request("GET", "/v1/config/terminating-gateway/db").status == 200) == (old_consul.version >= "1.8")
+    assert (old.request("GET", "/v1/config/terminating-gateway/db").status == 200) == (old_consul.release >= (1, 8))
     old.kv_put("a", b"1")
     assert old.request("PUT", "/v1/kv/a", token=web).status == 403
     signs(old, "web")
@@ -205,7 +209,7 @@ def test_secondary_resolves_an_old_primarys_tokens_and_relays_remote_restore_war
     start: Start, old_consul: Old
 ) -> None:
     old = start(MESH, real=old_consul)
-    fill(old)
+    fill(old, old_consul)
     direct = new_token(old, "p", 'key_prefix "app/" { policy = "deny" }')
     call_api(old, "PUT", "/v1/acl/role", {"Name": "r", "Policies": [{"Name": "p"}]})
     by_role = call_api(old, "PUT", "/v1/acl/token", {"Roles": [{"Name": "r"}]})["SecretID"]

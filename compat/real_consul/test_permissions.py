@@ -35,6 +35,14 @@ SIZES = [
 MORE, UNEXPLAINED = "gives more", "differs for no known reason"
 HOMES = {kind: dc for kind, (dc, fields) in TOKENS.items() if fields.get("Local")}
 INVALID = "unknown", "revoked", "expired"
+NOT_AS_IN_1_12 = (
+    "/v1/operator/usage",
+    "/v1/agent/token/config_file_service_registration",
+    "/v1/health/connect/team-db",
+    "team-web.connect",
+    "/v1/query/open-failover/execute",
+)
+"""Requests that only Consul 1.16.1 can judge. 1.12.9 lacks the first two, and has other rules for the rest."""
 
 
 def verdict(cell: Cell, ours: Answer, consuls: Answer) -> str:
@@ -93,9 +101,9 @@ def compare(ours: dict[Cell, Answer], reference: dict[Cell, Answer]) -> None:
 
 @pytest.mark.parametrize("routes_max", SIZES)
 def test_no_token_gets_more_access_than_in_consul_through_any_agent_or_datacenter(
-    start: Callable[..., AgentProcess], consul: str, tmp_path: Path, routes_max: int
+    start: Callable[..., AgentProcess], consul: str, is_reference: bool, tmp_path: Path, routes_max: int
 ) -> None:
-    matrix = cells(routes_max)
+    matrix = [cell for cell in cells(routes_max) if is_reference or cell.request.path not in NOT_AS_IN_1_12]
     with ExitStack() as our_agents, ExitStack() as consuls_agents:
         ours = Federation(our_agents, start, consul, tmp_path / "ours", real=False)
         our_ids = seed(ours)

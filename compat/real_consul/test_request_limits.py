@@ -51,6 +51,7 @@ def outcome(agent: AgentProcess, method: str, target: str, body: bytes = b"") ->
     return response.status, response.body
 
 
+@pytest.mark.usefixtures("reference_only")
 def test_servers_and_client_agents_return_the_same_rate_limit_errors_as_consul(
     start: Start, consul: str, tmp_path: Path
 ) -> None:

@@ -99,6 +99,7 @@ def said(agent: AgentProcess) -> Any:
 
 
 @pytest.mark.parametrize("from_consul", [True, False])
+@pytest.mark.usefixtures("reference_only")
 def test_config_entries_of_all_kinds_round_trip_through_snapshots(
     start: Callable[..., AgentProcess], from_consul: bool
 ) -> None:
@@ -116,6 +117,7 @@ def test_config_entries_of_all_kinds_round_trip_through_snapshots(
         assert said(taker) == before
 
 
+@pytest.mark.usefixtures("reference_only")
 def test_consul_restores_our_snapshots_with_fuzzed_config_entries_unchanged(start: Callable[..., AgentProcess]) -> None:
     theirs, ours = start(real=True), start()
     for seed in range(20):

@@ -96,6 +96,7 @@ def last_input(agent: AgentProcess, file: Path) -> str:
     return re.sub(rf"{OWN}|{agent.name}|{re.escape(agent.address)}", "…", line)
 
 
+@pytest.mark.usefixtures("reference_only")
 def test_handlers_of_every_watch_type_get_the_same_input_as_from_consul(
     start: Start, consul: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

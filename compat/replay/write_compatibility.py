@@ -80,8 +80,8 @@ agent, which works with pyconsul's servers. The table shows what works with each
 | reading a service's routing rules (its discovery chain, with routers and splitters) and central defaults | yes | yes |
 | DNS names under `connect.consul` and `ingress.consul` | yes | yes |
 
-Traffic is tested with Envoy 1.36.2, with and without ACLs. The config entries `jwt-provider` and `mesh`, and
-Envoy's extensions, are passed on to Consul's agents, but not tested with traffic.
+Traffic is tested with Envoy 1.36.2 at agents of Consul 1.12.9, with and without ACLs. The config entries `jwt-provider`
+and `mesh`, and Envoy's extensions, are passed on to Consul's agents, but not tested with traffic.
 [Connect-native services](reference/http/mesh.md#connect), which need no proxy, work with both agents.
 Gateways have [a few differences](reference/gateways.md#differences-from-consul).
 
@@ -258,7 +258,8 @@ which expect a watch to fire although nothing has changed |
 | Docker Engine (cluster store) | 20.10 | recorded conversations, and three real engines |
 | Python `py-consul`, `python-consul2` | 1.8.0, 0.1.5 | KV, blocking queries, sessions, locks, txn, services, events |
 | npm `consul` | 2.0.1 | keys, sessions, transactions, services, watches |
-| Client agents of Consul | 1.16.1 | real agents with pyconsul's servers |
+| Client agents of Consul | 1.7.3, 1.8.7, 1.10.3, 1.12.9 | real agents with pyconsul's servers |
+| Client agents of Consul | 1.16.1 | recorded conversations. Real agents were last run with pyconsul 0.7.0 |
 | curl | any | all kinds of bodies, compression, HTTP/1.0, redirects |
 | Resolvers of Node.js and Go | c-ares 1.34.8; Go 1.19 and later | SRV, A, AAAA and TXT lookups in generated catalogs |
 | HAProxy, dnsmasq, unbound, Patroni | Debian 12's | the configurations in [their guides](README.md) |
@@ -268,9 +269,9 @@ Go tests that start agents with Consul's `sdk/testutil` can use pyconsul under t
 
 ### Permissions
 
-pyconsul's ACLs are compared with Consul's in three federated datacenters, for many combinations of a request, a token,
-the agent that takes the request, and the datacenter that it is for. A *local token* is valid only in the datacenter
-that created it.
+pyconsul's ACLs were compared with those of Consul 1.16.1 in three federated datacenters, for many combinations of a
+request, a token, the agent that takes the request, and the datacenter that it is for. A *local token* is valid only in
+the datacenter that created it.
 
 | outcome | combinations |
 | --- | --: |

@@ -17,7 +17,7 @@ from compat.bench.fleet.measure import LONG_STEPS, measure
 from compat.bench.fleet.plan import FLEET_PHASES, GOSSIP_PHASES, LEADER_KILLED, OWN_PROTOCOLS, Plan
 from compat.bench.fleet.servers import Servers
 from compat.bench.results import Results
-from compat.real_consul.consul_release import VERSION, is_the_release, require_inlining
+from compat.real_consul.consul_release import require_inlining, version_of
 
 SCENARIOS = ("streaming", "blocking", *OWN_PROTOCOLS, "gossip", "one-change")
 CONSUL = "consul"
@@ -42,10 +42,8 @@ def programs_of(arguments: argparse.Namespace) -> dict[str, str]:
     """The path of each program to run; empty for this checkout. Raises SystemExit."""
     programs = {"pyconsul": ""}
     for name, _, path in (text.partition("=") for text in arguments.peer):
-        if not (found := shutil.which(path)) or (name == CONSUL) != is_the_release(found):
-            raise SystemExit(
-                f"--peer {name}={path}: give consul=PATH for Consul {VERSION}, or NAME=PATH for a pyconsul"
-            )
+        if not (found := shutil.which(path)) or (name == CONSUL) != bool(version_of(found)):
+            raise SystemExit(f"--peer {name}={path}: give consul=PATH for a Consul, or NAME=PATH for a pyconsul")
         require_inlining(found)
         programs[name] = found
     names = arguments.only.split(",") if arguments.only else list(programs)

@@ -23,6 +23,7 @@ skip = [
   {{ marker = "soak", reason = "too long" }},
   {{ test = "test_it.py::test_a", message = "the kernel lacks", reason = "an old kernel" }},
   {{ test = "{TUTORIAL}::test_a", message = "the kernel lacks", reason = "an old kernel" }},
+  {{ message = "needs another peer", reason = "no such peer" }},
 ]
 """
 
@@ -85,6 +86,13 @@ def test_allowed_skips_are_reported_with_their_reasons_and_an_xfail_counts_as_ru
     project.write(FAILS_AS_EXPECTED, "test_known.py")
     done = project.whole_run()
     assert (done.returncode, done.stdout) == (0, "2 tests have run.\n1 left out: an old kernel\n1 left out: too long\n")
+
+
+def test_allowed_skip_that_names_no_test_excuses_every_test_with_its_message(project):
+    project.write("def test_a(): pytest.skip('needs another peer')\ndef test_b(): pytest.skip('needs root')")
+    done = project.stage()
+    assert done.returncode == 1
+    assert done.stdout.endswith("1 left out: no such peer\ntest_it.py::test_b: needs root\n")
 
 
 def test_the_all_markers_option_requires_soak_tests_but_still_accepts_allowed_skips(project):

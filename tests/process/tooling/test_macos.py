@@ -51,7 +51,7 @@ def test_address():
         listener.bind(("127.0.0.77", 0))
 """
 SENSITIVE_TESTS = (
-    "compat/real_consul/test_consul_release.py::test_consul_binary_on_path_is_used_only_if_its_version_matches_exactly",
+    "compat/real_consul/test_consul_release.py::test_consul_on_the_path_is_not_used",
     "tests/process/agents/test_check_script.py::test_only_a_shell_failure_caused_by_crlf_gets_a_line_ending_hint",
     "tests/process/commands/test_signals.py",
     "tests/unit/cli/test_follow.py::test_kv_follow_fails_at_once_if_the_agent_is_down_or_has_no_stream_endpoint",

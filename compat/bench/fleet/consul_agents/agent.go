@@ -17,7 +17,7 @@ import (
 
 	"github.com/hashicorp/consul/agent/pool"
 	"github.com/hashicorp/consul/agent/structs"
-	"github.com/hashicorp/consul/proto/private/pbsubscribe"
+	"github.com/hashicorp/consul/proto/pbsubscribe"
 	"github.com/hashicorp/consul/tlsutil"
 	"github.com/hashicorp/consul/types"
 	"github.com/hashicorp/serf/coordinate"
@@ -150,10 +150,7 @@ func (a *agent) poll(w *watcher) {
 // subscribe follows a service by streaming, and resumes from its index after an error.
 func (a *agent) subscribe(w *watcher) {
 	request := &pbsubscribe.SubscribeRequest{
-		Topic: pbsubscribe.Topic_ServiceHealth, Datacenter: datacenter, Token: a.token,
-		Subject: &pbsubscribe.SubscribeRequest_NamedSubject{
-			NamedSubject: &pbsubscribe.NamedSubject{Key: serviceName(w.service)},
-		},
+		Topic: pbsubscribe.Topic_ServiceHealth, Datacenter: datacenter, Token: a.token, Key: serviceName(w.service),
 	}
 	for {
 		server := a.server.Load()

@@ -36,7 +36,7 @@ func newMember(pool *gossipPool, number int) *member {
 	m := &member{pool: pool, number: number, name: nodeName(number)}
 	m.tags = encode(serfTags, map[string]string{
 		"role": "node", "dc": datacenter, "segment": "", "id": must(uuid.GenerateUUID()),
-		"vsn": "2", "vsn_min": "2", "vsn_max": "3", "build": "1.16.1:",
+		"vsn": "2", "vsn_min": "2", "vsn_max": "3", "build": "1.12.9:",
 	})
 	m.tcp = must(net.ListenTCP("tcp4", &net.TCPAddr{IP: agentIP(number)}))
 	m.udp = must(net.ListenUDP("udp4", &net.UDPAddr{IP: agentIP(number), Port: m.tcp.Addr().(*net.TCPAddr).Port}))
