@@ -86,11 +86,12 @@ async def update(call: Call) -> Response:
         return await create(call)
     check_uuid(id_, "Policy ID invalid UUID")
     acl = await tables(call)
-    if id_ not in acl.policies:
+    stored = acl.policies.get(id_)
+    if stored is None:
         raise server_error(f"cannot find policy {id_}")
     policy, warnings = await _policy(call, id_)
     _check_name(acl, policy, "policy with name")
-    _check_built_in(policy)
+    _check_built_in(policy, stored)
     return await _saved(call, policy, warnings)
 
 
@@ -142,12 +143,13 @@ def _check_name(acl: AclTables, policy: Policy, what: str) -> None:
         raise server_error(f"Invalid Policy: A {what} {quote(policy.name)} already exists")
 
 
-def _check_built_in(policy: Policy) -> None:
+def _check_built_in(policy: Policy, stored: Policy) -> None:
+    """Refuses to restrict a built-in policy or to change its rules. The stored rules may be an older Consul's."""
     for built_in in BUILT_IN:
         if policy.id == built_in.id:
             if policy.datacenters:
                 raise server_error(f"Changing the Datacenters of the {built_in.name} policy is not permitted")
-            if policy.text != built_in.text:
+            if policy.text not in (built_in.text, stored.text):
                 raise server_error(f"Changing the Rules for the builtin {built_in.name} policy is not permitted")
 
 

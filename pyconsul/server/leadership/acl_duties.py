@@ -71,14 +71,15 @@ class AclDuties:
         await Retry(self._logger, "the duties for access control wait").repeat(check, REAP_SECONDS)
 
     async def begin(self) -> None:
-        """Creates the built-in policies and tokens that are missing, also if a former leader created only some."""
+        """Creates the built-in policies and tokens that are missing, also if a former leader created only some.
+
+        A built-in policy from an older Consul's snapshot keeps its rules. A secondary datacenter of that version
+        refuses any other text for it, and then stops replicating all policies.
+        """
         for policy in BUILT_IN:
-            old = self._acl.policies.get(policy.id)
-            if old is None:
+            if policy.id not in self._acl.policies:
                 await self._consensus.write(AclSet(policy))
                 self._logger.info("Created ACL policy", extra=pairs(policy=policy.name))
-            elif old.text != policy.text:  # A later version's built-in policy covers more kinds of resources.
-                await self._consensus.write(AclSet(msgspec.structs.replace(old, text=policy.text, rules=policy.rules)))
         if self._initial_secret and self._initial_secret not in self._acl.tokens:
             await self._create_initial_token()
         await self.make_anonymous_token()

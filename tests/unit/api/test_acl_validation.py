@@ -5,12 +5,16 @@ Statuses and messages are those of Consul 1.16.1.
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
 
 from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID
+from pyconsul.acl.rules import parse_rules
+from pyconsul.model.acl import Policy
+from pyconsul.state.fsm.commands import AclSet
 from tests.kit.memory import MANAGEMENT, MemoryAgent
 
 pytestmark = pytest.mark.access_control
@@ -128,3 +132,12 @@ async def test_service_and_node_identities_grant_write_only_on_their_own_names_a
     writes = [{"Resource": kind, "Segment": name, "Access": "write"} for kind in names for name in names[kind]]
     decisions = await agent.ask("POST", "/v1/internal/acl/authorize", writes, token=SECRET)
     assert [each["Segment"] for each in decisions if each["Allow"]] == ["web", "web-sidecar-proxy", "n1"]
+
+
+async def test_built_in_policy_with_an_older_consuls_rules_can_be_renamed_but_not_get_other_rules(agent):
+    rules = 'acl = "write"'
+    agent.apply(AclSet(Policy(MANAGEMENT_ID, "global-management", "", rules, parse_rules(rules))))
+    path = f"/v1/acl/{MANAGEMENT_POLICY}"
+    renamed = await agent.ask("PUT", path, {"Name": "root", "Rules": rules}, token=MANAGEMENT)
+    assert (renamed["Name"], renamed["Rules"]) == ("root", rules)
+    assert (await agent.fetch("PUT", path, json.dumps(OTHER_RULES).encode(), token=MANAGEMENT)).status == 500

@@ -85,12 +85,13 @@ async def test_a_deleted_initial_token_is_never_made_again(consensus: LocalConse
         assert secret not in consensus.store.acl.tokens
 
 
-async def test_a_new_leader_resets_the_rules_of_a_built_in_policy_but_keeps_its_name(consensus: LocalConsensus) -> None:
+async def test_a_new_leader_leaves_the_built_in_policy_of_an_older_consul_unchanged(consensus: LocalConsensus) -> None:
+    """A secondary datacenter of that version would refuse other rules, and then replicate no policy at all."""
     consensus.apply(AclSet(Policy(MANAGEMENT_ID, "renamed", "mine", 'acl = "write"')))
+    before = consensus.store.acl.policies.get(MANAGEMENT_ID)
     await leader(consensus).begin()
-    policy = consensus.store.acl.policies.get(MANAGEMENT_ID)
-    assert policy is not None
-    assert (policy.name, policy.description, policy.rules) == ("renamed", "mine", BUILT_IN[0].rules)
+    assert consensus.store.acl.policies.get(MANAGEMENT_ID) == before
+    assert may_manage(consensus, SECRET)
 
 
 async def test_tokens_are_deleted_an_hour_after_they_expire(consensus: LocalConsensus) -> None:
