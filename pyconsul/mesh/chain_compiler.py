@@ -45,7 +45,10 @@ class ChainError(CallerError):
 
 
 class CompileRequest(NamedTuple):
-    """The chain to compile. ``protocol``, ``gateway_mode`` and ``connect_timeout_ns`` override config entries."""
+    """The chain to compile. ``protocol``, ``gateway_mode`` and ``connect_timeout_ns`` override config entries.
+
+    Targets in the datacenter ``direct_in`` get no mesh gateway mode.
+    """
 
     service: str
     datacenter: str
@@ -53,6 +56,7 @@ class CompileRequest(NamedTuple):
     protocol: str = ""
     gateway_mode: str = ""
     connect_timeout_ns: int = 0
+    direct_in: str | None = None
 
 
 class DiscoveryTarget(NamedTuple):
@@ -293,7 +297,7 @@ class _Compiler:
             "Partition": "default",
             "Datacenter": ref.datacenter,
             "Peer": ref.peer,
-            "MeshGateway": {} if sni else self._gateway(own),
+            "MeshGateway": {} if sni or ref.datacenter == self._request.direct_in else self._gateway(own),
             "Subset": whole("Subset", rule.get("Subsets", {}).get(ref.subset, {})),
             "TransparentProxy": {} if sni else self._transparent_proxy(own),
             "External": bool(sni),

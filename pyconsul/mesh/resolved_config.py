@@ -52,12 +52,17 @@ class Upstream(NamedTuple):
 
 
 class ProxyRequest(NamedTuple):
-    """A proxy whose central config is to be resolved, with the settings from its registration."""
+    """A proxy whose central config is to be resolved, with the settings from its registration.
+
+    ``is_legacy`` says that the proxy's agent is Consul 1.12 or earlier. Such an agent applies the proxy's central mesh
+    gateway mode to the upstreams by itself, and expects a config for ``*`` only if there are upstream defaults.
+    """
 
     service: str
     mode: str = ""
     gateway: Fields | None = None
     upstreams: Sequence[Upstream] = ()
+    is_legacy: bool = False
 
 
 class ResolvedConfig(NamedTuple):
@@ -86,7 +91,8 @@ def resolve_config(find: Find, request: ProxyRequest) -> ResolvedConfig:
     config = {**(proxy_defaults.get("Config") or {}), **_renamed(_CONFIG, own)}
     if not request.upstreams and TRANSPARENT not in (request.mode, fields.get("Mode")):
         return ResolvedConfig(fields, config, {})
-    return ResolvedConfig(fields, config, _upstreams(find, request, fields.get("MeshGateway", {})))
+    gateway = {} if request.is_legacy else fields.get("MeshGateway", {})
+    return ResolvedConfig(fields, config, _upstreams(find, request, gateway))
 
 
 def _upstreams(find: Find, request: ProxyRequest, gateway: Fields) -> dict[Upstream, Fields]:
@@ -100,6 +106,8 @@ def _upstreams(find: Find, request: ProxyRequest, gateway: Fields) -> dict[Upstr
         by_default.setdefault("mesh_gateway", gateway)
     wildcard = {name: value for name, value in (proxy_defaults.get("Config") or {}).items() if name == "mesh_gateway"}
     wildcard |= ({"mesh_gateway": gateway} if gateway else {}) | by_default | own_gateway
+    if request.is_legacy:
+        wildcard = by_default
     found = {Upstream(ANY): wildcard}
     for upstream in dict.fromkeys((*request.upstreams, *exact)):
         upstream_protocol = (find("service-defaults", upstream.name) or {}).get("Protocol") if not upstream.peer else ""

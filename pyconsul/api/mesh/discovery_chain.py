@@ -5,6 +5,7 @@ See docs/reference/http/mesh.md, "Connect".
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from pyconsul.api.bodies import Body, read_body
@@ -45,8 +46,8 @@ class Overrides(Body):
         }
 
 
-def chain(call: Call) -> CatalogQuery:
-    """Compiles the discovery chain of a service.
+def chain(call: Call, direct_in: str | None = None) -> CatalogQuery:
+    """Compiles the discovery chain of a service. Targets in the datacenter ``direct_in`` get no mesh gateway mode.
 
     The ACL filter is not applied, because config entries that the token may not read still direct the traffic.
     """
@@ -54,7 +55,9 @@ def chain(call: Call) -> CatalogQuery:
     datacenter = call.query.get("compile-dc") or call.api.backend.datacenter
 
     def body(store: Store) -> bytes:
-        wanted = CompileRequest(call.argument_text, datacenter, trust_domain(call.api), **call.fields)
+        wanted = CompileRequest(
+            call.argument_text, datacenter, trust_domain(call.api), direct_in=direct_in, **call.fields
+        )
         try:
             found = compile_chain(call.api.consensus.store.config_entries.fields, wanted)
         except ChainError as error:
@@ -78,6 +81,26 @@ class ChainRead(RootRead, CachedRead):
 
 _MISSING = require_argument("Missing chain name")
 
+
+def with_overrides(compile_: Callable[[Call], CatalogQuery]) -> RootRead:
+    """Returns an endpoint that compiles a discovery chain with the overrides in the request body."""
+    fields = (
+        Field("OverrideMeshGateway", "", OBJECT),
+        Field("OverrideProtocol", "", TEXT),
+        Field("OverrideConnectTimeout", "", TEXT),
+    )
+    return RootRead(
+        compile_,
+        "The same, with other settings than those of config entries",
+        "service:read",
+        "compile-dc",
+        ANY_OBJECT,
+        Overrides(Reader(fields)),
+        resource=argument,
+        check=_MISSING,
+    )
+
+
 ROUTES = (
     Route(
         "/v1/discovery-chain/{service}",
@@ -90,23 +113,6 @@ ROUTES = (
             resource=argument,
             check=_MISSING,
         ),
-        POST=RootRead(
-            chain,
-            "The same, with other settings than those of config entries",
-            "service:read",
-            "compile-dc",
-            ANY_OBJECT,
-            Overrides(
-                Reader(
-                    (
-                        Field("OverrideMeshGateway", "", OBJECT),
-                        Field("OverrideProtocol", "", TEXT),
-                        Field("OverrideConnectTimeout", "", TEXT),
-                    )
-                )
-            ),
-            resource=argument,
-            check=_MISSING,
-        ),
+        POST=with_overrides(chain),
     ),
 )

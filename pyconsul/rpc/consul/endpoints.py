@@ -23,6 +23,7 @@ from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.response_info import ResponseInfo
 from pyconsul.peer_errors import without_rpc_prefix
 from pyconsul.rpc.consul import (
+    legacy_chain,
     legacy_intentions,
     mesh_reads,
     replication,
@@ -41,6 +42,7 @@ ALL_ROUTES = (
     *replication.ROUTES,
     *mesh_reads.ROUTES,
     *token_resolution.ROUTES,
+    legacy_chain.ROUTE,
     legacy_intentions.ROUTE,
     service_config.ROUTE,
     service_dump.ROUTE,

@@ -16,6 +16,7 @@ from pyconsul.model.unsupported import entry_warnings
 from pyconsul.net.http.response import FALSE, TRUE, Response, json_response, text_response
 from pyconsul.rpc.consul import (
     config_entries,
+    legacy_chain,
     legacy_intentions,
     mesh_reads,
     replication,
@@ -211,6 +212,11 @@ def _encode_overrides(call: Call) -> Fields:
 
 
 _CHAIN = "/v1/discovery-chain/{service}"
+_CHAIN_REQUEST = (
+    path("Name"),
+    text("compile-dc", "EvaluateInDatacenter"),
+    body("", _decode_overrides, _encode_overrides),
+)
 _NO_FEDERATION_STATES = (
     "this server keeps no federation states: mesh gateways between datacenters find nobody through it"
 )
@@ -257,8 +263,10 @@ ROWS: Rows = (
                shape=empty_reply, respond=render.no_body),
 
     *_ENTRIES_AND_INTENTIONS,
-    *(RpcBinding("DiscoveryChain.Get", f"{verb} {_CHAIN}", path("Name"), text("compile-dc", "EvaluateInDatacenter"),
-                 body("", _decode_overrides, _encode_overrides), field="", shape=shapes.CHAIN, repeatable=True,
+    RpcBinding("DiscoveryChain.Get", f"POST {legacy_chain.PATH}", FieldMap(serves=legacy_chain.is_caller),
+               *_CHAIN_REQUEST, field="", shape=shapes.CHAIN, repeatable=True),
+    *(RpcBinding("DiscoveryChain.Get", f"{verb} {_CHAIN}", *_CHAIN_REQUEST,
+                 field="", shape=shapes.CHAIN, repeatable=True,
                  respond=render.read(lambda reply: {"Chain": responses.chain(reply["Chain"])}))
       for verb in ("POST", "GET")),
     RpcBinding("Internal.ServiceGateways", f"GET {mesh_reads.GATEWAYS_OF}", path("ServiceName"),

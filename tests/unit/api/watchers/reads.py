@@ -119,8 +119,8 @@ CONFIG = [
            "/v1/connect/intentions", "/v1/connect/intentions/INTENTION", f"/v1/connect/intentions/exact?{PAIR}",
            f"/v1/connect/intentions/check?{PAIR}", "/v1/connect/intentions/match?by=destination&name=web",
            "/replicated/legacy-intentions", "/replicated/config-entries?kind=service-defaults"),
-    *reads(ENTRIES, "POST /v1/discovery-chain/web", body=b"{}"),
-    *reads(ENTRIES, "/resolved-config/web", body=b'["","",[["db",""]]]'),
+    *reads(ENTRIES, "POST /v1/discovery-chain/web", "POST /legacy-discovery-chain/web", body=b"{}"),
+    *reads(ENTRIES, "/resolved-config/web", body=b'["","",[["db",""]],false]'),
     *reads(tables("config-entries", "connect-ca"), "/v1/internal/connect/decisions?name=web"),
 ]
 ACCESS = [
