@@ -37,7 +37,7 @@ def block() -> Iterator[AddressBlock]:
         yield found
 
 
-def test_client_agent_keeps_services_and_checks_from_consuls_data_directory(
+def test_client_agent_keeps_services_and_checks_from_consuls_data_directory_and_consul_starts_on_it_again(
     consul: str, tmp_path: Path, block: AddressBlock
 ) -> None:
     """Consul's needs a server for the sidecar, ours does not."""
@@ -68,6 +68,7 @@ def test_client_agent_keeps_services_and_checks_from_consuls_data_directory(
             answer = old.request("PUT", f"/v1/agent/{path}", b"" if body is None else json.dumps(body).encode())
             assert answer.status == 200, answer.body
         before = found(old)
+        before[1]["service:w1:2"]["Timeout"] = "2s"  # Consul 1.12 shows the interval here by mistake.
         old.close()
         stack.callback(new.close)
         new.start()
@@ -76,6 +77,14 @@ def test_client_agent_keeps_services_and_checks_from_consuls_data_directory(
         new.close()
         new.start()
         assert list(found(new)[0]) == ["db"], "with its sidecar, it stays away"
+
+        added = {"Name": "added", "Check": {"TTL": "1h"}}
+        assert new.request("PUT", "/v1/agent/service/register", json.dumps(added).encode()).status == 200
+        new.close()
+        old.start()
+        services, checks = found(old)
+        assert list(services) == ["db"], "Consul skips pyconsul's files"
+        assert "disk" in checks and "service:added" not in checks
 
 
 def test_server_refuses_to_start_on_a_consul_servers_data_directory(

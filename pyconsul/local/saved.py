@@ -19,6 +19,8 @@ class SavedService(msgspec.Struct):
     service: Service
     format: int = FORMAT
     secret: str = ""
+    not_for_consul: int = msgspec.field(default=0, name="Token")
+    """Makes Consul skip the file, as in ``SavedCheck``."""
 
     @property
     def id(self) -> str:
@@ -33,6 +35,11 @@ class SavedCheck(msgspec.Struct):
     output: str
     kind: str
     format: int = FORMAT
+    not_for_consul: int = msgspec.field(default=0, name="Token")
+    """Makes Consul skip the file, because it expects a string under this name.
+
+    After a return to Consul, its agent reads every file in the folder, and crashes on one that decodes without a check.
+    """
 
     @property
     def id(self) -> str:

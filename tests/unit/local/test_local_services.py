@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from pathlib import Path
 
@@ -50,6 +51,14 @@ async def test_persisted_check_whose_service_no_longer_exists_is_deleted_at_star
     await again.load()
     await again.configure([], [])
     assert again.state.checks == {} and files.load() == ([], [])
+
+
+def test_persisted_services_and_checks_have_a_token_field_that_consul_cannot_decode(tmp_path):
+    """Consul skips such a file. After a return to Consul, its agent would otherwise crash at every start."""
+    files = LocalFiles(tmp_path)
+    files.save_service(service(), "secret")
+    files.save_check(SavedCheck(ttl(), PASSING, "", "ttl"))
+    assert [json.loads(path.read_text())["Token"] for path in tmp_path.glob("*/*.json")] == [0, 0]
 
 
 def test_persisted_services_checks_and_tokens_in_every_released_layout_are_loaded(tmp_path: Path) -> None:
