@@ -19,7 +19,7 @@ from pyconsul.model.catalog import Health, Instance
 from pyconsul.model.common import ZERO_TIME, named_fields, time_to_json
 from pyconsul.model.kv import KV_ENTRY, serialize_entry
 from pyconsul.model.session import SESSION
-from pyconsul.rpc.wire.calls import unpack_all
+from pyconsul.rpc.wire.calls import pack, unpack_all
 from pyconsul.state.archive.config_entry_records import config_entry_from_msgpack
 from pyconsul.system.time_slices import in_steps
 
@@ -195,11 +195,10 @@ def chain(value: Any) -> Any:
 
 
 def config_entry(kind: str, value: Any) -> Any:
+    """Converts a config entry to JSON. It is decoded from bytes, because its times are binary strings."""
     # A proxy-defaults entry arrives as nested MessagePack bytes.
     fields = unpack_all(value)[0] if isinstance(value, str) else value
-    return serialize_config_entry(
-        config_entry_from_msgpack(kind, {name: readable(item) for name, item in fields.items()})
-    )
+    return serialize_config_entry(config_entry_from_msgpack(kind, pack(fields)))
 
 
 # Servers

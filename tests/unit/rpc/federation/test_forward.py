@@ -70,6 +70,17 @@ async def test_each_endpoint_gives_the_same_response_forwarded_from_another_data
     assert not wrong, "\n".join(f"{name}\n   {itself}\n   {other}" for name, (itself, other) in wrong.items())
 
 
+@pytest.mark.parametrize("target", ["/v1/config/service-intentions", "/v1/config/service-intentions/db"])
+async def test_forwarded_config_entry_keeps_the_times_of_an_intention_that_has_an_id(servers, target):
+    _, near = servers
+    intention = b'{"SourceName": "web", "DestinationName": "db", "Action": "allow"}'
+    assert (await near.fetch("POST", "/v1/connect/intentions", intention)).status == 200
+    (created,) = [each["CreatedAt"] for each in json.loads((await near.fetch("GET", "/v1/connect/intentions")).body)]
+    response = await near.fetch("GET", target)
+    assert response.status == 200
+    assert f'"LegacyCreateTime":"{created}"'.encode() in response.body
+
+
 async def test_less_common_request_bodies_give_the_same_response_when_forwarded(
     servers: tuple[FederatedAgent, FederatedAgent],
 ) -> None:
