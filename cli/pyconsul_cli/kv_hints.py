@@ -32,7 +32,8 @@ def of_kv(context: Context, client: Client, response: Answer) -> str:
     if hint is None or response.status not in (200, 404):
         return ""
     key = context.args[0].removeprefix("/") if context.args else ""
-    if response.status == 404 and error_texts.NO_ENDPOINT.matches(response.body):
+    is_unexplained = not response.body and not error_texts.is_missing_key(response)
+    if response.status == 404 and (is_unexplained or error_texts.NO_ENDPOINT.matches(response.body)):
         return "" if hint is _delete else NO_HISTORY
     if response.status == 404 and (begins := error_texts.history_begin(response.body)) is not None:
         flag = "to" if hint is _undo else "at"

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from pyconsul.client.requests import MISSING, Requests
+from pyconsul.client.http.error_texts import UNKNOWN_TOKEN
+from pyconsul.client.requests import MISSING, PermissionDenied, Requests
 from pyconsul.codec.duration import format_seconds
 
 
@@ -45,11 +46,21 @@ class AsyncAcl:
         ``rules`` is the policy's text, such as ``key_prefix "app/" { policy = "write" }``. Raises StatusError if the
         rules are invalid.
         """
-        known = await self._requests.read(f"/v1/acl/policy/name/{name}")
-        former = {} if known.status == MISSING else known.json_object()
+        former = await self._policy_named(name)
         which = f"/{former['ID']}" if former else ""
         body = {"Name": name, "Rules": rules, "Description": description, "Datacenters": former.get("Datacenters")}
         await self._requests.put_json(f"/v1/acl/policy{which}", body)
+
+    async def _policy_named(self, name: str) -> dict[str, Any]:
+        """Returns the policy with this name, or an empty dictionary if there is none."""
+        try:
+            known = await self._requests.read(f"/v1/acl/policy/name/{name}")
+        except PermissionDenied as error:
+            # Consul 1.10 reports an unknown policy like an unknown token. If it is the token, the write fails too.
+            if UNKNOWN_TOKEN.matches(error):
+                return {}
+            raise
+        return {} if known.status == MISSING else known.json_object()
 
     async def create_token(self, *policies: str, description: str = "", ttl_s: float | None = None) -> Token:
         """Creates and returns an ACL token with the permissions of the named policies.

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
 from pyconsul.client.http.client import Answer
+from pyconsul.client.http.error_texts import is_missing_key
 from pyconsul.client.http.errors import AnswerError, StatusError
 from pyconsul.client.requests import MISSING, Requests, objects, status_error
 from pyconsul.client.transport import Query
@@ -15,6 +16,7 @@ Value = bytes | str
 
 PAGE_SIZE = 1000
 
+NO_HISTORY = b"this agent keeps no history of keys: ask an agent of pyconsul"
 CANNOT_ERASE = (
     b"this agent, Consul or an older pyconsul, cannot delete and forget in one step. Nothing was deleted. Delete "
     b"without forget=True; at pyconsul, then call kv.forget()"
@@ -149,8 +151,8 @@ class AsyncKv:
     async def _read_history(self, key: str, query: Query) -> Entries:
         """Reads former entries from the key history. Raises StatusError if it has no record of the requested time."""
         response = await self._requests.read(f"/v1/history/{key}", query)
-        if response.status == MISSING and response.body:
-            raise status_error(response)
+        if response.status == MISSING and not is_missing_key(response):
+            raise status_error(response) if response.body else StatusError(MISSING, NO_HISTORY)
         self._requests.warn(response.warnings)
         return _entries(response)
 

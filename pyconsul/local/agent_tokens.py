@@ -42,6 +42,11 @@ class AgentTokenStore:
         """Loads the tokens that were set over HTTP before a restart, and returns warnings. Raises StorageError."""
         warnings = [] if self._file is None else self._read(self._file)
         self._merge()
+        if self._set.get("agent_master") and not self.now.agent_recovery:
+            warnings.append(
+                f"The token agent_master, which an older Consul has stored in {FILE}, is not used. "
+                "Set it again with: pyconsul acl set-agent-token recovery TOKEN"
+            )
         return warnings
 
     def _read(self, file: TextFile) -> list[str]:

@@ -30,7 +30,7 @@ def set_agent_token(context: Context) -> int:
     kind, secret = context.args
     if kind not in (*AGENT_TOKENS, "master"):
         raise CommandError("Unknown token type")
-    name = "agent_recovery" if kind in ("recovery", "master") else kind
+    name = f"agent_{kind}" if kind in ("recovery", "master") else kind  # Consul 1.10 knows only agent_master.
     with failing(f'Failed to set ACL token "{kind}"'):
         context.client().put(f"/v1/agent/token/{name}", (), json_body({"Token": secret}))
     context.out(f'ACL token "{kind}" set successfully')

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from binascii import a2b_base64
 
+from pyconsul.client.http.error_texts import is_missing_key
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import (
     FORMAT_FLAG,
@@ -53,7 +54,7 @@ def read_keys_at(context: Context, client: Client, key: str, query: Query, at: s
     """
     with failing("Error querying Consul agent"):
         response = context.warn(client.request("GET", f"/v1/history/{key}", [*query, ("at", at)]))
-        return None if response.status == 404 and not response.body else response.expect_ok()
+        return None if is_missing_key(response) else response.expect_ok()
 
 
 def value_of(entry: dict[str, Any]) -> bytes:

@@ -16,7 +16,7 @@ from pyconsul_cli.migration.verdict import Verdict, names
 
 SERVERS_MIN = 3
 """The fewest servers that the target may have, because its leadership is transferred during the cutover."""
-TESTED_AGENTS = ((1, 7), (1, 8), (1, 16))
+TESTED_AGENTS = ((1, 7), (1, 8), (1, 10), (1, 12), (1, 16))
 PERMISSIONS = ("acl", "operator", "keyring", "agent", "node", "service", "session")
 MANAGEMENT_POLICY = "00000000-0000-0000-0000-000000000001"
 _ONLY_IN_CONSUL = (

@@ -5,6 +5,10 @@ The HTTP API has no error codes, and the agent may be Consul or any release of p
 
 from __future__ import annotations
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from pyconsul.client.http.client import Answer
+
 
 class ErrorText:
     """A matcher that recognises one kind of error by its message.
@@ -64,6 +68,14 @@ UNKNOWN_ENTRY_KIND = ErrorText("invalid config entry kind")
 NOTHING_TO_UNDO = ErrorText("no change in the history")
 NOT_IN_HISTORY = ErrorText("the history of keys ", "there is no ", '"', at_start=True)
 """The key history lacks the requested data. The lone quote matches messages that begin with a quoted key."""
+
+
+def is_missing_key(response: Answer) -> bool:
+    """Returns whether a response says that there is no such key.
+
+    Consul 1.10 answers an unknown path with an empty 404 too, but without an index.
+    """
+    return response.status == 404 and not response.body and "x-consul-index" in response.headers
 
 
 def history_begin(body: bytes) -> int | None:

@@ -38,6 +38,7 @@ class CannedAgent:
         self.requests: list[str] = []
         self.headers: list[dict[str, str]] = []
         self.bodies: list[bytes] = []
+        self.sends_index = True
         self.more_headers: dict[str, str] = {}
         agent = self
 
@@ -55,7 +56,8 @@ class CannedAgent:
                 status, body = next((agent.answers[key] for key in keys if key in agent.answers), agent.otherwise)
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(body)))
-                self.send_header("X-Consul-Index", "7")
+                if agent.sends_index:
+                    self.send_header("X-Consul-Index", "7")
                 for name, value in agent.more_headers.items():
                     self.send_header(name, value)
                 self.end_headers()

@@ -114,7 +114,7 @@ def test_migrate_agents_lists_what_would_stop_working_before_asking_for_confirma
         "  datacenter 'dc2' cannot be asked until the new servers join it: see the command join -wan",
         "  peering 'east' does not work",
         "  failed members do not follow, until you join them later: web3",
-        "  agents of version 1.15.4 are untested, unlike 1.7, 1.8, 1.16: web2",
+        "  agents of version 1.15.4 are untested, unlike 1.7, 1.8, 1.10, 1.12, 1.16: web2",
         "  service 'billing' on old2 ends with that server: register it at a client agent",
         "  the sessions of old3 end with that server, and so do their locks: old3-id",
         "This could not be checked:",

@@ -160,8 +160,17 @@ def test_kv_get_or_undo_before_the_start_of_the_history_suggests_the_earliest_in
     assert at_terminal(*line, environ=agent.environ) == (1, f"Error! T{reason}\n{hint}")
     plain = f"Error querying Consul agent: Unexpected response code: 404 (t{reason})\n"
     assert run(*line, environ=agent.environ) == (1, "", plain)
-    agent.says(f"GET /v1/{path}/a", b"Invalid URL path: not a recognized HTTP API endpoint\n", 404)
-    assert at_terminal(*line, environ=agent.environ)[1].endswith(f"{NO_HISTORY}\n")
+
+
+@pytest.mark.parametrize(("command", "flag", "path"), [("get", "-at", "history"), ("undo", "-to", "undo")])
+@pytest.mark.parametrize("body", [b"Invalid URL path: not a recognized HTTP API endpoint\n", b""], ids=["1.16", "1.10"])
+def test_kv_get_or_undo_of_the_past_says_that_an_agent_of_consul_has_no_history(
+    at_terminal, agent, command, flag, path, body
+):
+    agent.sends_index = False
+    agent.says(f"GET /v1/{path}/a", body, 404)
+    code, output = at_terminal("kv", command, f"{flag}=2h", "a", environ=agent.environ)
+    assert code == 1 and "No key exists" not in output and output.endswith(f"{NO_HISTORY}\n")
 
 
 @pytest.mark.parametrize(

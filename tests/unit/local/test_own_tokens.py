@@ -74,3 +74,14 @@ async def test_recovery_token_resolves_only_locally_and_grants_agent_write_and_n
     assert access.accessor_id == "agent-recovery:here"
     assert access.allows("agent:write", "here") and access.allows("node:read", "elsewhere")
     assert not access.allows("agent:read", "elsewhere") and not access.allows("key:read", "a")
+
+
+@pytest.mark.parametrize("configured", ["", "configured"])
+def test_agent_master_token_of_consul_1_10_gets_a_warning_unless_there_is_a_recovery_token(tmp_path, configured):
+    (tmp_path / FILE).write_text('{"agent_master": "s3cret", "agent": "own"}')
+    tokens = AgentTokenStore(AgentTokens(agent_recovery=configured), tmp_path)
+    warnings = tokens.load()
+    assert tokens.now == AgentTokens(agent="own", agent_recovery=configured)
+    assert ["set-agent-token recovery" in each and "s3cret" not in each for each in warnings] == (
+        [] if configured else [True]
+    )
