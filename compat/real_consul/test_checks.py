@@ -26,6 +26,11 @@ def has_ipv6() -> bool:
     return False
 
 
+def gets_http2(case: Case) -> bool:
+    """Whether the case is an HTTP check of a server that offers HTTP/2."""
+    return "HTTP" in case.check and "h2" in (case.tls or {}).get("alpn", ())
+
+
 def differences(theirs: tuple[AgentProcess, Servers], ours: tuple[AgentProcess, Servers]) -> Iterator[str]:
     results = [agent.request("GET", "/v1/agent/checks").json() for agent, _ in (theirs, ours)]
     for name, their_site in theirs[1].sites.items():
@@ -101,8 +106,8 @@ def test_health_checks_of_unusual_servers_and_urls_behave_as_in_consul(
         return [f"HTTP_PROXY=http://{proxy}", f"https_proxy={proxy}", "no_proxy=.example, 0.0.0.0/8"]
 
     cases = WITH_SYSTEM_CAS | (IPV6 if has_ipv6() else {})
-    if not is_reference:  # Consul 1.12 has no UDP checks.
-        cases = {name: case for name, case in cases.items() if "UDP" not in case.check}
+    if not is_reference:  # Consul 1.12 has no UDP checks, and its HTTP checks never ask for HTTP/2.
+        cases = {name: case for name, case in cases.items() if "UDP" not in case.check and not gets_http2(case)}
     compare(consul, tmp_path, cases, environment)
 
 

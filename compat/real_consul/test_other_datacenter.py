@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.kit.processes import MANAGEMENT, AgentProcess, Response, wait_for
+from compat.real_consul.later_fields import shared_fields
+from tests.kit.processes import MANAGEMENT, AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -25,8 +26,6 @@ ALIKE = (
     "/v1/connect/intentions/check?source=default/a&destination=b",
     "/v1/acl/token/00000000-0000-0000-0000-000000000002?expanded",
 )  # fmt: skip
-ADDED_SINCE_1_12 = ("PeerName", "Peer", "SamenessGroup", "ServiceLocality", "Targets", "LastIndex")
-"""The fields that these responses have at Consul 1.16.1 and at pyconsul, but not at Consul 1.12."""
 
 
 def written(dc: str) -> list[tuple[str, str, Any]]:
@@ -52,10 +51,6 @@ def written(dc: str) -> list[tuple[str, str, Any]]:
 def test_reads_forwarded_between_consul_and_pyconsul_datacenters_match_direct_reads(
     start: Callable[..., AgentProcess], far_is_real: bool, is_reference: bool
 ) -> None:
-    def fields(response: Response) -> Any:
-        lacking = () if is_reference else ADDED_SINCE_1_12
-        return json.loads(response.body, object_hook=lambda each: {k: v for k, v in each.items() if k not in lacking})
-
     near = start("-hcl", SETTINGS, "-datacenter=dc1", real=not far_is_real)
     far = start("-hcl", SETTINGS, "-datacenter=dc2", f"-retry-join-wan={near.address}", real=far_is_real)
     wait_for("they know each other", lambda: near.request("GET", "/v1/status/leader?dc=dc2").status == 200)
@@ -73,6 +68,6 @@ def test_reads_forwarded_between_consul_and_pyconsul_datacenters_match_direct_re
         itself, other = far.request("GET", path), near.request("GET", through(path))
         assert other.status == itself.status, path
         if itself.headers.get("content-type") == "application/json":
-            assert fields(other) == fields(itself), path
+            assert shared_fields(other, is_reference) == shared_fields(itself, is_reference), path
         else:
             assert other.body == itself.body, path

@@ -20,6 +20,8 @@ def test_python_client_recipes_work_with_a_consul_server(start):
 
 @pytest.mark.consensus
 @pytest.mark.soak
+@pytest.mark.usefixtures("reference_only")
 def test_example_service_survives_fault_injection_with_consul_agents(consul, tmp_path):
+    """An agent of Consul 1.12 that cannot look up a token reports it as unknown, which ends the service."""
     with three_copies(tmp_path, (consul,)) as nemesis:
         nemesis.run_all(rounds=1)

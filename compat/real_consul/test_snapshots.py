@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
+from compat.real_consul.later_fields import shared_fields
 from compat.real_consul.variations import NO_NULL, Maker
+from pyconsul.acl.builtin import RESERVED_PREFIX
 from tests.kit.processes import AgentProcess, wait_for
 from tests.support.paths import ROOT
 
@@ -53,21 +55,24 @@ def fill(agent: AgentProcess) -> None:
     assert agent.request("PUT", f"/v1/kv/locked?acquire={made}", b"x").json() is True
 
 
-def answers(agent: AgentProcess) -> dict[str, Any]:
-    return {path: agent.request("GET", path).json() for path in ASKED}
+def answers(agent: AgentProcess, is_reference: bool) -> dict[str, Any]:
+    found = {path: shared_fields(agent.request("GET", path), is_reference) for path in ASKED}
+    if not is_reference:  # Consul 1.12 has other built-in policies.
+        found["/v1/acl/policies"] = [each for each in found["/v1/acl/policies"] if RESERVED_PREFIX not in each["ID"]]
+    return found
 
 
 @pytest.mark.parametrize("from_consul", [True, False])
 def test_consul_and_pyconsul_restore_each_others_snapshots(
-    start: Callable[..., AgentProcess], from_consul: bool
+    start: Callable[..., AgentProcess], is_reference: bool, from_consul: bool
 ) -> None:
     old, new = start(real=from_consul), start(real=not from_consul)
     fill(old)
-    before = answers(old)
+    before = answers(old, is_reference)
     assert new.request("PUT", "/v1/snapshot", old.request("GET", "/v1/snapshot").body).status == 200
 
     def says_the_same() -> bool:
-        assert answers(new) == before
+        assert answers(new, is_reference) == before
         return True
 
     wait_for("the same answers", says_the_same)

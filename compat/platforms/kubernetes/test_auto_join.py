@@ -12,12 +12,12 @@ import pytest
 
 from compat.platforms.kubernetes.api_server import ADMIN_TOKEN, PORT, ApiServer
 from compat.real_consul.auto_join import both_agents
-from compat.real_consul.conftest import consul
+from compat.real_consul.conftest import consul, is_reference
 from pyconsul.agent.auto_join import k8s, kubeconfig
 from pyconsul.agent.auto_join.errors import DiscoveryError
 from tests.support.clouds import cloud
 
-__all__ = ["cloud", "consul"]
+__all__ = ["cloud", "consul", "is_reference"]
 
 pytestmark = pytest.mark.slow
 yaml = pytest.importorskip("yaml")
@@ -140,14 +140,17 @@ def test_pod_discovery_rejects_an_api_server_with_a_wrong_hostname_or_untrusted_
         find(str(path))
 
 
-def test_auto_join_discovers_the_same_pods_as_consul(consul: str, files: dict[str, str], tmp_path: Path) -> None:
+def test_auto_join_discovers_the_same_pods_as_consul(
+    consul: str, is_reference: bool, files: dict[str, str], tmp_path: Path
+) -> None:
+    with_plugin = "plugin-token" if is_reference else "embedded"  # Consul 1.12 cannot read the plugin's credentials.
     entries = [
         f"provider=k8s namespace={NAMESPACE} kubeconfig={files[kind]} {more}"
-        for kind, more in {
-            "embedded": "",
-            "paths": 'label_selector = "app in (consul, db)" host_network=T',
-            "plugin-token": 'field_selector="metadata.name=p12"',
-        }.items()
+        for kind, more in (
+            ("embedded", ""),
+            ("paths", 'label_selector = "app in (consul, db)" host_network=T'),
+            (with_plugin, 'field_selector="metadata.name=p12"'),
+        )
     ]
     theirs, ours = both_agents(consul, tmp_path, entries)
     assert ours == theirs and all(each.startswith("servers=") for each in ours)

@@ -100,11 +100,13 @@ def receiving(links: RealLinks, agent: AgentProcess, packets: int) -> Iterator[N
     assert links.full_packets(agent.address) - before >= packets
 
 
-def register_instances(agent: AgentProcess, port: int = 80) -> None:
+def register_instances(agent: AgentProcess, port: int = 80, at_once: int = 50) -> None:
+    """Consul 1.12 takes at most 64 operations in a transaction."""
     node = {"Node": {"Verb": "set", "Node": {"Node": "external", "Address": "127.0.0.1"}}}
     services = [{"ID": f"web{number}", "Service": "web", "Port": port} for number in range(INSTANCES)]
     operations = [{"Service": {"Verb": "set", "Node": "external", "Service": each}} for each in services]
-    call_api(agent, "PUT", "/v1/txn", [node, *operations])
+    for first in range(0, INSTANCES, at_once):
+        call_api(agent, "PUT", "/v1/txn", [node, *operations[first : first + at_once]])
 
 
 def ports(agent: AgentProcess, query: str) -> list[int]:
@@ -195,7 +197,7 @@ def test_client_agent_forwards_large_requests_streams_and_snapshots(
         with receiving(links, agent, 10):
             first = agent.request("GET", "/v1/health/service/web?cached&index=1")
             assert (len(first.json()), first.headers["x-consul-query-backend"]) == (INSTANCES, "streaming")
-            register_instances(server, 81)
+            register_instances(server, 81, at_once=INSTANCES)
             assert ports(agent, f"cached&index={first.headers['x-consul-index']}") == [81] * INSTANCES
         save_and_restore(links, transport, agent)
 
