@@ -18,8 +18,8 @@ from pyconsul.state.store import Store
 
 NOW_IN_FORCE = (
     "Sidecars at agents of Consul 1.12 and earlier get the central settings of their upstreams, such as protocols and "
-    "limits. pyconsul before 0.8.0 left them out. If you have upgraded from such a version, check that service-defaults "
-    "and proxy-defaults say what you want"
+    "limits. pyconsul before 0.8.0 left them out. If you have upgraded from such a version, check that "
+    "service-defaults, with their UpstreamConfig, and proxy-defaults say what you want"
 )
 
 
