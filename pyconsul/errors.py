@@ -254,7 +254,7 @@ class LockedError(StorageError):
 
 
 class SupersededError(PyconsulError):
-    """This server has stood down, because an operator recovered the cluster without it.
+    """This server may not start: version 0.7.0 has stopped it, because the cluster was recovered without it.
 
     The message names the cause and the remedies.
     """

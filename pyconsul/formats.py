@@ -57,8 +57,8 @@ versions ignore the file last-run.json.
 FORMAT_8 = 8
 """The format of release 0.7.0.
 
-A leader tells its followers if the cluster was recovered without them (server/recovery_watch.py). Older versions ignore
-the file raft/superseded.
+It added the RPC ``status.check-recovery`` and the file raft/superseded. Later versions use only the file, and older
+ones ignore it.
 """
 
 FORMAT = 8

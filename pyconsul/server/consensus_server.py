@@ -68,7 +68,6 @@ from pyconsul.state.effects import RestoreAborted, StateReplaced
 from pyconsul.state.own_data import keeps_own_data, not_in_force
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.storage.raft_storage import RaftStorage
-from pyconsul.storage.superseded_file import SupersededFile
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
@@ -207,11 +206,7 @@ class ConsensusServer:
         self.bootstrap = Bootstrapper(config, raft, connections.pool, lambda: self.membership, tasks, logger)
         probe = OutsiderProbe(config, self.consensus, clock, logger)
         raft.peers.may_follow = OutsideLeaders(raft, probe, self._known_servers, tasks).may_follow
-        file = SupersededFile(self._storage.path, self._storage.files)
-        self.recovery_watch = RecoveryWatch(
-            config.node_name, raft, connections, file, self._gossip_servers, clock, tasks, logger
-        )
-        self.recovery_watch.on_service = self._service_changed
+        self.recovery_watch = RecoveryWatch(config.node_name, raft, connections, self._gossip_servers, clock, logger)
         self.recovery_watch.register(connections.rpc)
         return Admission(self.consensus, probe, self._known_servers, clock)
 
@@ -246,7 +241,6 @@ class ConsensusServer:
         self._tasks.start(self._tick_loop())
         self._tasks.supervise("format probes", self.consensus.format_gate.watch, self._logger)
         self._tasks.supervise("health reports", self._peer_health.watch, self._logger)
-        self._tasks.supervise("search for a recovered voter", self.recovery_watch.watch_voters, self._logger)
         self._tasks.supervise("search for a second cluster", self.recovery_watch.watch_for_split, self._logger)
         self._tasks.supervise("timeline", lambda: finish_recovery(self.consensus, self._logger), self._logger)
 
@@ -347,7 +341,6 @@ class ConsensusServer:
                 self._paused_ttls = core.term, self._expiry.session_times()
             self.duties.end()
         self._leader_changes.changed(soft.leader)
-        self.recovery_watch.check_voters()
         self.consensus.format_gate.refresh()
         if soft.role is RaftRole.LEADER and self.config.names_primary and is_founding(core):
             self.consensus.submit_here(

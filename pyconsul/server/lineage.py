@@ -62,16 +62,6 @@ def quorum_without(own: Lineage, left_out: Sequence[Lineage]) -> list[str]:
     return [each.id for each in left_out if each.leader and own.id in each.peers and not is_recovered_since(each, own)]
 
 
-def is_superseded(own: Lineage, other: Lineage) -> bool:
-    """Returns whether the server ``own`` must stop, because its voter ``other`` leads a cluster recovered without it.
-
-    Ask this only if the cluster of ``own`` has elected a leader: a lone server rejoins instead. ``other`` must have
-    answered at the address that the Raft configuration of ``own`` has for it: anywhere else, it may be a copy.
-    """
-    leads_without_us = other.leader == other.id and own.id not in other.peers
-    return other.id in own.voters and leads_without_us and is_recovered_since(other, own)
-
-
 def are_split_by_recovery(one: Lineage, other: Lineage) -> bool:
     """Returns whether two servers belong to two working clusters, of which one was recovered without the other server.
 

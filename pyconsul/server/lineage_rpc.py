@@ -17,7 +17,7 @@ ASK_SECONDS_MAX = 5.0
 class LineageAnswer(NamedTuple):
     """A server's lineage, or the error of the call.
 
-    A server gives neither while it replays its log, or while a recovery may have superseded it.
+    A server gives neither while it replays its log.
     """
 
     lineage: Lineage | None = None

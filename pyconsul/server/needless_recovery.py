@@ -1,7 +1,6 @@
 """Finds out, before a server recovers with ``peers.json``, whether its cluster still has a quorum.
 
-A recovered server makes the servers that it has left out stop (recovery_watch.py). Without this check, a forgotten
-``peers.json`` would therefore stop a healthy cluster at the next restart. See docs/design/server-life.md, "Before a
+A recovery beside a healthy cluster makes a second one, with outdated data. See docs/design/server-life.md, "Before a
 recovery".
 """
 

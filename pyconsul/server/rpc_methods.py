@@ -76,11 +76,13 @@ PEER_IDS = Method[None, list[str]]("status.peer-ids", FORMAT_2)
 """Returns the IDs of the server's Raft peers; an empty list before the bootstrap."""
 
 LINEAGE = Method[None, Lineage | None]("status.lineage", FORMAT_7)
-"""Returns the server's lineage. The result is None while the server replays its log and does not know the lineage yet,
-and while a recovery may have superseded the server."""
+"""Returns the server's lineage. The result is None while the server replays its log and does not know the lineage yet.
+
+A server of 0.7.0 also returns None while it waits to learn whether a recovery has left it out.
+"""
 
 CHECK_RECOVERY = Method[str, None]("status.check-recovery", FORMAT_8)
-"""Tells a follower the ID of the voter whose recovery has superseded the leader. The follower then asks that voter."""
+"""Told a follower the ID of a voter that was recovered without the leader. Only 0.7.0 calls and serves this method."""
 
 RaftRow = tuple[str, str, str, bool, str, bool, int]
 """The fields of a RaftPeer."""

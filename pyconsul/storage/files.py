@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import errno
 import os
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -89,6 +90,10 @@ class Files:
     def open_read(self, path: Path) -> int:
         """Opens an existing file for reading, and returns its handle."""
         return _open(path, os.O_RDONLY)
+
+    def age_seconds(self, path: Path) -> float:
+        """Returns how long ago a file was last written. The result is negative if the file is dated in the future."""
+        return time.time() - path.stat().st_mtime
 
     def size(self, handle: int) -> int:
         return os.fstat(handle).st_size

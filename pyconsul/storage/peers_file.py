@@ -18,6 +18,8 @@ NAME = "peers.json"
 UNUSED_NAME = "peers.json.unused"
 INFO_NAME = "peers.info"
 BYTES_MAX = 1 << 20
+VALID_SECONDS = 3600.0
+"""How long ``peers.json`` counts after it was written. An older file is taken for a forgotten one."""
 
 INFO = """\
 For the day on which most servers of this cluster are lost and will not come back.
@@ -32,7 +34,8 @@ For the day on which most servers of this cluster are lost and will not come bac
 
    id is what the file node-id in the data directory of that server says, address its server port. non_voter may be
    left out.
-3. Start them. Each takes over the list, says so in its log, and deletes peers.json.
+3. Start them within an hour: a server does not use an older peers.json. Each takes over the list, says so in its log,
+   and deletes the file.
 
 Everything in the log of a server counts as agreed upon from then on, also what the lost majority never confirmed.
 Keep the servers that you leave out switched off until their raft folders are moved away. If enough of them run, they
@@ -96,6 +99,11 @@ class PeersFile:
             raise ConfigError(
                 f'{self.path}: {error}: it must be a list of objects with "id" and "address" (see {INFO_NAME} there)'
             ) from error
+
+    def is_expired(self) -> bool:
+        """Returns whether ``peers.json`` is too old to count, or is dated as far ahead. Raises StorageError."""
+        with self._guard.reading(self.path):
+            return abs(self._files.age_seconds(self.path)) > VALID_SECONDS
 
     def set_aside(self) -> Path:
         """Renames ``peers.json`` durably, so that no later start uses it. Returns the new path. Raises StorageError."""

@@ -1,6 +1,6 @@
 """The file ``raft/superseded``, which keeps a server stopped after the cluster was recovered without it.
 
-This prevents a second cluster after a recovery with ``peers.json``. See docs/design/server-life.md.
+Only version 0.7.0 writes it. Later versions obey it, so that an upgrade does not start a second cluster.
 """
 
 from __future__ import annotations
@@ -25,24 +25,20 @@ class SupersededFile:
         self._path = folder / NAME
         self._file = TextFile(self._path, files)
 
-    def write(self, address: str, recovered_term: int) -> None:
-        """Stores the marker durably. Blocks, and raises StorageError."""
-        self._file.write(f"{address} {recovered_term}\n")
-
     def check(self, last_term: int) -> None:
         """Refuses the server's start, by raising SupersededError, if the marker file exists.
 
         The marker no longer counts once the log's ``last_term`` has reached the stored term: the server has then joined
-        the recovered cluster, under an older version that ignores the file. Blocks, and raises StorageError if the file
-        cannot be read.
+        the recovered cluster, under a version before 0.7.0, which ignores the file. Blocks, and raises StorageError if
+        the file cannot be read.
         """
         if (text := self._file.read()) is None:
             return
         address, _, recovered_term = text.partition(" ")
         if not (recovered_term.isdecimal() and last_term >= int(recovered_term)):
-            raise self.error(address)
+            raise self._error(address)
 
-    def error(self, address: str) -> SupersededError:
+    def _error(self, address: str) -> SupersededError:
         """Returns the error that tells the operator why this server stays stopped, and what to do next."""
         return SupersededError(
             f"this server was left out when the server at {address} was recovered with peers.json. It stays stopped so "

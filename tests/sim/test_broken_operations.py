@@ -17,6 +17,7 @@ from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.state.changes.timeline import Timeline
 from pyconsul.state.fsm.state_stream import write_snapshot
+from pyconsul.storage.peers_file import PeersFile
 from tests.sim.agents.operations.cluster import OperatorSetting
 from tests.sim.injected_bugs import LONG_SEEDS_MAX, Bug, Patch, Plant, find
 from tests.sim.operator_cluster import run_seed
@@ -100,14 +101,19 @@ def a_server_is_ready_without_a_vote(patch: Patch) -> None:
     patch.setattr(succession, "NO_VOTE", "")
 
 
-@bug("expect-3 recover-cut-off", "a returning majority does not give way")
-def a_majority_ignores_the_recovery_of_one_of_its_voters(patch: Patch) -> None:
-    patch.setattr(recovery_watch, "is_superseded", lambda own, other: False)
+@bug("expect-3 recover-cut-off", "a leader does not name the recovery")
+def a_leader_does_not_ask_its_silent_voters_about_a_recovery(patch: Patch) -> None:
+    patch.setattr(recovery_watch.RecoveryWatch, "_silent_members", lambda self: ())
 
 
-@bug("expect-3 recover-cut-off", "a returning majority does not give way")
-def only_the_leader_gives_way_to_a_recovery(patch: Patch) -> None:
-    patch.setattr(recovery_watch.RecoveryWatch, "_tell", lambda *arguments: asyncio.sleep(0))
+@bug("expect-3 abandon-recovery", "a leader does not name the recovery")
+def no_server_notices_an_abandoned_recovery(patch: Patch) -> None:
+    patch.setattr(recovery_watch, "are_split_by_recovery", lambda one, other: False)
+
+
+@bug("expect-3 forget-peers-json", "uses a forgotten peers.json")
+def peers_json_counts_for_ever(patch: Patch) -> None:
+    patch.setattr(PeersFile, "is_expired", lambda self: False)
 
 
 @bug("expect-3 miss-a-replacement", "a majority elects no leader")

@@ -1,4 +1,4 @@
-"""Whole agents after a recovery with ``peers.json``: which servers give way to it, and which must not."""
+"""Whole agents after a recovery with ``peers.json``: no cluster gives way to another, and both raise the alarm."""
 
 from __future__ import annotations
 
@@ -7,16 +7,11 @@ import copy
 
 import pytest
 
-from pyconsul.formats import FORMAT_7, FORMAT_TAG
-from pyconsul.server import tags
 from pyconsul.server.outsider_probe import CLAIMED, UNFINISHED
-from pyconsul.server.recovery_watch import NOT_STORED, WAITING
-from pyconsul.server.rpc_methods import CHECK_RECOVERY
 from tests.sim.agents.http import request
 from tests.sim.agents.operations.cluster import OperatorSimulation
 from tests.sim.agents.operations.hosts import BOOTSTRAP, Host
 from tests.sim.agents.operations.operator import SERVER_PORT
-from tests.sim.runtime import current_process
 
 pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
@@ -76,10 +71,18 @@ async def warnings(host) -> str:
     return (await request(host, "GET", "/v1/operator/raft/configuration")).headers.get("x-pyconsul-warnings", "")
 
 
+async def assert_both_raise_the_alarm(recovered, old) -> None:
+    """Both clusters keep their own servers and serve, and their leaders tell the log and ``doctor``."""
+    await asyncio.sleep(LONG_SECONDS)
+    await assert_all_serve([*recovered, *old])
+    assert not {each.log for each in old} & {each.log for each in recovered}
+    for side in (recovered, old):
+        (leader,) = (each for each in side if each.leads)
+        assert leader.says(NAMES_RECOVERY) and NAMES_RECOVERY in await warnings(leader), leader.name
+
+
 @pytest.mark.parametrize("founding", [pytest.param("expect-3", marks=pytest.mark.gate), "expect-5"])
-def test_the_old_majority_stops_and_its_client_agent_moves_to_the_recovered_cluster_when_a_partition_heals(
-    founding: str,
-) -> None:
+def test_both_clusters_raise_the_alarm_when_a_lost_majority_returns_and_the_client_agent_follows_the_kept_one(founding):
     async def scenario(cluster) -> None:
         survivor, lost = await split(cluster)
         (client,) = cluster.clients
@@ -87,20 +90,64 @@ def test_the_old_majority_stops_and_its_client_agent_moves_to_the_recovered_clus
         await request(survivor, "PUT", "/v1/kv/whose", b"recovered")
         await request(client, "PUT", "/v1/agent/service/register", b'{"Name": "meanwhile"}')
         cluster.cut_off([])
+        await assert_both_raise_the_alarm([survivor], lost)
+        for each in lost:
+            each.kill()
 
         async def has_moved() -> bool:
             return b"meanwhile" in (await request(survivor, "GET", "/v1/health/service/meanwhile?passing")).body
 
         assert await cluster.operator.until(has_moved)
         assert (await request(client, "GET", "/v1/kv/whose?raw")).body == b"recovered"
-        assert all(each.is_superseded and each.log is not survivor.log for each in lost)
-        assert not survivor.says(CLAIMED)
+        await asyncio.sleep(15.0)
+        assert not await warnings(survivor) and not survivor.says(CLAIMED)
 
     play(scenario, founding)
 
 
 @pytest.mark.gate
-def test_an_old_majority_that_is_reachable_before_the_recovered_cluster_has_a_leader_still_stops_afterwards() -> None:
+def test_restarting_the_server_of_an_abandoned_recovery_raises_the_alarm_and_stops_no_other_server():
+    async def scenario(cluster) -> None:
+        abandoned, *healthy = cluster.servers
+        for each in healthy:
+            each.kill(power=True)
+        await recover_alone(cluster, abandoned)
+        await abandoned.stop()
+        for each in healthy:
+            each.start()
+        assert await cluster.operator.until(lambda: any(each.leads for each in healthy))
+        assert (await request(healthy[0], "PUT", "/v1/kv/since", b"kept")).status == 200
+        abandoned.start()
+        await assert_both_raise_the_alarm([abandoned], healthy)
+        for each in healthy:
+            assert (await request(each, "GET", "/v1/kv/since?raw&consistent")).body == b"kept"
+
+    play(scenario)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(("age_seconds", "is_used"), [(3590, True), (3610, False), (-3590, True), (-3610, False)])
+def test_peers_json_is_used_only_within_an_hour_of_its_date_even_if_no_other_server_answers(age_seconds, is_used):
+    async def scenario(cluster) -> None:
+        first, *others = cluster.servers
+        for each in cluster.servers:
+            each.kill(power=True)
+        first.write_peers([first], age_seconds)
+        first.start()
+        assert await cluster.operator.until(lambda: first.leads or not first.runs)
+        assert (first.leads, first.refused_recoveries) == (is_used, not is_used)
+        if not is_used:
+            for each in (first, *others):
+                each.start()
+            await asyncio.sleep(LONG_SECONDS)
+            await assert_all_serve(cluster.servers)
+            assert len(first.core.voters) == 3 and len(cluster.history.logs) == 1
+
+    play(scenario)
+
+
+@pytest.mark.gate
+def test_an_old_majority_that_is_reachable_before_the_recovered_cluster_has_a_leader_still_gets_the_alarm() -> None:
     """The waiting survivor answered the old leader with its new term, which closed the gap between the two."""
 
     async def scenario(cluster) -> None:
@@ -117,8 +164,7 @@ def test_an_old_majority_that_is_reachable_before_the_recovered_cluster_has_a_le
         second.start()
         assert await cluster.operator.until(lambda: second.agent)
         cluster.cut_off([])
-        assert await cluster.operator.until(lambda: all(each.is_superseded for each in lost))
-        await assert_all_serve([first, second])
+        await assert_both_raise_the_alarm([first, second], lost)
 
     play(scenario, "expect-5")
 
@@ -214,38 +260,6 @@ def test_a_server_whose_recovery_was_abandoned_says_so_and_a_second_peers_json_s
     play(scenario)
 
 
-def test_a_follower_of_the_old_majority_also_stops_if_it_reaches_the_recovered_server_later_than_its_leader() -> None:
-    async def scenario(cluster) -> None:
-        survivor, lost = await split(cluster)
-        follower, leader = sorted(lost, key=lambda each: each.leads)
-        cluster.network.blocked = {(follower.name, survivor.name), (survivor.name, follower.name)}
-        assert await cluster.operator.until(lambda: leader.is_superseded)
-        await asyncio.sleep(LONG_SECONDS)
-        cluster.cut_off([])
-        assert await cluster.operator.until(lambda: follower.is_superseded)
-        assert follower.log is not survivor.log
-
-    play(scenario)
-
-
-@pytest.mark.gate
-def test_a_follower_of_the_old_majority_keeps_its_data_if_the_recovered_server_reaches_it_before_it_can_ask() -> None:
-    async def scenario(cluster) -> None:
-        survivor, lost = await split(cluster)
-        follower, leader = sorted(lost, key=lambda each: each.leads)
-        cluster.network.close_port(SERVER_PORT, {(follower.name, survivor.name)})
-        cluster.cut_off([])
-        assert await cluster.operator.until(lambda: leader.is_superseded)
-        await asyncio.sleep(LONG_SECONDS)
-        assert follower.says(WAITING.format(address=survivor.address))
-        assert not survivor.core.configuration.has(follower.node_id)
-        cluster.network.close_port(SERVER_PORT, set())
-        assert await cluster.operator.until(lambda: follower.is_superseded)
-        assert follower.log is not survivor.log
-
-    play(scenario)
-
-
 def test_peers_json_recovery_of_a_non_voter_stops_no_server_and_is_logged_by_the_leaders_of_both_clusters() -> None:
     async def scenario(cluster) -> None:
         await asyncio.sleep(15.0)  # a new leader would promote it at once
@@ -259,18 +273,6 @@ def test_peers_json_recovery_of_a_non_voter_stops_no_server_and_is_logged_by_the
         await assert_all_serve(cluster.servers)
 
     play(scenario, stabilization_seconds=10)
-
-
-def test_a_server_superseded_by_a_peers_json_recovery_stops_even_if_its_disk_is_too_full_to_record_it() -> None:
-    async def scenario(cluster) -> None:
-        _, lost = await split(cluster)
-        follower = next(each for each in lost if not each.leads)
-        follower.disk_is_full = True
-        cluster.cut_off([])
-        assert await cluster.operator.until(lambda: all(each.is_superseded for each in lost))
-        assert follower.says(NOT_STORED)
-
-    play(scenario)
 
 
 @pytest.mark.gate
@@ -328,7 +330,7 @@ def test_peers_json_recovery_of_a_cloned_server_stops_no_server_even_after_the_o
 
 
 def test_raft_does_not_adopt_the_address_of_a_dead_servers_leaderless_clone_that_was_started_with_peers_json() -> None:
-    """Once its address was stored, its election would supersede the healthy cluster."""
+    """With its address stored, the healthy cluster would count a server of another cluster as its voter."""
 
     async def scenario(cluster) -> None:
         original, follower, leader = sorted(cluster.servers, key=lambda each: each.leads)
@@ -345,25 +347,6 @@ def test_raft_does_not_adopt_the_address_of_a_dead_servers_leaderless_clone_that
     play(scenario)
 
 
-def test_the_old_majority_warns_of_a_peers_json_recovery_but_keeps_serving_if_one_server_runs_an_older_release(
-    monkeypatch,
-) -> None:
-    """That server cannot be told to stop. It would be left alone, and the recovered leader would replace its data."""
-    own_tags, older = tags.own_tags, {FORMAT_TAG: str(FORMAT_7)}
-    monkeypatch.setattr(tags, "own_tags", lambda: own_tags() | (older if current_process().name == "s3" else {}))
-
-    async def scenario(cluster) -> None:
-        _, (newer, _) = await split(cluster)
-        await request(newer, "POST", f"/v1/operator/raft/transfer-leader?id={newer.node_id}")
-        assert await cluster.operator.until(lambda: newer.leads)
-        cluster.cut_off([])
-        await asyncio.sleep(LONG_SECONDS)
-        await assert_all_serve(cluster.servers)
-        assert newer.says(NAMES_RECOVERY)
-
-    play(scenario)
-
-
 def test_a_voter_that_bootstraps_on_an_empty_disk_stops_no_server_and_is_not_logged_as_a_peers_json_recovery() -> None:
     async def scenario(cluster) -> None:
         wiped = cluster.servers[0]
@@ -373,17 +356,5 @@ def test_a_voter_that_bootstraps_on_an_empty_disk_stops_no_server_and_is_not_log
         await asyncio.sleep(LONG_SECONDS)
         await assert_all_serve(cluster.servers)
         assert wiped.says(CLAIMED) and not any(each.says(NAMES_RECOVERY) for each in cluster.servers)
-
-    play(scenario)
-
-
-@pytest.mark.gate
-def test_a_follower_does_not_stop_for_a_recovery_that_only_its_leader_claims() -> None:
-    async def scenario(cluster) -> None:
-        follower, accused, leader = sorted(cluster.servers, key=lambda each: each.leads)
-        client = leader.agent.consensus.pool.client(follower.address)
-        await leader._in_process(client.invoke(CHECK_RECOVERY, accused.node_id))
-        await asyncio.sleep(15.0)
-        await assert_all_serve(cluster.servers)
 
     play(scenario)

@@ -31,9 +31,11 @@ class _File:
         self.synced = bytearray()
         self.unsynced: list[tuple[int, bytes | None]] = []
         self.locked = False
+        self.age_seconds = 0.0
 
     def copy(self) -> _File:
         other = _File()
+        other.age_seconds = self.age_seconds
         other.now, other.synced, other.unsynced = self.now.copy(), self.synced.copy(), self.unsynced.copy()
         return other
 
@@ -99,6 +101,13 @@ class MemoryFiles(Files):
         file = self._find(path)
         file.now[offset : offset + len(data)] = data
         file.synced = bytearray(file.now)
+
+    def backdate(self, path: Path, seconds: float) -> None:
+        """Makes a file so much older. Files do not age by themselves here."""
+        self._find(path).age_seconds += seconds
+
+    def age_seconds(self, path: Path) -> float:
+        return self._find(path).age_seconds
 
     def make_dir(self, path: Path) -> None:
         pass

@@ -33,8 +33,8 @@ def open_storage(
 ) -> tuple[RaftStorage, Configuration | None]:
     """Opens the log, and returns it with the Raft configuration of ``peers.json``, or with None without that file.
 
-    Raises ConfigError if that file is invalid, SupersededError if this server has stopped because its cluster was
-    recovered without it, and the errors of ``open_``. This can take seconds: run it in a thread.
+    Raises ConfigError if that file is invalid, SupersededError if version 0.7.0 has stopped this server after a
+    recovery without it, and the errors of ``open_``. This can take seconds: run it in a thread.
     """
     storage = open_()
     _log_damage(storage.recovered, logger)

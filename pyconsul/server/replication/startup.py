@@ -25,10 +25,15 @@ from pyconsul.system.clock import Clock, Random
 FindQuorum = Callable[[Raft, str, Configuration], Awaitable[list[str]]]
 """``needless_recovery.find_quorum``: takes the stored log, its origin and ``peers.json``, and returns addresses."""
 
+EXPIRED = (
+    "{path} was not used, because it was not written within the last hour. The file is now {unused}. Next time, this "
+    "server starts as usual. If you do want a recovery, stop this server, run touch on the file, rename it back, and "
+    "start the server"
+)
 NEEDLESS = (
     "{path} was not used, because the cluster has not lost its quorum: it is running at {addresses}. The file is now "
     "{unused}. At its next start, this server tries to rejoin that cluster, which updates its data. If you do want a "
-    "recovery, stop all servers first, and rename the file back"
+    "recovery, stop this server and all others, run touch on the file, rename it back, and start this server"
 )
 
 
@@ -51,7 +56,7 @@ async def open_stored(
     """Opens the server's storage, restores the newest snapshot, and creates the Raft core from the log.
 
     Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError for a ``peers.json`` that is
-    invalid or needless.
+    invalid, expired or needless.
     """
     loop = asyncio.get_running_loop()
     path, progress = config.data_dir / "raft", log_progress(clock, logger)
@@ -76,14 +81,16 @@ async def _recover_if_needed(
 ) -> RaftStorage:  # fmt: skip
     """Performs the recovery that ``peers.json`` asks for, and returns the storage, opened anew.
 
-    If the cluster still has a quorum, this sets the file aside instead, and raises ConfigError.
+    If the file has expired, or if the cluster still has a quorum, this sets the file aside and raises ConfigError.
     """
-    loop = asyncio.get_running_loop()
+    loop, peers = asyncio.get_running_loop(), PeersFile(storage.path, storage.files)
     try:
+        if await loop.run_in_executor(None, peers.is_expired):
+            unused = await loop.run_in_executor(None, peers.set_aside)
+            raise ConfigError(EXPIRED.format(path=peers.path, unused=unused.name))
         machine = await loop.run_in_executor(None, replay_log, storage, wanted, logger, config.raft_skip_entries)
         core = _create_core(config, random, storage.recovered)
         if addresses := await find_quorum(core, machine.store.timeline.origin, wanted):
-            peers = PeersFile(storage.path, storage.files)
             unused = await loop.run_in_executor(None, peers.set_aside)
             raise ConfigError(NEEDLESS.format(path=peers.path, addresses=", ".join(addresses), unused=unused.name))
     except BaseException:

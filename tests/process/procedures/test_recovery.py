@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -123,7 +125,30 @@ def test_a_server_with_a_forgotten_peers_json_exits_once_and_then_rejoins_its_cl
         assert forgetful.kv_get("meanwhile") == b"1"
 
 
-def supersede_two_servers(cluster: Cluster, message: str) -> tuple[AgentProcess, list[AgentProcess]]:
+@pytest.mark.gate
+def test_a_server_refuses_an_old_peers_json_while_it_is_alone_and_uses_it_after_the_manuals_steps(
+    tmp_path: Path,
+) -> None:
+    with cluster_with_client(tmp_path, 3, "a") as cluster:
+        survivor = cluster.leader()
+        survivor.kv_put("kept", b"1")
+        for server in cluster.agents:
+            server.kill9()
+        peers = write_peers_file(survivor)
+        os.utime(peers, (time.time() - 3700,) * 2)
+        with Procedure(PAGE, "If a server refuses peers.json", tmp_path, {"<data-dir>": survivor.data_dir}) as page:
+            refused = run_command("agent", "-server", f"-bind={survivor.address}", f"-data-dir={survivor.data_dir}")
+            said = refused.stdout + refused.stderr
+            assert refused.returncode == 1 and page.span("within the last hour") in said and not peers.exists()
+            assert "stop this server, run touch on the file, rename it back, and start" in said
+            page.run("touch")
+            page.run("mv")
+        survivor.start()
+        survivor.wait_for_leader()
+        assert (survivor.voters(), survivor.kv_get("kept")) == ({survivor.name}, b"1")
+
+
+def split_by_recovery(cluster: Cluster) -> tuple[AgentProcess, list[AgentProcess]]:
     """Recovers one server while two are paused. Each side has a key that the other lacks: ``old``, ``recovered``."""
     command_output(cluster.leader(), "operator", "autopilot", "set-config", "-min-quorum=3")
     survivor = cluster.followers()[0]
@@ -134,12 +159,10 @@ def supersede_two_servers(cluster: Cluster, message: str) -> tuple[AgentProcess,
     for server in lost:
         server.pause()
     survivor.start()
+    survivor.wait_for_leader()
+    survivor.kv_put("recovered", b"1")
     for server in lost:
         server.resume()
-    for server in lost:
-        wait_for_log(server, message)
-        assert server.wait_exit() == 70
-    survivor.kv_put("recovered", b"1")
     return survivor, lost
 
 
@@ -158,35 +181,27 @@ def exported_keys(server: AgentProcess, raft_folder: Path) -> list[str]:
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kept", [pytest.param("recovered", marks=pytest.mark.gate), "old"])
-def test_servers_left_out_of_peers_json_stay_stopped_until_the_operator_picks_a_cluster(
-    tmp_path: Path, kept: str
-) -> None:
+def test_two_clusters_raise_the_alarm_after_a_recovery_until_the_operator_picks_one(tmp_path: Path, kept: str) -> None:
     with (
         cluster_with_client(tmp_path, 3, "a") as cluster,
         Procedure(PAGE, "If the lost servers return", tmp_path) as page,
     ):
-        survivor, lost = supersede_two_servers(cluster, page.span("was left out"))
-        client = cluster.clients[0]
-        wait_for("the client agent uses the recovered cluster", lambda: client.kv_get("recovered"))
+        survivor, lost = split_by_recovery(cluster)
+        client, alarm = cluster.clients[0], page.span("Two clusters")
+        for side in ([survivor], lost):
+            wait_for("its leader logs the alarm", lambda side=side: any(alarm in each.log() for each in side))
+            wait_for("doctor raises the alarm", lambda side=side: any(alarm in doctor(each) for each in side))
+        assert (survivor.kv_get("old"), lost[0].kv_get("old"), lost[1].kv_get("recovered")) == (None, b"1", None)
         peers = page.run("list-peers", at=survivor)
         assert [each for each in cluster.agents if f"{each.address}:" in peers] == [survivor]
-        survivor.terminate()
-        for server in lost:
-            refused = run_command("agent", "-server", f"-bind={server.address}", f"-data-dir={server.data_dir}")
-            assert refused.returncode == 1 and page.span("was left out") in refused.stdout + refused.stderr
-        staying, given_up = ([survivor], lost) if kept == "recovered" else (lost, [survivor])
+        given_up = lost if kept == "recovered" else [survivor]
+        for server in given_up:
+            server.kill9()
         for server in given_up:
             moved = (server.data_dir / "raft").rename(tmp_path / f"raft-of-{server.name}")
         assert exported_keys(given_up[-1], moved) == ["old" if kept == "recovered" else "recovered"]
-        if kept == "old":
-            for server in lost:
-                page.placeholders["<data-dir>"] = server.data_dir
-                page.run("rm ")
-        else:
-            page.leave_out("rm ", because="the recovered cluster is kept")
         for server in given_up:
             server.arguments.append("-bootstrap-expect=0")
-        for server in (*staying, *given_up):
             server.start()
         cluster.wait_until_whole()
         for agent in (*cluster.agents, client):

@@ -100,10 +100,11 @@ class AgentMachine(Machine):
         self.files = SimFiles()
         self.files.on_operation = self._on_disk_operation
 
-    def write_peers(self, servers: Sequence[AgentMachine]) -> None:
+    def write_peers(self, servers: Sequence[AgentMachine], age_seconds: float = 0.0) -> None:
         self.files.owner_dead = False
         peers = [{"id": each.node_id, "address": each.address} for each in servers]
         TextFile(DATA / "raft" / PEERS_FILE, self.files).write(json.dumps(peers))
+        self.files.backdate(DATA / "raft" / PEERS_FILE, age_seconds)
 
     def write_peers_file(self) -> None:
         """It names this server alone."""

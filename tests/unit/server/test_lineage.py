@@ -12,7 +12,6 @@ from pyconsul.server.lineage import (
     are_split_by_recovery,
     can_elect,
     foreign_servers,
-    is_superseded,
     may_lead,
     quorum_without,
 )
@@ -65,30 +64,6 @@ def test_a_leader_recognizes_the_servers_of_another_cluster(leader: Lineage, ans
 
 def test_a_recovered_server_does_not_follow_a_leader_of_its_cluster_from_before_the_recovery() -> None:
     assert not may_lead(server("x", "axy", "one", "x", term=9), RECOVERY)
-
-
-LEFT_OUT = server("x", "axy", "one", "x", term=5)
-
-
-@pytest.mark.parametrize(
-    ("own", "other", "stops"),
-    [
-        pytest.param({}, {}, True, id="a voter leads a recovered cluster"),
-        pytest.param({}, {"last_term": 5 + TERM_GAP}, True, id="the smallest gap"),
-        pytest.param({"origin": ""}, {"origin": ""}, True, id="data without origins"),
-        pytest.param({}, {"last_term": 4 + TERM_GAP}, False, id="founded separately"),
-        pytest.param({}, {"origin": "one"}, False, id="the same origin"),
-        pytest.param({"voters": ["x", "y"]}, {}, False, id="no voter"),
-        pytest.param({}, {"leader": ""}, False, id="no leader yet"),
-        pytest.param({}, {"leader": "b"}, False, id="follows another leader"),
-        pytest.param({}, {"peers": ["a", "x"]}, False, id="includes this server"),
-    ],
-)
-def test_a_server_must_stop_only_if_a_voter_of_its_configuration_leads_a_recovered_cluster_without_it(
-    own: dict, other: dict, stops: bool
-) -> None:
-    replace = msgspec.structs.replace
-    assert is_superseded(replace(LEFT_OUT, **own), replace(RECOVERY, **other)) is stops
 
 
 @pytest.mark.parametrize(

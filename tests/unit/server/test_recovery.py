@@ -28,9 +28,7 @@ from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.state.store import Store
-from pyconsul.storage.files import Files
 from pyconsul.storage.raft_storage import RaftStorage
-from pyconsul.storage.superseded_file import SupersededFile
 from tests.unit.server.replication.kit import open_and_recover
 
 LOGGER = logging.getLogger("test")
@@ -216,9 +214,9 @@ def test_a_start_with_what_is_left_of_a_truncated_log_is_logged(path: Path, capl
     assert "starting with what is left of the log" in caplog.text
 
 
-def test_a_superseded_server_starts_again_once_its_log_has_entries_of_the_recovered_cluster(path: Path) -> None:
-    """That happens after a rollback, because older versions ignore the marker."""
-    SupersededFile(path, Files()).write("10.0.0.2:8300", 2 + TERM_GAP)
+def test_server_that_0_7_0_has_stopped_stays_stopped_until_its_log_has_entries_of_the_recovered_cluster(path):
+    """It gets such entries after a rollback, because versions before 0.7.0 ignore the marker."""
+    (path / "superseded").write_text(f"10.0.0.2:8300 {2 + TERM_GAP}\n")
 
     def append(term: int) -> None:
         storage = RaftStorage.open(path)

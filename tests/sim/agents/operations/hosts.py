@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from pyconsul.agent.client_agent import ClientAgent
 from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import ConfigError, LogConflictError, SupersededError
+from pyconsul.errors import ConfigError, LogConflictError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.core import Raft
 from pyconsul.storage.peers_file import UNUSED_NAME
@@ -36,8 +36,7 @@ class Host(AgentMachine):
 
     ``messages``: the warnings and errors of its agent since its start, each with the time at which it was last logged.
     ``log``: the one that its disk has a part of. ``applied``: how much of that it has ever applied.
-    ``is_superseded``: its agent has given way to a recovery, or has refused to start for that reason.
-    ``refused_recoveries``: how often its agent has exited at the start because its ``peers.json`` was needless.
+    ``refused_recoveries``: how often its agent has exited at the start because of a needless or old ``peers.json``.
     """
 
     cluster: OperatorSimulation
@@ -50,7 +49,7 @@ class Host(AgentMachine):
         self.log: Log | None = None
         self.applied = 0
         self.refused_recoveries = 0
-        self.was_ready = self.began_empty = self.is_superseded = False
+        self.was_ready = self.began_empty = False
         cluster.nodes[name] = cluster.network.by_host[self.host] = self
 
     @property
@@ -118,7 +117,7 @@ class Host(AgentMachine):
         else:
             self.replace_disk()
             self.node_id = str(uuid.uuid4())
-        self.log, self.applied, self.is_superseded = None, 0, False
+        self.log, self.applied = None, 0
         self.cluster.history.count_disks()
 
     def _configuration(self) -> RuntimeConfig:
@@ -140,25 +139,16 @@ class Host(AgentMachine):
         process = self.process
         if agent.failure is None:  # it has left
             await agent.stop()
-        elif isinstance(agent.failure, SupersededError):
-            self._gave_way()
         elif not (isinstance(agent.failure, LogConflictError) or self.cluster.history.is_forfeit(self)):
             await super()._ended(agent)
         self._exit(process)
 
     def _start_failed(self, error: Exception) -> None:
-        if isinstance(error, SupersededError):
-            self._gave_way()
-            self._exit(self.process)
-        elif isinstance(error, ConfigError) and UNUSED_NAME in str(error):
+        if isinstance(error, ConfigError) and UNUSED_NAME in str(error):
             self.refused_recoveries += 1
             self._exit(self.process)
         else:
             super()._start_failed(error)
-
-    def _gave_way(self) -> None:
-        self.is_superseded = True
-        self.cluster.history.gave_way(self)
 
     def _exit(self, process: Process) -> None:
         self.cluster.runtime.push(0.0, IO, lambda: self.kill() if self.process is process else None)

@@ -5,7 +5,6 @@
 - Servers that expect others found no cluster while they see an alive server that has one.
 - An index of a log has the same entry and gives the same state at every server, also after a restart.
 - An acknowledged write stays in its log, until a restore or a recovery. An acknowledged restore stays, too.
-- A server gives way only if another log was recovered from its own.
 - A restarted server serves no state from before what it had applied, unless it needs the leader's snapshot.
 
 A log whose voters have lost half of their disks is *forfeit*: only the first two rules still hold for it.
@@ -174,11 +173,6 @@ class OperatorChecker:
         applied, is_excused = consensus.store.applied_index, consensus.raft.core in self._needs_snapshot
         if meta is not None and applied < host.applied and not is_excused and not self.is_forfeit(host):
             self._fail(f"{host.name} answers from entry {applied}, and had applied {host.applied} before its restart")
-
-    def gave_way(self, host: Host) -> None:
-        self._cluster.count("superseded servers")
-        if not any(log is not host.log and log.continues(host.log) for log in self.logs):
-            self._fail(f"{host.name} gives way, although its log was not recovered")
 
     def _fail(self, text: str) -> None:
         self._cluster.runtime.failures.append(Violation(text))

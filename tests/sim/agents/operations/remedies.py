@@ -60,8 +60,7 @@ class Remedies:
             self._operator.start(each)
 
     async def _rebuild_stopped(self) -> bool:
-        stopped = [each for each in self._cluster.servers if not each.runs]
-        stopped = [each for each in stopped if each.is_superseded or each.says("cannot go on")]
+        stopped = [each for each in self._cluster.servers if not each.runs and each.says("cannot go on")]
         await self._rebuild(stopped, keeps_id=True)
         return bool(stopped)
 

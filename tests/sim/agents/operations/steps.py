@@ -19,13 +19,15 @@ FOUNDINGS = ("bootstrap", "expect-1", "bootstrap-and-two", "expect-3", "expect-5
 STEPS = (
     "grow", "shrink", "shrink-by-two", "replace", "replace-dead", "replace-all", "rebuild", "new-volume",
     "new-volumes", "down-and-up", "demote", "rename", "move", "move-all", "restore", "recover", "power-cut",
-    "recover-cut-off", "miss-a-replacement",
+    "recover-cut-off", "miss-a-replacement", "forget-peers-json", "abandon-recovery",
 )  # fmt: skip
 GROWINGS = ("grow-by-tutorial", "grow-by-tutorial-at-once")
 """Two of the ways in which ``grow`` may go, for plans that need them."""
 SERVERS_MAX = 5
-GIVE_WAY_SECONDS = 25.0
-"""For a call that the partition has swallowed, the next one, and the same at the followers."""
+MEETING_SECONDS = 25.0
+"""How long two clusters that can reach each other are left alone, in which neither may lose a server."""
+NAMES_RECOVERY = "was recovered with peers.json"
+MONTH_SECONDS = 30 * 86400.0
 
 
 class GivenUp(Exception):
@@ -323,9 +325,7 @@ class Steps:
             await self._until(lambda: any(each.leads for each in lost), "the lost servers elect no leader")
             await asyncio.sleep(self._chance.choice([0.0, 5.0, 60.0]))
         self._cluster.cut_off([])
-        await asyncio.sleep(GIVE_WAY_SECONDS)
-        if not self._operator.has_erred:
-            await self._check_meeting(lost, survivors)
+        await self._check_meeting(lost, survivors)
         rejoined = {peer.id for each in survivors if each.core for peer in each.core.configuration.servers}
         for each in lost:
             if each.node_id not in rejoined:
@@ -335,18 +335,66 @@ class Steps:
             self._operator.start(each)
         await self._until_ready(*lost)
 
-    async def _check_meeting(self, lost: Sequence[Host], survivors: Sequence[Host]) -> None:
-        """All lost servers must have given way. If they have removed the survivors, both sides must name the cause."""
-        if all(each.is_superseded for each in lost):
+    async def _check_meeting(self, old: Sequence[Host], recovered: Sequence[Host]) -> None:
+        """Both clusters must keep all their servers, and the leaders of both must name the recovery."""
+        await asyncio.sleep(MEETING_SECONDS)
+        if self._operator.has_erred:
             return
-        recovered = {each.node_id for each in survivors if each.leads}
-        if any(each.core is None or recovered.intersection(each.core.voters) for each in lost):
-            raise Violation("a returning majority does not give way to the recovery")
-        await survivors[0].join(lost[0])
+        await recovered[0].join(old[0])
         await self._until(
-            lambda: all(each.says("was recovered with peers.json") for each in (*lost, *survivors)),
-            "two clusters run, and a server does not name the recovery",
+            lambda: all(any(each.says(NAMES_RECOVERY) for each in side if each.leads) for side in (old, recovered)),
+            "two clusters run, and a leader does not name the recovery",
         )
+        if any(each.core is None or each.log is recovered[0].log for each in old):
+            raise Violation("a cluster that has a leader gives way to a recovered one")
+
+    async def _abandon_recovery(self) -> None:
+        """One server is recovered, and stopped when the others turn out to be intact. Later it starts by mistake."""
+        recovered, *old = self._choose(0)
+        if len(old) < 2:
+            raise GivenUp
+        for each in old:
+            each.is_wanted = False
+        with contextlib.suppress(GivenUp):
+            await self._operator.recover([recovered])
+            await self._until_ready(recovered)
+        await recovered.stop()
+        recovered.is_wanted = False
+        for each in old:
+            each.is_wanted = True
+            self._operator.start(each)
+        with contextlib.suppress(GivenUp):
+            await self._until(lambda: any(each.leads for each in old), "the old servers elect no leader")
+            await asyncio.sleep(self._chance.choice([5.0, 60.0]))
+            recovered.start()
+            await self._check_meeting(old, [recovered])
+        recovered.wipe(keeps_id=True)
+        recovered.is_wanted, recovered.founding = True, expects(0)
+        self._operator.start(recovered)
+        await self._until_ready(recovered, *old)
+
+    async def _forget_peers_json(self) -> None:
+        """A server with a month-old ``peers.json`` starts while it is cut off, or first after a power cut."""
+        forgetful, *others = self._choose(0)
+        if len(others) < 2:
+            raise GivenUp
+        self._operator.outages += 1
+        forgetful.kill(power=True)
+        forgetful.write_peers([forgetful], MONTH_SECONDS)
+        if self._chance.random() < 0.5:
+            self._cluster.cut_off([forgetful])
+        else:
+            for each in others:
+                each.kill(power=True)
+        log, refusals = forgetful.log, forgetful.refused_recoveries
+        forgetful.start()
+        await self._operator.until(lambda: forgetful.agent or not forgetful.runs)
+        if forgetful.log is not log or forgetful.refused_recoveries == refusals:
+            raise Violation(f"{forgetful.name} uses a forgotten peers.json")
+        self._cluster.cut_off([])
+        for each in (forgetful, *others):
+            each.start()
+        await self._until_ready(forgetful, *others)
 
     async def _power_cut(self) -> None:
         self._operator.outages += 1
