@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 from contextlib import contextmanager
 
 TYPE_CHECKING = False
@@ -48,6 +49,22 @@ def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator
     finally:
         for number, previous in before.items():
             signal.signal(number, previous)
+
+
+@contextmanager
+def cleaning_up_on_sigterm() -> Iterator[None]:
+    """Makes SIGTERM raise SystemExit, so that the code in the ``with`` block can delete its temporary files.
+
+    The exit code is the one that a shell reports for a process that SIGTERM has ended. If the command's caller has made
+    it ignore the signal, it stays ignored.
+    """
+    before = signal.getsignal(signal.SIGTERM)
+    if before != signal.SIG_IGN:
+        signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, before)
 
 
 @contextmanager

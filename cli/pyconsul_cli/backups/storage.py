@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 from pyconsul.storage.large_files import SyncingWriter
 from pyconsul.system.oserrors import go_error
-from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX, atomic_file
-from pyconsul_cli.backups.schedule import snapshot_names
+from pyconsul_cli.atomic_file import atomic_file, intended_name
+from pyconsul_cli.backups.schedule import taken_at
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.extras import how_to_install
 
@@ -102,10 +102,8 @@ class Folder:
 
     def _remove_abandoned(self) -> None:
         """Deletes temporary files left by a killed process, but not one that is still being written."""
-        for left in snapshot_names(
-            each.removesuffix(TEMPORARY_SUFFIX) for each in self.names() if each.endswith(TEMPORARY_SUFFIX)
-        ):
-            unfinished = os.path.join(self.name, left + TEMPORARY_SUFFIX)
+        for left in sorted(name for name in self.names() if taken_at(intended_name(name)) is not None):
+            unfinished = os.path.join(self.name, left)
             try:
                 if time.time() - os.stat(unfinished).st_mtime > ABANDONED_SECONDS:
                     os.unlink(unfinished)

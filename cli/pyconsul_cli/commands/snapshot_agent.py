@@ -32,6 +32,7 @@ def agent(context: Context) -> int:
     import asyncio
 
     from pyconsul_cli.backups.snapshot_agent import SnapshotAgent
+    from pyconsul_cli.signals import cleaning_up_on_sigterm
 
     context.no_arguments()
     interval_seconds = context.flags.integer("interval") / SECOND
@@ -41,7 +42,8 @@ def agent(context: Context) -> int:
     if interval_seconds:
         asyncio.run(snapshot_agent.run())
     else:
-        snapshot_agent.take()
+        with cleaning_up_on_sigterm():
+            snapshot_agent.take()
     return 0
 
 

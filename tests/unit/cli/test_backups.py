@@ -19,6 +19,7 @@ from pyconsul.system.clock import GRACE_SECONDS, GracePeriod
 from pyconsul.system.pem import use_pem
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.memory_server import server
+from pyconsul_cli.atomic_file import atomic_file
 from pyconsul_cli.backups.schedule import beyond_retention, is_overdue, name_at, taken_at, wait_seconds
 from pyconsul_cli.backups.storage import Bucket, Folder
 from pyconsul_cli.certificates import create_ca, create_certificate
@@ -129,9 +130,10 @@ class Unreadable(BytesIO):
         return super().read(1)
 
 
-def test_partial_snapshot_files_are_deleted_when_failed_or_abandoned(tmp_path: Path) -> None:
-    killed, others = tmp_path / f"{name_at(DAY)}.unverified", tmp_path / f"{name_at(3 * DAY)}.unverified"
-    somebodys = tmp_path / "backup.snap.unverified"
+@pytest.mark.parametrize("suffix", [".0123456789ab.unverified", ".unverified"], ids=["now", "until 0.7.0"])
+def test_partial_snapshot_files_are_deleted_when_failed_or_abandoned(tmp_path: Path, suffix: str) -> None:
+    killed, others = tmp_path / f"{name_at(DAY)}{suffix}", tmp_path / f"{name_at(3 * DAY)}{suffix}"
+    somebodys = tmp_path / f"backup.snap{suffix}"
     for file in (killed, others, somebodys):
         file.touch()
     for file in (killed, somebodys):
@@ -139,6 +141,15 @@ def test_partial_snapshot_files_are_deleted_when_failed_or_abandoned(tmp_path: P
     with pytest.raises(CommandError, match="no space left on device"):
         Folder(str(tmp_path), pytest.fail).write(name_at(2 * DAY), Unreadable(b"12"))
     assert set(tmp_path.iterdir()) == {others, somebodys}
+
+
+def test_the_name_of_a_real_temporary_file_is_recognised_as_abandoned(tmp_path: Path) -> None:
+    with atomic_file(str(tmp_path / name_at(DAY))):
+        (temporary,) = tmp_path.iterdir()
+    temporary.touch()
+    os.utime(temporary, (DAY, DAY))
+    Folder(str(tmp_path), pytest.fail).write(name_at(2 * DAY), BytesIO(b"12"))
+    assert not temporary.exists()
 
 
 def test_restore_drill_preserves_records_of_unknown_types(run: Run) -> None:
