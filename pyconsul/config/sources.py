@@ -23,6 +23,11 @@ from pyconsul.system.text_files import read_text
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 """The size limit for a configuration file. Only a file that was given by mistake should reach it."""
+OLD_LAST_RUN, LAST_RUN_START = "last-run.json", b'{"boot_id":'
+"""The name and the first bytes of the file that versions 0.6.0 and 0.7.0 keep at the top of the data directory.
+
+That directory may also be a configuration folder. No valid configuration begins with these bytes.
+"""
 
 _FAST_GOSSIP: Tree = {
     "gossip_interval": "100ms",
@@ -126,9 +131,19 @@ def from_command_line(argv: Sequence[str]) -> Sources:
 
 
 def files_of(argv: Sequence[str]) -> list[str]:
-    """Returns the configuration files that a command line names, including the current contents of its directories."""
-    paths = AGENT_FLAGS.parse(argv).strings("config-file")
-    return [name for path in paths for name in (_in_folder(path, []) if Path(path).is_dir() else [path])]
+    """Returns the configuration files that a command line names, including those that are now in its directories.
+
+    Files that the agent would skip, such as a log in a configuration folder, are left out.
+    """
+    parsed = AGENT_FLAGS.parse(argv)
+    config_format = parsed.string("config-format")
+    found: list[str] = []
+    for path in parsed.strings("config-file"):
+        if Path(path).is_dir():
+            found += (name for name in _in_folder(path, []) if config_format or _format(name, in_folder=True))
+        else:
+            found.append(path)
+    return found
 
 
 def omits_local_config(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
@@ -205,9 +220,22 @@ def _in_folder(path: str, warnings: list[str]) -> list[str]:
             warnings.append(f"skipping file {name}, an editor keeps it while somebody edits the file beside it")
         elif Path(name).is_symlink() and not path_exists(Path(name)):
             warnings.append(f"skipping file {name}, it is a link to {Path(name).readlink()}, which does not exist")
+        elif _is_old_last_run(Path(name)):
+            warnings.append(f"skipping file {name}, older agents record their last run under that name")
         elif not Path(name).is_dir():
             found.append(name)
     return found
+
+
+def _is_old_last_run(path: Path) -> bool:
+    """Returns whether a file is an older agent's record of its last run, and not a user's file of the same name."""
+    if path.name != OLD_LAST_RUN:
+        return False
+    try:
+        with path.open("rb") as file:
+            return file.read(len(LAST_RUN_START)) == LAST_RUN_START
+    except OSError:  # Only the agent's user may read the record, and a running agent may just have deleted it.
+        return True
 
 
 def _format(name: str, in_folder: bool) -> str:

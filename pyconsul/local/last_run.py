@@ -7,17 +7,20 @@ import enum
 import itertools
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
+from pyconsul.config.sources import LAST_RUN_START, OLD_LAST_RUN
 from pyconsul.errors import CorruptionError, StorageError
 from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.storage.files import Files, Guard, amend_file, read_part, replace_file
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
-NAME = "last-run.json"
+NAME = "serf/last-run.json"
+"""The file is in a subdirectory, because the data directory may also be a configuration folder."""
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 RECORD_SECONDS, RECORD_BYTES_MAX = 5.0, 4096
 BRIEF_SECONDS = 15.0
@@ -54,6 +57,8 @@ class LastRun:
 
     def __init__(self, data_dir: Path, clock: Clock) -> None:
         self._path = data_dir / NAME
+        self._old_path = data_dir / OLD_LAST_RUN
+        self._may_have_old = True
         self._files = Files()
         self._clock = clock
         self._boot_id = boot_id()
@@ -63,16 +68,22 @@ class LastRun:
 
         Call it before ``keep_recording``, which overwrites the record. It blocks, and raises StorageError.
         """
-        with Guard().reading(self._path):
-            try:
-                last = msgspec.json.decode(read_part(self._files, self._path, RECORD_BYTES_MAX), type=_Record)
-            except FileNotFoundError:
-                return Downtime.UNKNOWN
-            except (msgspec.DecodeError, UnicodeError) as error:
-                raise CorruptionError(f"cannot read {self._path}: {error}") from error
+        last = self._read(self._path) or self._read(self._old_path)
+        if last is None:
+            return Downtime.UNKNOWN
         if last.boot_id and self._boot_id not in (last.boot_id, ""):
             return Downtime.LEAVE_OR_REBOOT
         return Downtime.BRIEF if abs(self._clock.wall() - last.alive_at) <= BRIEF_SECONDS else Downtime.LONG
+
+    def _read(self, path: Path) -> _Record | None:
+        """Returns the record in a file, or None if the file is missing. Raises StorageError."""
+        with Guard().reading(path):
+            try:
+                return msgspec.json.decode(read_part(self._files, path, RECORD_BYTES_MAX), type=_Record)
+            except FileNotFoundError:
+                return None
+            except (msgspec.DecodeError, UnicodeError) as error:
+                raise CorruptionError(f"cannot read {path}: {error}") from error
 
     async def keep_recording(self, has_checks: Callable[[], bool], logger: logging.Logger) -> None:
         """Periodically records on disk that the agent is running, until it is cancelled.
@@ -95,3 +106,12 @@ class LastRun:
         data = msgspec.json.encode(_Record(self._boot_id, round(self._clock.wall())))
         if not amend_file(self._files, Guard(), self._path, data, data.rindex(b":")):
             replace_file(self._files, Guard(), self._path, data)
+        if self._may_have_old:
+            self._may_have_old = False
+            self._remove_old()
+
+    def _remove_old(self) -> None:
+        """Deletes an older version's record, but not a user's file of the same name. Raises StorageError."""
+        with Guard().change("remove", self._old_path), suppress(FileNotFoundError):
+            if read_part(self._files, self._old_path, len(LAST_RUN_START)) == LAST_RUN_START:
+                self._files.remove(self._old_path)

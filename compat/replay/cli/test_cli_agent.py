@@ -97,7 +97,7 @@ class Agents(Stage):
             node_id = self.data / "node-id"
             assert len(node_id.read_bytes()) == 36 and mode(node_id.stat().st_mode) == 0o600
         elif recording.name == "client agent without servers, SIGINT":
-            assert files == {"checks/state/reserve", "last-run.json", "node-id", "serf/local.snapshot"}
+            assert files == {"checks/state/reserve", "node-id", "serf/last-run.json", "serf/local.snapshot"}
         elif recording.name == "dev mode with data-dir":
             assert files == {"node-id"}
         elif recording.name == "node-id given":

@@ -9,7 +9,16 @@ from pathlib import Path
 import pytest
 
 from pyconsul.config.deprecated import MOVED
-from tests.kit.processes import Cluster, create_certificates, wait_for, wait_for_log
+from tests.kit.processes import (
+    MANAGEMENT,
+    Cluster,
+    acl_flags,
+    call_api,
+    create_certificates,
+    wait_for,
+    wait_for_log,
+    whole_cluster,
+)
 
 FOLDER = Path(__file__).parent / "data" / "consul.d"
 VERIFY = ("incoming", "incoming_https", "incoming_rpc", "outgoing", "server_hostname")
@@ -53,6 +62,25 @@ def test_three_hosts_run_with_a_consul_configuration_folder_and_its_telemetry(tm
         assert entry["Config"] == {"protocol": "http"}
         assert agent.request("GET", "/v1/config/service-defaults/node-exporter").json()["Protocol"] == "tcp"
     cluster.assert_no_tracebacks()
+
+
+def test_agents_reload_and_restart_with_their_data_directory_as_configuration_folder(tmp_path: Path) -> None:
+    """Consul leaves only acl-tokens.json at the top of its data directory, and only with token persistence."""
+    with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
+        for agent in (cluster.start_client(2), cluster.agents[0]):
+            call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1m"}})
+            call_api(agent, "PUT", "/v1/agent/check/pass/service:web")
+            call_api(agent, "PUT", "/v1/agent/token/default", {"Token": MANAGEMENT})
+            wait_for("the run is recorded", lambda agent=agent: any(agent.data_dir.rglob("last-run.json")))
+            agent.terminate()
+            assert [file.name for file in agent.data_dir.iterdir() if file.suffix in (".json", ".hcl")] == []
+
+            old = (agent.data_dir / "serf/last-run.json").rename(agent.data_dir / "last-run.json")  # as until 0.7.0
+            agent.arguments.append(f"-config-dir={agent.data_dir}")
+            agent.start()
+            agent.wait_for_leader()
+            wait_for("the old record is deleted", lambda old=old: not old.exists())
+            call_api(agent, "PUT", "/v1/agent/reload")
 
 
 def test_deprecated_configuration_keys_take_effect(tmp_path: Path) -> None:

@@ -259,6 +259,30 @@ def test_symbolic_links_in_a_configuration_folder_are_followed(folder: Path) -> 
     assert files_of(["-config-dir=conf"]) == ["conf/linked", "conf/web.json"]
 
 
+def test_auto_reload_watches_only_the_files_that_are_read(folder: Path) -> None:
+    for name in ("a.hcl", "nohup.out"):
+        (folder / name).touch()
+    assert files_of(["-config-dir=conf", "-config-file=gone.json"]) == ["conf/a.hcl", "gone.json"]
+    assert files_of(["-config-dir=conf", "-config-format=hcl"]) == ["conf/a.hcl", "conf/nohup.out"]
+
+
+@pytest.mark.parametrize("config_format", ["", "json"])
+def test_last_run_record_of_an_older_agent_is_skipped_in_a_folder(folder: Path, config_format: str) -> None:
+    (folder / "last-run.json").write_text('{"boot_id":"b","alive_at":100}')
+    found = from_files(["conf"], config_format)
+    assert (found.tree, found.files) == ({}, [])
+    assert found.warnings == ["skipping file conf/last-run.json, older agents record their last run under that name"]
+    assert files_of(["-config-dir=conf", f"-config-format={config_format}"]) == []
+    with pytest.raises(ConfigError, match="invalid config key alive_at"):
+        from_files(["conf/last-run.json"], config_format)
+
+
+def test_configuration_file_that_is_named_like_the_last_run_record_is_read(folder: Path) -> None:
+    (folder / "last-run.json").write_text('{"node_name": "a"}')
+    assert from_files(["conf"]).tree == {"node_name": "a"}
+    assert files_of(["-config-dir=conf"]) == ["conf/last-run.json"]
+
+
 def test_lock_files_of_editors_are_ignored(folder: Path) -> None:
     (folder / ".#web.json").write_text("joe@host.example:4711")
     assert from_files(["conf"]).tree == {}

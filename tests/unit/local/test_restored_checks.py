@@ -219,5 +219,38 @@ async def test_on_a_full_disk_check_status_is_still_kept_by_a_quick_restart_and_
         assert host.status() == CRITICAL
 
 
+@pytest.mark.parametrize(("way", "status"), [("quick stop", PASSING), ("reboot", CRITICAL)])
+async def test_last_run_record_of_an_older_version_is_read_and_then_deleted(host, way, status):
+    await host.with_healthy(probed())
+    await host.agent.stop()
+    old, new = host.folder / "last-run.json", host.folder / "serf/last-run.json"
+    new.rename(old)
+    host.boots += way == "reboot"
+    await host.start()
+    assert host.status() == status
+    await asyncio.sleep(1)
+    assert new.exists() and not old.exists()
+
+
+async def test_last_run_record_of_an_older_version_stays_until_the_new_one_is_written(host):
+    old = host.folder / "last-run.json"
+    await host.with_healthy(probed())
+    await host.agent.stop()
+    (host.folder / last_run.NAME).rename(old)
+    with full_disk():
+        await host.start()
+        await asyncio.sleep(BRIEF_SECONDS)
+        assert old.exists()
+    await asyncio.sleep(BRIEF_SECONDS)
+    assert not old.exists()
+
+
+async def test_configuration_file_that_is_named_like_the_last_run_record_is_not_deleted(host):
+    own = host.folder / "last-run.json"
+    own.write_text('{"node_name": "a"}')
+    await host.with_healthy(probed())
+    assert own.read_text() == '{"node_name": "a"}'
+
+
 def test_the_record_of_the_last_run_keeps_its_released_layout():
-    layouts.check_json("last-run", {last_run.NAME: last_run._Record}, FORMAT)
+    layouts.check_json("last-run", {"last-run.json": last_run._Record}, FORMAT)
