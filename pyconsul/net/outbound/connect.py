@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
+import sys
 from base64 import b64encode
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager, closing
@@ -86,9 +88,16 @@ async def connected(address: str, tls: Tls | None = None, proxy: Url | None = No
 
 @asynccontextmanager
 async def connected_to_unix_socket(path: str, tls: Tls | None = None) -> AsyncIterator[OutboundStream]:
-    """Opens a connection to a Unix socket. TLS uses the host name ``localhost``. Raises OSError on failure."""
+    """Opens a connection to a Unix socket. TLS uses the host name ``localhost``. Raises OSError on failure.
+
+    On Linux, ``@name`` is an abstract socket, as in Go.
+    """
+    loop = asyncio.get_running_loop()
     try:
-        transport, stream = await asyncio.get_running_loop().create_unix_connection(OutboundStream, path)
+        if path.startswith("@") and sys.platform == "linux":
+            transport, stream = await loop.create_unix_connection(OutboundStream, sock=_dial_abstract(path[1:]))
+        else:
+            transport, stream = await loop.create_unix_connection(OutboundStream, path)
     except OSError as error:
         raise OSError(f"dial unix {path}: connect: {errno_text(error)}") from error
     except (NotImplementedError, ValueError) as error:  # on Windows, or for a path with a null byte
@@ -98,6 +107,19 @@ async def connected_to_unix_socket(path: str, tls: Tls | None = None) -> AsyncIt
         if tls is not None:
             await secure(stream, "localhost", tls)
         yield stream
+
+
+def _dial_abstract(name: str) -> socket.socket:
+    """Connects to an abstract Unix socket, which uvloop cannot do by itself. Raises OSError on failure.
+
+    It never waits: a non-blocking connection to a Unix socket succeeds or fails at once.
+    """
+    with ExitStack() as on_failure:
+        connection = on_failure.enter_context(socket.socket(socket.AF_UNIX))
+        connection.setblocking(False)
+        connection.connect(f"\0{name}")
+        on_failure.pop_all()
+    return connection
 
 
 async def dial_proxy(proxy: Url, tls: Tls) -> OutboundStream:

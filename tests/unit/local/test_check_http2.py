@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import socket
 import ssl
-from collections.abc import AsyncIterator
+import sys
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -20,6 +23,7 @@ from pyconsul.local import check_http2
 from pyconsul.local.check_http2 import decode_response, encode_request, run_grpc, run_h2ping
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING
+from pyconsul.net.loop import loop_factory
 from tests.unit.local.listening import Serve, listening
 
 LONG_S = 60.0
@@ -104,6 +108,27 @@ async def test_a_grpc_check_reaches_a_unix_socket_in_the_working_directory(
         async with await asyncio.start_unix_server(lambda *ends: connections.create_task(serve(*ends)), "app.sock"):
             assert await run_grpc(definition, LONG_S) == (PASSING, "gRPC check unix:app.sock/db: success")
     assert authorities == ["localhost"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has abstract sockets")
+@pytest.mark.parametrize("new_loop", [None, loop_factory()], ids=["asyncio", "the agent's loop"])
+def test_a_grpc_check_reaches_an_abstract_socket(new_loop: Callable[[], asyncio.AbstractEventLoop] | None) -> None:
+    name = f"app-{os.urandom(8).hex()}"
+    definition = CheckDefinition(grpc=f"unix:@{name}/db")
+
+    async def check() -> None:
+        status, output = await run_grpc(definition, LONG_S)
+        assert status == CRITICAL and output.endswith(f"dial unix @{name}: connect: connection refused")
+        with socket.socket(socket.AF_UNIX) as listener:
+            listener.bind(f"\0{name}")
+            async with (
+                asyncio.TaskGroup() as tasks,
+                await asyncio.start_unix_server(lambda *ends: tasks.create_task(health_server(*ends)), sock=listener),
+            ):
+                assert await run_grpc(definition, LONG_S) == (PASSING, f"gRPC check unix:@{name}/db: success")
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(check())
 
 
 @pytest.mark.parametrize(
