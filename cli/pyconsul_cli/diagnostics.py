@@ -37,6 +37,7 @@ class AgentProbe(NamedTuple):
       closed, or reachable only from the agent's own host, are left out.
     - ``expiries``: the expiry time of the TLS certificate on each port.
     - ``member``: the agent's entry in ``/v1/agent/members``.
+    - ``lacks_token``: whether the agent refused to tell its settings after ``doctor`` had withheld the user's token.
     """
 
     name: str
@@ -45,6 +46,7 @@ class AgentProbe(NamedTuple):
     anonymous_access: Mapping[str, Sequence[str]]
     expiries: Mapping[int, datetime.datetime]
     member: Mapping[str, Any] = MappingProxyType({})
+    lacks_token: bool = False
 
     @property
     def tags(self) -> Mapping[str, str]:

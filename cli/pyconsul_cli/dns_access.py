@@ -33,8 +33,8 @@ def examine(
     A default token that no longer exists is a finding. Services that ACLs hide are only a note, because DNS is on by
     default and may not be in use.
 
-    ``settings_of`` returns the settings for connecting to an agent with the user's token. It is called only for agents
-    whose configuration is known.
+    ``settings_of`` returns the settings for connecting to an agent. It is called only for agents whose configuration
+    is known.
     """
     serving = [agent for agent in agents if agent.setting("ACLsEnabled") and agent.setting("DNSAddrs")]
     try:

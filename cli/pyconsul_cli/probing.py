@@ -37,7 +37,11 @@ def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[s
     settings = client.settings
     name, address, tags = member["Name"], member["Addr"], member.get("Tags") or {}
     is_own = name == local_info["Member"]["Name"]
-    told = dict(local_info) if is_own else _self_info_of(settings, address)
+    try:
+        told, lacks_token = dict(local_info) if is_own else _self_info_of(settings, address), False
+    except ClientError as error:
+        is_denied = isinstance(error, StatusError) and error.code == 403
+        told, lacks_token = None, is_denied and _token_for_others(settings) != settings.token
     # Another agent on the member's host may have answered at that port.
     is_hidden = told is not None and told.get("Member", {}).get("Name") != name
     told = None if is_hidden else told
@@ -68,16 +72,25 @@ def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[s
         {scheme: permissions for scheme, permissions in anonymous_access.items() if permissions is not None},
         {port: end for port, end in expiries.items() if end is not None},
         member,
+        lacks_token,
     )
 
 
 def settings_of(settings: Settings, agent: AgentProbe, local_info: Mapping[str, Any]) -> Settings:
-    """Returns the client settings for reaching a probed agent. Other agents get the ACL token only over TLS."""
+    """Returns the client settings for reaching a probed agent. Other agents get no credentials."""
     if agent.name == local_info["Member"]["Name"]:
         return settings
     other = settings.at(join_host_port(agent.member["Addr"], settings.connect_port))
-    other.token, other.auth = settings.token if settings.scheme == "https" else "", ""
+    other.token, other.auth = "", ""
     return other
+
+
+def _token_for_others(settings: Settings) -> str:
+    """Returns the ACL token to send to other members, which is empty unless their certificates are verified.
+
+    A user who turns off verification trusts the one agent at the given address, not every host in the gossip pool.
+    """
+    return settings.token if settings.scheme == "https" and settings.verify else ""
 
 
 def _port(configured: object, default: int) -> int:
@@ -92,20 +105,15 @@ def _client(address: str, scheme: str, port: int, token: str = "") -> Client:
     return client
 
 
-def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
-    """Fetches another agent's ``/v1/agent/self`` from the port that the command uses. Returns None if that fails.
+def _self_info_of(settings: Settings, address: str) -> dict[str, Any]:
+    """Fetches another agent's ``/v1/agent/self`` from the port that the command uses. Raises ClientError.
 
-    The ACL token is sent only over HTTPS. The agent's certificate is verified as for the command's own connection, so
-    not if CONSUL_HTTP_SSL_VERIFY is false.
+    The agent's certificate is verified as for the command's own connection.
     """
-    encrypted = settings.scheme == "https"
-    with _client(address, settings.scheme, settings.connect_port, settings.token if encrypted else "") as client:
+    with _client(address, settings.scheme, settings.connect_port, _token_for_others(settings)) as client:
         client.settings.tls_context = settings.tls_context
         client.settings.tls_server_name = settings.tls_server_name
-        try:
-            return client.get("/v1/agent/self").json_object()
-        except ClientError:
-            return None
+        return client.get("/v1/agent/self").json_object()
 
 
 def _allowed(own: Client, scheme: str, address: str, port: int) -> Sequence[str] | None:

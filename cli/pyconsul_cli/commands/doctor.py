@@ -108,6 +108,11 @@ def _unchecked(facts: ClusterFacts) -> Iterator[str]:
     if unreachable := [agent.name for agent in facts.agents if agent.self_info is None]:
         names = ", ".join(unreachable)
         yield f"The settings of {names} cannot be read from here. To check them, run doctor on those hosts."
+    if withheld := [agent.name for agent in facts.agents if agent.lacks_token]:
+        yield (
+            f"The token was not sent to {', '.join(withheld)}, because other agents get it only over HTTPS with a "
+            "verified certificate. To send it, use an https:// address with -ca-file, and unset CONSUL_HTTP_SSL_VERIFY."
+        )
     if others := [name for name in facts.datacenters if name != facts.datacenter]:
         yield f"To check the agents in {', '.join(others)}, run doctor at one of them."
 
@@ -177,6 +182,9 @@ COMMANDS = {
         "changes nothing. With ACLs, it needs a management token to query the agents. It also sends requests without "
         "a token to their ports, to learn what strangers can do. If there is no leader, it first explains why, and "
         "what to do.\n\n"
+        "Agents other than the one at -http-addr get the token only over HTTPS, and only if their certificates are "
+        "verified. Over plain HTTP, or with CONSUL_HTTP_SSL_VERIFY=false, the command names the agents whose settings "
+        "it therefore cannot read.\n\n"
         "Security findings are ports that accept requests without a token (except on loopback and Unix sockets), "
         "unencrypted traffic, certificates that expire soon, old gossip keys, and permissions of the anonymous "
         "token.\n\n"

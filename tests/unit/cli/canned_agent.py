@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import ssl
 import threading
 from collections.abc import Mapping
 from http.server import BaseHTTPRequestHandler
@@ -32,7 +33,7 @@ class CannedAgent:
     ``requests``: what was asked, as ``METHOD target``. ``more_headers``: in every answer.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
         self.answers: dict[str, tuple[int, bytes]] = {}
         self.otherwise = 404, b""
         self.requests: list[str] = []
@@ -69,6 +70,8 @@ class CannedAgent:
                 pass
 
         self.server = WebServer(("127.0.0.1", 0), Handler)
+        if tls is not None:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
         self.address = f"127.0.0.1:{self.server.server_port}"
         self._thread = threading.Thread(target=lambda: self.server.serve_forever(0.01), daemon=True)
         self._thread.start()

@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import datetime
+import ssl
 import sys
+from contextlib import closing
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from pyconsul_cli import probing
+from pyconsul.client.http.errors import ClientError
+from pyconsul.system.pem import use_pem
+from pyconsul_cli import cluster_facts, probing
+from pyconsul_cli.certificates import create_ca, create_certificate
 from pyconsul_cli.diagnostics import DNS_ACCESS, EVERYTHING, SECURE, AgentProbe, agent_notes, find, secured
 from pyconsul_cli.listeners import has_wildcard_listener
-from tests.unit.cli.canned_agent import CannedAgent, Run
+from tests.unit.cli.canned_agent import CannedAgent, Run, one_line
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 NEVER = "0001-01-01T00:00:00Z"
@@ -259,7 +266,7 @@ def test_unprotected_listener_is_a_finding_only_if_not_on_loopback(
 ) -> None:
     monkeypatch.setattr(probing, "_allowed", lambda _, scheme, address, port: None if address == other else EVERYTHING)
     monkeypatch.setattr(probing, "_certificate_expiry", lambda *_: None)
-    monkeypatch.setattr(probing, "_self_info_of", lambda *_: None)
+    monkeypatch.setattr(probing, "_self_info_of", Mock(side_effect=ClientError("unreachable")))
     members = [{"Name": "a", "Addr": "127.0.0.1", "Status": 1, "Tags": {"role": "consul"}}]
     members += [{"Name": "b", "Addr": other, "Status": 1, "Tags": {"role": "node"}}] * bool(other)
     agent.says("GET /v1/agent/self", on_loopback(**changed))
@@ -268,6 +275,51 @@ def test_unprotected_listener_is_a_finding_only_if_not_on_loopback(
     assert code == (2 if changed or other else 0)
     assert [text for text in expected if text not in stdout] == []
     assert "\n2. " not in stdout and ("Only this machine" in stdout) is not bool(changed)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "verify", "token", "is_sent", "is_explained"),
+    [
+        ("https", "true", "secret", True, False),
+        ("https", "false", "secret", False, True),
+        ("http", "true", "secret", False, True),
+        ("https", "false", "", False, False),
+    ],
+)
+def test_other_agents_get_the_token_only_if_their_certificates_are_verified(
+    run: Run,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    scheme: str,
+    verify: str,
+    token: str,
+    is_sent: bool,
+    is_explained: bool,
+) -> None:
+    """One canned agent plays both members. The member b is told apart by its host name, and refuses the request."""
+    monkeypatch.setattr(probing, "_allowed", lambda *_: None)
+    monkeypatch.setattr(probing, "_certificate_expiry", lambda *_: None)
+    authority = create_ca(10, "consul", "", "", [])
+    made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["localhost"], ["127.0.0.1"], True)
+    (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    use_pem(context, (made.key_pem + made.certificate_pem).decode())
+    with closing(CannedAgent(context if scheme == "https" else None)) as canned:
+        canned.says("GET /v1/agent/self", on_loopback())
+        canned.says("GET /v1/agent/members", [{"Name": "b", "Addr": "localhost", "Status": 1}])
+        probe_agent = cluster_facts.probe_agent
+
+        def refused(*arguments: Any) -> AgentProbe:
+            canned.says("GET /v1/agent/self", b"Permission denied", 403)
+            return probe_agent(*arguments)
+
+        monkeypatch.setattr(cluster_facts, "probe_agent", refused)
+        environ = {"CONSUL_HTTP_SSL_VERIFY": verify, "CONSUL_HTTP_TOKEN": token, "CONSUL_CACERT": f"{tmp_path}/ca.pem"}
+        _, stdout, _ = run("doctor", f"-http-addr={scheme}://{canned.address}", environ=environ)
+    (to_other,) = (headers for headers in canned.headers if headers["host"].startswith("localhost"))
+    assert ("secret" in str(to_other)) is is_sent
+    assert "The settings of b cannot be read from here." in one_line(stdout)
+    assert ("The token was not sent to b" in one_line(stdout)) is is_explained
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
