@@ -36,17 +36,20 @@ def logout(context: Context) -> int:
 
 
 def _write_secret(path: str, secret: str) -> None:
-    """Writes a token's secret ID to ``path`` atomically, by renaming a temporary file.
+    """Writes a token's secret ID to ``path`` atomically, with mode 0600, and creates the folder if it is missing.
 
-    The temporary file is created with mode 0600. If it exists already, it keeps its mode.
+    A symlink is not followed, because the program that reads the token could point it at any file.
     """
     import os
+    from contextlib import suppress
 
-    temporary = f"{path}.tmp"
+    from pyconsul_cli.atomic_file import atomic_file
+
     try:
-        with open(temporary, "w", encoding="utf-8", opener=lambda name, mode: os.open(name, mode, 0o600)) as file:
-            file.write(secret)
-        os.replace(temporary, path)
+        with suppress(FileExistsError):  # If it is not a folder, opening the file reports that.
+            os.makedirs(os.path.dirname(path) or os.curdir, 0o700, exist_ok=True)
+        with atomic_file(path, follow_symlink=False) as file:
+            file.write(secret.encode())
     except OSError as error:
         raise CommandError(f"Error writing token to file sink: {go_error('open', path, error)}") from error
 
@@ -66,7 +69,8 @@ COMMANDS = {
             Flag(
                 "token-sink-file",
                 STRING,
-                "File to write the new ACL token's secret ID to, with mode 0600; required.",
+                "File to write the new ACL token's secret ID to, with mode 0600; required. A missing folder is "
+                "created with mode 0700.",
                 value_name="file",
             ),
             Flag(
