@@ -98,7 +98,8 @@ COMMANDS = {
         "values are in base64. Keys that the token may not read are left out, with a warning on stderr and exit code "
         "0. If you run the command without a token, the export can be incomplete without a warning, because an agent "
         "does not tell an anonymous caller that it has left out keys. The command then warns only if requests without "
-        "a token may not read a key named PREFIX.",
+        "a token may not read a key named PREFIX. Servers of Consul 1.10 do not tell any caller that they have left "
+        "out keys, so their export can be incomplete without a warning even if you give a token.",
         examples=("kv export app/ > app.json",),
     ),
 }
