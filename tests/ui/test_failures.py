@@ -253,6 +253,6 @@ def test_an_import_stops_when_it_is_cancelled(site: BrowserTab, seeded: Cluster)
     wait_for("the first transaction", lambda: page.evaluate("1") and held)
     dialog.get_by_role("button", name="Cancel").click()
     held[0].continue_()
-    expect(page.get_by_text("Imported 64 of 300 keys")).to_be_visible()
-    assert len(call_api(agent, "GET", "/v1/kv/half/?keys")) == 64
+    expect(page.get_by_text("Imported 128 of 300 keys")).to_be_visible()
+    assert len(call_api(agent, "GET", "/v1/kv/half/?keys")) == 128
     call_api(agent, "DELETE", "/v1/kv/half/?recurse")

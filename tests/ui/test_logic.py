@@ -330,7 +330,7 @@ def test_malformed_docker_values_are_reported_as_problems_instead_of_throwing(lo
 def test_large_changes_are_packed_into_transactions(logic: Any) -> None:
     groups = [[{"verb": "cas", "key": f"k{n}"}, {"verb": "delete-cas", "key": f"o{n}"}] for n in range(100)]
     packed = logic("kv.batches", groups)
-    assert [len(batch) for batch in packed] == [32, 32, 32, 4]
+    assert [len(batch) for batch in packed] == [64, 36]
     assert [group for batch in packed for group in batch] == groups
 
 

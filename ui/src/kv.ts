@@ -151,7 +151,7 @@ export async function putKey(key: string, value: Uint8Array, flags: string, inde
 
 // Many keys
 
-const OPERATIONS_MAX = 64;
+const OPERATIONS_MAX = 128;
 const BATCH_BYTES_MAX = 300 * 1024;
 
 /** Groups of writes that must happen together, packed into transactions that the agent takes. */
@@ -182,32 +182,43 @@ export interface Progress {
   total: number;
   /** Keys that were not written, and why. */
   failed: { key: string; why: string }[];
+  /** Keys that were to be deleted, but that somebody else had deleted first. They count as done. */
+  gone?: string[];
   /** Why it ended before all was done, if nobody stopped it. */
   broken?: string;
 }
 
-/** All or nothing, except for a value that is too long for a transaction: it goes first, and what follows it after it. */
+/**
+ * All or nothing, except for a value that is too long for a transaction: it is written by itself, before what follows it.
+ * A move then checks the old key beforehand too, so that only a write between these requests leaves an outdated copy.
+ */
 async function write([first, ...rest]: Write[]): Promise<void> {
   const { key, value, flags = "0", index = 0 } = first;
-  if (value === undefined || value.length <= BATCH_BYTES_MAX) await transaction([first, ...rest]);
-  else if (!(await putKey(key, value, flags, index))) throw new TransactionError(`${key} was written by somebody else`);
-  else if (rest.length > 0) await transaction(rest);
+  if (value === undefined || value.length <= BATCH_BYTES_MAX) return void (await transaction([first, ...rest]));
+  if (rest.length > 0) await transaction([rest[0]]);
+  if (!(await putKey(key, value, flags, index))) throw new TransactionError(`${key} was written by somebody else`);
+  if (rest.length > 0) await transaction(rest);
 }
 
 /** Writes all groups, one transaction after the other; what fails is tried group by group, and reported. */
 export async function writeAll(groups: Write[][], report: (progress: Progress) => void, signal?: AbortSignal): Promise<Progress> {
-  const progress: Progress = { done: 0, sent: 0, total: groups.length, failed: [] };
-  const attempt = async (batch: Write[][]): Promise<void> => {
+  const progress: Progress & { gone: string[] } = { done: 0, sent: 0, total: groups.length, failed: [], gone: [] };
+  /** After an HTTP error, the first attempt may have been applied, so a missing key may have been deleted from here. */
+  const attempt = async (batch: Write[][], mayBeApplied?: boolean): Promise<void> => {
     progress.sent = progress.done + batch.length;
     try {
       await write(batch.flat());
     } catch (error) {
       if (!(error instanceof TransactionError || error instanceof HttpError)) throw error;
       if (batch.length > 1) {
-        for (const group of batch) await attempt([group]);
+        for (const group of batch) await attempt([group], error instanceof HttpError);
         return;
       }
-      progress.failed.push({ key: batch[0][0].key, why: error.message });
+      const { verb, key } = batch[0][0];
+      // Only a deletion begins with a check. An inexact name may miss a key that still exists.
+      const isGone = verb === "check-index" && !isInexact(key) && error.message.endsWith("doesn't exist");
+      if (!isGone) progress.failed.push({ key, why: error.message });
+      else if (!mayBeApplied) progress.gone.push(key);
     }
     progress.done += batch.length;
     report({ ...progress });
@@ -223,10 +234,9 @@ export async function writeAll(groups: Write[][], report: (progress: Progress) =
   return progress;
 }
 
-/** Deleting a key that does not exist succeeds, so a name that may miss its key is checked first. */
+/** Deleting a key that does not exist succeeds, so the key is checked first. Otherwise a move or an undo would bring it back. */
 export function deletion({ Key: key, ModifyIndex: index }: RawEntry): Write[] {
-  const write: Write = { verb: "delete-cas", key, index };
-  return isInexact(key) ? [{ ...write, verb: "check-index" }, write] : [write];
+  return [{ verb: "check-index", key, index }, { verb: "delete-cas", key, index }];
 }
 
 export function copying(entry: RawEntry, to: string): Write[] {

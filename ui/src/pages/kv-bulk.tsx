@@ -78,8 +78,8 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
     finished(entries, await writeAll(groups, setProgress, stopper.signal));
   };
 
-  const finished = (wanted: RawEntry[], { done, sent, failed, broken }: Progress) => {
-    const refused = new Set(failed.map(({ key }) => key));
+  const finished = (wanted: RawEntry[], { done, sent, failed, gone = [], broken }: Progress) => {
+    const refused = new Set([...failed.map(({ key }) => key), ...gone]);
     const kept = wanted.slice(0, sent).filter((entry) => !refused.has(entry.Key) && !refused.has(renamed(entry.Key)));
     const bytes = kept.reduce((sum, entry) => sum + valueSize(entry.Value), 0);
     const what = `${past} ${done < wanted.length ? `${done - failed.length} of ${plural(wanted.length, "key")}` : single && failed.length === 0 ? only : plural(kept.length, "key")}`;
