@@ -179,12 +179,9 @@ COMMANDS = {
         run,
         sets="C",
         about="Checks the security and health of a running cluster, and prints a remedy for each finding. The command "
-        "changes nothing. With ACLs, it needs a management token to query the agents. It also sends requests without "
-        "a token to their ports, to learn what strangers can do. If there is no leader, it first explains why, and "
-        "what to do.\n\n"
-        "Agents other than the one at -http-addr get the token only over HTTPS, and only if their certificates are "
-        "verified. Over plain HTTP, or with CONSUL_HTTP_SSL_VERIFY=false, the command names the agents whose settings "
-        "it therefore cannot read.\n\n"
+        "changes nothing. With ACLs, it needs a management token, which it sends to other agents only over verified "
+        "HTTPS. It also sends requests without a token to the agents' ports, to learn what strangers can do. If there "
+        "is no leader, it first explains why, and what to do.\n\n"
         "Security findings are ports that accept requests without a token (except on loopback and Unix sockets), "
         "unencrypted traffic, certificates that expire soon, old gossip keys, and permissions of the anonymous "
         "token.\n\n"
