@@ -211,6 +211,30 @@ def test_survivors_that_are_restarted_one_by_one_with_the_same_peers_json_all_us
     play(scenario, "expect-5")
 
 
+def test_a_survivor_whose_peers_json_had_expired_gets_the_new_voters_from_the_renewed_file():
+    """It follows the other survivor at its next start, but only the file tells it who the voters are now."""
+
+    async def scenario(cluster) -> None:
+        first, late, *_ = cluster.servers
+        for each in cluster.servers:
+            each.kill(power=True)
+        first.write_peers([first, late])
+        late.write_peers([first, late], 4000.0)
+        for each in (first, late):
+            each.start()
+        assert await cluster.operator.until(lambda: late.refused_recoveries and not late.runs)
+        late.start()
+        await asyncio.sleep(30.0)
+        await late.stop()
+        late.write_peers([first, late])
+        late.start()
+        await asyncio.sleep(30.0)
+        await assert_all_serve([first, late])
+        assert late.refused_recoveries == 1 and set(late.core.voters) == {first.node_id, late.node_id}
+
+    play(scenario, "expect-5")
+
+
 def test_a_forgotten_peers_json_is_refused_after_autopilot_has_removed_its_server() -> None:
     async def scenario(cluster) -> None:
         forgetful, *others = cluster.servers

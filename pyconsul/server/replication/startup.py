@@ -27,8 +27,8 @@ FindQuorum = Callable[[Raft, str, Configuration], Awaitable[list[str]]]
 
 EXPIRED = (
     "{path} was not used, because it was not written within the last hour. The file is now {unused}. Next time, this "
-    "server starts as usual. If you do want a recovery, stop this server, run touch on the file, rename it back, and "
-    "start the server"
+    "server starts as usual. If you do want a recovery, or if other survivors have just used the same list, stop "
+    "this server, run touch on the file, rename it back, and start the server"
 )
 NEEDLESS = (
     "{path} was not used, because the cluster has not lost its quorum: it is running at {addresses}. The file is now "
