@@ -387,10 +387,11 @@ class Steps:
             for each in others:
                 each.kill(power=True)
         log, refusals = forgetful.log, forgetful.refused_recoveries
-        forgetful.start()
-        await self._operator.until(lambda: forgetful.agent or not forgetful.runs)
-        if forgetful.log is not log or forgetful.refused_recoveries == refusals:
-            raise Violation(f"{forgetful.name} uses a forgotten peers.json")
+        while forgetful.refused_recoveries == refusals:  # A mistake may kill it before it has read the file.
+            forgetful.start()
+            await self._operator.until(lambda: forgetful.agent or not forgetful.runs)
+            if forgetful.agent or forgetful.log is not log:
+                raise Violation(f"{forgetful.name} uses a forgotten peers.json")
         self._cluster.cut_off([])
         for each in (forgetful, *others):
             each.start()
