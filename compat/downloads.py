@@ -274,7 +274,8 @@ def main() -> None:
     parser.add_argument("--gate", action="store_true", help="get only what the gate needs")
     options = parser.parse_args()
     full = {} if options.gate else ONLY_FOR_THE_FULL_SUITE
-    versions = consul_release.OLD if options.older_consuls else consul_release.OLD_IN_CI
+    in_this_run = () if options.gate else consul_release.OLD_IN_CI
+    versions = consul_release.OLD if options.older_consuls else in_this_run
     consuls = {f"Consul {version}": consul_release.OLD[version] for version in versions}
     if failed := get_all(GO_BUILDS, {**full, **OTHERS, **consuls}):
         sys.exit(f"Could not be downloaded or built: {', '.join(failed)}")
