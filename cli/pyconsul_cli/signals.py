@@ -52,19 +52,23 @@ def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator
 
 
 @contextmanager
-def cleaning_up_on_sigterm() -> Iterator[None]:
-    """Makes SIGTERM raise SystemExit, so that the code in the ``with`` block can delete its temporary files.
+def cleaning_up_when_terminated() -> Iterator[None]:
+    """Makes SIGTERM and SIGHUP raise SystemExit, so that the code in the ``with`` block can delete its temporary files.
 
-    The exit code is the one that a shell reports for a process that SIGTERM has ended. If the command's caller has made
-    it ignore the signal, it stays ignored.
+    The exit code is the one that a shell reports for a process that the signal has ended. A signal that the command's
+    caller ignores, as ``nohup`` does, stays ignored.
     """
-    before = signal.getsignal(signal.SIGTERM)
-    if before != signal.SIG_IGN:
-        signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    numbers = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
+    before = {
+        number: signal.signal(number, lambda received, _: sys.exit(128 + received))
+        for number in numbers
+        if signal.getsignal(number) != signal.SIG_IGN
+    }
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, before)
+        for number, previous in before.items():
+            signal.signal(number, previous)
 
 
 @contextmanager

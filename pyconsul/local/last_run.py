@@ -7,7 +7,6 @@ import enum
 import itertools
 import logging
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -68,7 +67,9 @@ class LastRun:
 
         Call it before ``keep_recording``, which overwrites the record. It blocks, and raises StorageError.
         """
-        last = self._read(self._path) or self._read(self._old_path)
+        last = self._read(self._path)
+        if last is None or self._has_old():  # Beside the new record, an old one was written after a rollback.
+            last = self._read(self._old_path)
         if last is None:
             return Downtime.UNKNOWN
         if last.boot_id and self._boot_id not in (last.boot_id, ""):
@@ -108,10 +109,14 @@ class LastRun:
             replace_file(self._files, Guard(), self._path, data)
         if self._may_have_old:
             self._may_have_old = False
-            self._remove_old()
+            if self._has_old():
+                with Guard().change("remove", self._old_path):
+                    self._files.remove(self._old_path)
 
-    def _remove_old(self) -> None:
-        """Deletes an older version's record, but not a user's file of the same name. Raises StorageError."""
-        with Guard().change("remove", self._old_path), suppress(FileNotFoundError):
-            if read_part(self._files, self._old_path, len(LAST_RUN_START)) == LAST_RUN_START:
-                self._files.remove(self._old_path)
+    def _has_old(self) -> bool:
+        """Returns whether the old path has an older version's record, and not a user's file. Raises StorageError."""
+        with Guard().reading(self._old_path):
+            try:
+                return read_part(self._files, self._old_path, len(LAST_RUN_START)) == LAST_RUN_START
+            except FileNotFoundError:
+                return False

@@ -211,11 +211,15 @@ def test_survivors_that_are_restarted_one_by_one_with_the_same_peers_json_all_us
     play(scenario, "expect-5")
 
 
-def test_a_survivor_whose_peers_json_had_expired_gets_the_new_voters_from_the_renewed_file():
-    """It follows the other survivor at its next start, but only the file tells it who the voters are now."""
+@pytest.mark.parametrize("has_longer_log", [False, True])
+def test_a_survivor_whose_peers_json_had_expired_gets_the_new_voters_from_the_renewed_file(has_longer_log):
+    """It may follow the other survivor at its next start, but only the file tells it who the voters are now."""
 
     async def scenario(cluster) -> None:
-        first, late, *_ = cluster.servers
+        first, *_, late = sorted(cluster.servers, key=lambda each: each.leads)
+        if has_longer_log:
+            first.kill()
+            await assert_all_serve([late])
         for each in cluster.servers:
             each.kill(power=True)
         first.write_peers([first, late])

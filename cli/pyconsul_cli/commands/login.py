@@ -70,7 +70,7 @@ COMMANDS = {
                 "token-sink-file",
                 STRING,
                 "File to write the new ACL token's secret ID to, with mode 0600; required. A missing folder is "
-                "created with mode 0700.",
+                "created.",
                 value_name="file",
             ),
             Flag(

@@ -86,13 +86,13 @@ def upload(client: Client, file: BinaryIO, progress: ProgressLine, bump: int = 0
 def save(context: Context) -> int:
     """Downloads a snapshot into a temporary file, verifies it, and then renames the file to the given path."""
     from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX, atomic_file
-    from pyconsul_cli.signals import cleaning_up_on_sigterm
+    from pyconsul_cli.signals import cleaning_up_when_terminated
     from pyconsul_cli.snapshot_file import ArchiveVerifier
 
     path = _one_file(context)
     client = context.client()
     try:
-        with cleaning_up_on_sigterm(), atomic_file(path) as file:
+        with cleaning_up_when_terminated(), atomic_file(path) as file:
             verifier = ArchiveVerifier(file)
 
             def verify_written() -> None:

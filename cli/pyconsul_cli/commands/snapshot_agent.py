@@ -32,7 +32,7 @@ def agent(context: Context) -> int:
     import asyncio
 
     from pyconsul_cli.backups.snapshot_agent import SnapshotAgent
-    from pyconsul_cli.signals import cleaning_up_on_sigterm
+    from pyconsul_cli.signals import cleaning_up_when_terminated
 
     context.no_arguments()
     interval_seconds = context.flags.integer("interval") / SECOND
@@ -42,7 +42,7 @@ def agent(context: Context) -> int:
     if interval_seconds:
         asyncio.run(snapshot_agent.run())
     else:
-        with cleaning_up_on_sigterm():
+        with cleaning_up_when_terminated():
             snapshot_agent.take()
     return 0
 

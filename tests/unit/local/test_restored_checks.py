@@ -232,6 +232,16 @@ async def test_last_run_record_of_an_older_version_is_read_and_then_deleted(host
     assert new.exists() and not old.exists()
 
 
+async def test_last_run_record_that_an_older_version_wrote_after_a_rollback_wins_over_the_stale_new_one(host):
+    await host.with_healthy(probed())
+    await host.agent.stop()
+    new = host.folder / last_run.NAME
+    new.rename(host.folder / "last-run.json")
+    new.write_text('{"boot_id":"a boot before the rollback","alive_at":1}')
+    await host.start()
+    assert host.status() == PASSING
+
+
 async def test_last_run_record_of_an_older_version_stays_until_the_new_one_is_written(host):
     old = host.folder / "last-run.json"
     await host.with_healthy(probed())
