@@ -189,7 +189,7 @@ def test_two_clusters_raise_the_alarm_after_a_recovery_until_the_operator_picks_
         survivor, lost = split_by_recovery(cluster)
         client, alarm = cluster.clients[0], page.span("Two clusters")
         for side in ([survivor], lost):
-            wait_for("its leader logs the alarm", lambda side=side: any(alarm in each.log() for each in side))
+            wait_for_log(lambda side=side: "".join(each.log() for each in side), alarm)
             wait_for("doctor raises the alarm", lambda side=side: any(alarm in doctor(each) for each in side))
         assert (survivor.kv_get("old"), lost[0].kv_get("old"), lost[1].kv_get("recovered")) == (None, b"1", None)
         peers = page.run("list-peers", at=survivor)
