@@ -9,7 +9,8 @@ from contextlib import contextmanager
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
+    from contextlib import AbstractContextManager
     from types import FrameType
 
 
@@ -41,9 +42,9 @@ def harmless_signals() -> Iterator[None]:
 
 
 @contextmanager
-def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
-    """Installs ``handler`` for SIGINT and SIGTERM, and restores the previous handlers afterwards."""
-    before = {number: signal.signal(number, handler) for number in (signal.SIGINT, signal.SIGTERM)}
+def _handling(numbers: Iterable[int], handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
+    """Installs ``handler`` for these signals, and restores the previous handlers afterwards."""
+    before = {number: signal.signal(number, handler) for number in numbers}
     try:
         yield
     finally:
@@ -51,24 +52,20 @@ def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator
             signal.signal(number, previous)
 
 
-@contextmanager
-def cleaning_up_when_terminated() -> Iterator[None]:
+def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> AbstractContextManager[None]:
+    """Installs ``handler`` for SIGINT and SIGTERM while the ``with`` block runs."""
+    return _handling((signal.SIGINT, signal.SIGTERM), handler)
+
+
+def cleaning_up_when_terminated() -> AbstractContextManager[None]:
     """Makes SIGTERM and SIGHUP raise SystemExit, so that the code in the ``with`` block can delete its temporary files.
 
     The exit code is the one that a shell reports for a process that the signal has ended. A signal that the command's
     caller ignores, as ``nohup`` does, stays ignored.
     """
     numbers = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
-    before = {
-        number: signal.signal(number, lambda received, _: sys.exit(128 + received))
-        for number in numbers
-        if signal.getsignal(number) != signal.SIG_IGN
-    }
-    try:
-        yield
-    finally:
-        for number, previous in before.items():
-            signal.signal(number, previous)
+    not_ignored = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
+    return _handling(not_ignored, lambda number, _: sys.exit(128 + number))
 
 
 @contextmanager
@@ -85,11 +82,6 @@ def outlasting_the_terminal() -> Iterator[None]:
                 os.dup2(nowhere.fileno(), descriptor)
 
     terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
-    hangup = getattr(signal, "SIGHUP", None)  # Windows has no SIGHUP.
-    before = signal.signal(hangup, on_hangup) if hangup else None
-    try:
-        with on_end_signals(signal.default_int_handler):
-            yield
-    finally:
-        if hangup:
-            signal.signal(hangup, before)
+    hangup = [signal.SIGHUP] if hasattr(signal, "SIGHUP") else []  # Windows has no SIGHUP.
+    with _handling(hangup, on_hangup), on_end_signals(signal.default_int_handler):
+        yield

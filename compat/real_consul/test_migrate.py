@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from compat.real_consul.conftest import MESH
 from compat.real_consul.consul_release import Old
 from compat.real_consul.moving_fleet import add_entry_of_a_later_kind
 from pyconsul.client import txn
@@ -74,7 +75,7 @@ def test_migrate_loses_no_concurrent_writes_even_when_killed_and_restarted(
 def test_migrate_copies_keys_and_snapshots_from_an_old_consul_and_a_snapshot_back(
     start: Callable[..., AgentProcess], old_consul: Old
 ) -> None:
-    old, new = start("-hcl=connect { enabled = true }", real=old_consul), start()
+    old, new = start(MESH, real=old_consul), start()
 
     def create(agent: AgentProcess, path: str, body: object, method: str = "PUT") -> Any:
         response = agent.request(method, path, json.dumps(body).encode())

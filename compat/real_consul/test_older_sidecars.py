@@ -6,6 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from compat.real_consul.conftest import MESH
 from compat.real_consul.fleet import XDS, client_agent
 from compat.real_consul.proxy_configuration import configuration
 from tests.kit.processes import MANAGEMENT, call_api, wait_for
@@ -77,10 +78,7 @@ def what_sidecars_get(stack, server, program, folder, is_before_1_10):
 def compare(start, real, program, folder, is_before_1_10=False):
     with ExitStack() as stack:
         theirs, ours = (
-            what_sidecars_get(
-                stack, start("-hcl=connect { enabled = true }", real=each), program, folder, is_before_1_10
-            )
-            for each in (real, False)
+            what_sidecars_get(stack, start(MESH, real=each), program, folder, is_before_1_10) for each in (real, False)
         )
         assert theirs()["plain"]["Upstreams"][1]["Config"]["protocol"] == "http"
 

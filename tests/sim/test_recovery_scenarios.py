@@ -12,10 +12,10 @@ from tests.sim.agents.http import request
 from tests.sim.agents.operations.cluster import OperatorSimulation
 from tests.sim.agents.operations.hosts import BOOTSTRAP, Host
 from tests.sim.agents.operations.operator import SERVER_PORT
+from tests.sim.agents.operations.steps import NAMES_RECOVERY
 
 pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
-NAMES_RECOVERY = "was recovered with peers.json"
 LONG_SECONDS = 90.0
 """Longer than gossip needs to reconnect, and than a full reconciliation."""
 
