@@ -81,7 +81,7 @@ class AsyncClient:
       The default is ``CONSUL_HTTP_ADDR``, or else ``127.0.0.1:8500``. With a list of addresses in one datacenter,
       requests fail over to the next agent in the list. Registrations, ``events`` and everything under ``/v1/agent/``
       always go to the first address. A session belongs to the agent that created it, which is the earliest in the list
-      that was able to. If that agent fails, the session and its locks are lost.
+      that was able to. If that agent stays down, the session and its locks are lost.
     - ``token``: the secret ID of an ACL token; by default from ``CONSUL_HTTP_TOKEN_FILE``, or else from
       ``CONSUL_HTTP_TOKEN``. If both variables are set and give different tokens, the logger ``pyconsul`` warns.
     - ``datacenter``: the datacenter that requests go to; by default the agent's own.
@@ -148,7 +148,8 @@ class AsyncClient:
         - ``ttl_s``: the TTL of the lock's session in seconds, from the servers' ``session_ttl_min`` (10 by default) to
           a day. If the holder crashes, its session expires within about twice the TTL, or later if the servers change
           their leader meanwhile. The lock is free after the lock-delay that follows. Higher values keep the lock
-          through longer outages.
+          through longer outages. Up to 15, the crash of the holder's host or agent ends the session within seconds.
+          Above 15, the session must expire then too, so that the holder learns of the loss before the next one gets in.
         - ``on_lost``: a function that is called if the held lock is lost. ``Client`` calls the function from a
           background thread, and ``AsyncClient`` calls it on the event loop.
         """
@@ -172,6 +173,8 @@ class AsyncClient:
 
         ``key`` is the prefix of its keys in the KV store. ``limit`` must be at least 1, and the same for all
         contenders: acquiring with another limit raises ConflictError. The other arguments are those of ``client.lock``.
+        A semaphore has no lock-delay. So after the crash of a holder's host or agent, its place is free only when its
+        session has expired, whatever the TTL.
         """
         return AsyncSemaphore(self._requests, key, limit, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
 

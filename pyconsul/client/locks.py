@@ -12,6 +12,7 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 from pyconsul.client.cancellation import shielded
@@ -42,6 +43,8 @@ SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
 
 REFUSED_PAUSE_S = 1.0
 """The retry interval during a lock-delay, after a holder was lost."""
+LONG_TTL_S = 60.0
+"""A waiter with a longer TTL warns how long the takeover from a crashed host takes."""
 
 
 class NotAcquired(ClientError, TimeoutError):
@@ -86,6 +89,8 @@ class AsyncLock:
     """Whether the session's behavior is ``delete``."""
     ENDS_WITH_SESSION = False
     """Whether the key stays locked until the session is destroyed, because ``_release_key`` does not release it."""
+    DEFAULT_DELAY_S = 15.0
+    """How long the servers keep the next holder out after a holder's session has ended, unless it sets a lock-delay."""
 
     def __init__(
         self, requests: Requests, key: str, value: Value = b"", *, timeout_s: float | None = None,
@@ -110,6 +115,9 @@ class AsyncLock:
         self._errors_max = errors_max
         self._lock_delay_s = lock_delay_s
         self._wait_s = wait_s
+        self._outlasts_agent = errors_max == math.inf and lock_delay_s is None and ttl_s > self.DEFAULT_DELAY_S
+        """Whether the session is not bound to its agent's health. A holder that tolerates all errors trusts its session
+        for a whole TTL. If the session ended with a crashed agent, the next holder could get in before then."""
         self._limit = 1
         self._releases = requests
         self._reset()
@@ -170,7 +178,7 @@ class AsyncLock:
             self._requests, self._session_name, self._ttl_s, delete=self.DELETES, on_lost=self._lose,
             lock_delay_s=self._lock_delay_s,
         )  # fmt: skip
-        return await begin_session(self._session, requests, fallback)
+        return await begin_session(self._session, requests, fallback, ends_with_agent=not self._outlasts_agent)
 
     async def acquire(self, timeout_s: float | None = None) -> bool:
         """Waits until the lock is free, and acquires it.
@@ -265,6 +273,8 @@ class AsyncLock:
         while not await waits.retry(attempt, is_outage, max(waits.retry_s, deadline - now()) if waits.retry_s else 0):
             if now() >= deadline:
                 return False
+            if self._outlasts_agent and self._ttl_s > LONG_TTL_S:
+                _warn_of_slow_takeover(self.KIND, self._ttl_s)
         return True
 
     async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
@@ -437,6 +447,7 @@ class AsyncSemaphore(AsyncLock):
 
     KIND = "semaphore"
     DELETES = True
+    DEFAULT_DELAY_S = 0.0  # A lock-delay applies to one key, and each contender acquires a key of its own.
 
     def __init__(self, requests: Requests, key: str, limit: int, **more: Any) -> None:
         """Creates the semaphore without acquiring it. ``more`` takes the keyword arguments of ``AsyncLock``."""
@@ -490,6 +501,15 @@ class AsyncSemaphore(AsyncLock):
         content = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)})
         condition = "cas", str(self._holders(response)[0])
         return await _put(requests, self._lock_key, content.encode(), condition, SEMAPHORE_FLAGS)
+
+
+@lru_cache(maxsize=16)  # The cache makes this warn only once, since a program may wait for many locks.
+def _warn_of_slow_takeover(kind: str, ttl_s: float) -> None:
+    LOGGER.warning(
+        "Waiting for a %s with ttl_s=%g. If the host of such a holder crashes, its place stays taken for up to %g s. "
+        "For a quicker takeover, lower ttl_s",
+        kind, ttl_s, 2 * ttl_s,
+    )  # fmt: skip
 
 
 async def _put(requests: Requests, key: str, value: bytes, condition: tuple[str, str], flags: int) -> bool:

@@ -7,6 +7,7 @@ import re
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import RequestError, StatusError
 from pyconsul.client.http.settings import Settings
+from pyconsul.net.proxy import proxy_for
 
 NAME_IT = 'Name the CA that signed the agent\'s certificate: ca_file="ca.pem", or CONSUL_CACERT'
 STATUS_REMEDIES = {
@@ -40,8 +41,6 @@ def with_remedy(error: RequestError, settings: Settings) -> RequestError:
 
 def unused_proxy(error: RequestError, settings: Settings) -> str:
     """Returns a hint if the agent was unreachable and Consul's clients would have used a proxy, or else ``''``."""
-    from pyconsul.net.proxy import proxy_for
-
     try:
         if error.sent or settings.socket_path or not proxy_for(f"{settings.scheme}://{settings.authority}"):
             return ""

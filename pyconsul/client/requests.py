@@ -92,7 +92,7 @@ class Requests:
     ) -> None:  # fmt: skip
         self.transport = transport
         self.failover = Failover(others)
-        self.lines = Lines()
+        self.lines = Lines(timeout_s)
         self.datacenter = datacenter
         self._timeout_s = timeout_s
         self.retry_s = retry_s

@@ -56,6 +56,8 @@ class AsyncSession:
         """How long the session counts as alive after a renewal. A session without a TTL is renewed too, to notice if it
         has ended with its node."""
         self._lock_delay_s = lock_delay_s
+        self._ends_with_agent = True
+        """Whether the session has the check ``serfHealth``, which ends it when gossip declares its agent failed."""
         self._behavior = "delete" if delete else "release"
         self._on_lost = on_lost
         self._helper: Helper | None = None
@@ -123,7 +125,9 @@ class AsyncSession:
 
     async def _create_at(self, address: str) -> None:
         requests = self._requests.at(address)
-        body = {"Name": self._name, "TTL": format_seconds(self._ttl_s), "Behavior": self._behavior}
+        body: dict[str, object] = {"Name": self._name, "TTL": format_seconds(self._ttl_s), "Behavior": self._behavior}
+        if not self._ends_with_agent:
+            body["NodeChecks"] = []
         if self._lock_delay_s is not None:
             body["LockDelay"] = format_seconds(self._lock_delay_s)
         began = requests.transport.now()
@@ -218,11 +222,15 @@ def adopt_session(session: AsyncSession) -> bool:
     return is_adopted
 
 
-async def begin_session(session: AsyncSession, requests: Requests, fallback: str = "") -> str:
+async def begin_session(
+    session: AsyncSession, requests: Requests, fallback: str = "", *, ends_with_agent: bool = True
+) -> str:
     """Creates the session with the retry settings of ``requests``, and starts renewing it.
 
-    ``fallback`` is an agent to try first. Returns the address of the session's agent, empty for the client's first.
+    ``fallback`` is an agent to try first. Without ``ends_with_agent``, the failure of its agent does not end the
+    session before its TTL. Returns the address of the session's agent, empty for the client's first.
     """
+    session._ends_with_agent = ends_with_agent
     await requests.retry(partial(session._create, fallback), _may_create_again)
     session._helper = session._requests.transport.beside(session._keep_renewing)
     return session._agent

@@ -285,7 +285,8 @@ class ThreadStream:
 
 class ThreadHelper:
     def __init__(self, transport: ThreadTransport, work: Callable[[Transport], Awaitable[None]]) -> None:
-        import select, ssl  # noqa: E401, F401, I001 - a fork while the thread imports them would leave them locked
+        with suppress(OSError):  # If the descriptors have run out, the thread's requests report that.
+            import select, ssl  # noqa: E401, F401, I001 - a fork while the thread imports them would leave them locked
 
         self._transport = transport
         self._work = work

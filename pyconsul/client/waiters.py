@@ -19,14 +19,16 @@ from pyconsul.system.forks import PerProcess
 
 QUERY_SECONDS = 5.0
 """The longest wait of the first waiter's blocking query. Its return shows the others that the agent still answers."""
-STUCK_SECONDS = QUERY_SECONDS + 1.5
-"""If an attempt of the first waiter takes longer, as at an agent that hangs, the next waiter gets the turn."""
+OVERDUE_SECONDS = 1.5
+"""How long after the expected end of its request the first waiter counts as stuck, as at an agent that hangs."""
 
 
 class Line:
     """The queue of a client's tasks or threads that wait for one lock. It exists only while it has waiters."""
 
-    def __init__(self, changing: threading.RLock, now: float) -> None:
+    def __init__(self, changing: threading.RLock, now: float, stuck_seconds: float) -> None:
+        self.stuck_seconds = stuck_seconds
+        """If an attempt of the first waiter takes longer, the next waiter gets the turn."""
         self.changing = changing
         """Guards ``waiters`` and ``attempted_at``."""
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
@@ -76,7 +78,7 @@ class Waiter:
                 now, first = transport.now(), next(iter(line.waiters))
                 if first is self:
                     line.attempted_at = now
-                elif now >= line.attempted_at + STUCK_SECONDS:
+                elif now >= line.attempted_at + line.stuck_seconds:
                     line.waiters.move_to_end(first)
                     line.attempted_at, line.answered_at = now, -math.inf
                     line.wake_front()
@@ -85,14 +87,17 @@ class Waiter:
                 if now >= deadline:
                     return False
                 moved = self.moved = Latch(transport)
-                seconds = min(deadline, line.attempted_at + STUCK_SECONDS) - now
+                seconds = min(deadline, line.attempted_at + line.stuck_seconds) - now
             await (transport.wait(moved, seconds) if isinstance(transport, ThreadTransport) else moved.wait(seconds))
 
 
 class Lines:
     """A client's queues of waiters, one per lock. A forked child starts with none, since it inherits no threads."""
 
-    def __init__(self) -> None:
+    def __init__(self, request_timeout_seconds: float) -> None:
+        # A waiter keeps its turn until its request has timed out. By then it has found an agent to fail over to, and
+        # those behind it need not wait for the hung agent too.
+        self._stuck_seconds = max(QUERY_SECONDS, request_timeout_seconds) + OVERDUE_SECONDS
         self._lines: PerProcess[dict[Hashable, Line]] = PerProcess(dict)
         # The mutex is reentrant: a signal handler or the garbage collector may need it in the thread that holds it.
         self._changing = PerProcess(lambda: threading.RLock())
@@ -103,7 +108,8 @@ class Lines:
         lines, changing, waiter = self._lines.get(), self._changing.get(), None
         try:
             with changing:
-                waiter = Waiter(lines.setdefault(lock, Line(changing, transport.now())), transport)
+                line = lines.setdefault(lock, Line(changing, transport.now(), self._stuck_seconds))
+                waiter = Waiter(line, transport)
                 waiter.line.waiters[waiter] = None
             yield waiter
         finally:

@@ -26,6 +26,8 @@ def connect_tcp(host: str, port: int, timeout_s: float | None = None) -> socket.
         found = socket.getaddrinfo(name or b"localhost", port, type=socket.SOCK_STREAM)
     except (socket.gaierror, UnicodeError):
         raise Failure(f"dial tcp: lookup {host}: no such host") from None
+    except OSError as error:
+        raise Failure(f"dial tcp: lookup {host}: {errno_text(error)}") from error
     except OverflowError:
         raise Failure(f"dial tcp: address {port}: invalid port") from None
     failure = Failure(f"dial tcp: lookup {host}: no such host")

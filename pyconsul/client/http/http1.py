@@ -330,7 +330,10 @@ def _parse_head(block: bytes) -> tuple[int, dict[str, str]]:
 
 def _connect(settings: Settings, timeout_s: float | None) -> socket.socket:
     if settings.socket_path:
-        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        try:
+            connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        except OSError as error:
+            raise Failure(f"dial unix {settings.socket_path}: socket: {errno_text(error)}") from error
         connection.settimeout(timeout_s)
         try:
             connection.connect(settings.socket_path)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import multiprocessing
 import os
 import sys
@@ -13,6 +14,7 @@ import pytest
 
 import pyconsul
 from pyconsul.system.work_thread import WorkThread
+from pyconsul.testing import server as memory_server
 from tests.support.web_server import WebServer
 
 
@@ -51,6 +53,21 @@ def test_a_forked_process_has_a_connection_of_its_own() -> None:
             os.close(reader)
             assert port() == own
         server.shutdown()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows does not fork")
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning", "ignore::ResourceWarning")
+async def test_child_that_drops_an_inherited_async_client_leaves_the_parents_connection_working() -> None:
+    with memory_server() as consul:
+        client = pyconsul.AsyncClient(consul.address, retry_s=0)
+        await client.kv.put("a", "1")
+        if not (child := os.fork()):
+            del client
+            gc.collect()
+            os._exit(0)
+        await asyncio.to_thread(os.waitpid, child, 0)
+        assert await client.kv.get("a") == b"1"
+        await client.close()
 
 
 DEADLINE_S = 20

@@ -141,15 +141,16 @@ TIMED_OUT = pyconsul.RequestError("timeout", sent=True)
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("limit", [1, 20], ids=["lock", "semaphore"])
-async def test_queued_lock_waiters_do_not_each_wait_out_a_first_agent_that_hangs(limit):
-    client = HangingAgent(own=TIMED_OUT).client
+@pytest.mark.parametrize("timeout_s", [2, 10, 30])
+async def test_queued_lock_waiters_wait_out_a_first_agent_that_hangs_only_once(limit, timeout_s):
+    client = AsyncClient(["own", "second"], transport=HangingAgent(own=TIMED_OUT), timeout_s=timeout_s)
 
     async def take():
         async with client.lock("a") if limit == 1 else client.semaphore("a", limit):
             await asyncio.sleep(0.05)
 
     await asyncio.gather(*(take() for _ in range(20)))
-    assert elapsed() < 20
+    assert elapsed() < timeout_s + 20 * 0.05 + 0.5
 
 
 @pytest.mark.virtual_time
