@@ -32,6 +32,7 @@ GO_TESTS = ("test", "-c", "-vet=off")
 KUBERNETES = "1.34.3"
 
 COMPOSE = "5.5.1"
+OLDER_COMPOSE = "2.40.1"
 ENGINES = {
     "old": ("bullseye", "docker.io=20.10.5+dfsg1-1+deb11u2"),  # the last one of Debian with the Consul backend
     "ordinary": ("bookworm", "docker.io"),
@@ -56,6 +57,11 @@ def docker_engine(age: str) -> Path:
 def current_compose() -> Path:
     """Debian's is too old to notice that the declaration of a network has changed."""
     return fetching.conda_package(f"docker-compose={COMPOSE}") / "bin/docker-compose"
+
+
+def older_compose() -> Path:
+    """Notices a changed declaration too, but does not reconnect its services to a network that has come back."""
+    return fetching.conda_package(f"docker-compose={OLDER_COMPOSE}") / "bin/docker-compose"
 
 
 def small_debian() -> Path:
@@ -236,7 +242,7 @@ PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name i
 ONLY_FOR_THE_FULL_SUITE: Jobs = {
     **PACKAGES,
     **{f"Debian {suite} with systemd": partial(debian_with_systemd, suite) for suite in BOOTED_SUITES},
-    **_by_name(released_deb, windows_python, current_compose, cni_plugins, kubectl, terraform),
+    **_by_name(released_deb, windows_python, current_compose, older_compose, cni_plugins, kubectl, terraform),
 }
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)

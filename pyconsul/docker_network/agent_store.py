@@ -183,7 +183,9 @@ class AgentStore:
                 Call(method, path, query, body or None, timeout_seconds or TIMEOUT_SECONDS)
             )
         except RequestError as error:
-            raise RetryError(f"the agent cannot be reached: {error}") from error
+            # An agent holds a request while it waits for a leader, for longer than TIMEOUT_SECONDS.
+            cause = "the agent does not answer, or has no leader" if error.sent else "the agent cannot be reached"
+            raise RetryError(f"{cause}: {error}") from error
 
 
 def _error(response: Answer) -> Exception:

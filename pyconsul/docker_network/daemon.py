@@ -292,13 +292,18 @@ class Daemon:
             self._broken_paths, paths_before = sorted(paths & paths_before), paths
 
     async def _renew_key(self) -> None:
-        """Rotates this host's WireGuard key daily, and on SIGHUP."""
+        """Rotates this host's WireGuard key daily, and on SIGHUP.
+
+        The other hosts learn the new key from the KV store. So the key stays while one of them cannot read the store.
+        """
         while True:
             await _wait(self._wants_new_key, KEY_SECONDS)
             self._wants_new_key.clear()
+            if not self._data_plane.key:
+                continue
             try:
-                # Check that the KV store is reachable, because the other hosts learn the new key from it.
-                await self._store.read()
+                if absent := (await self._store.read()).absent_with_keys():
+                    raise RetryError(f"hosts without a session would not learn a new key: {', '.join(absent)}")
                 await self._data_plane.renew_key()
             except PyconsulError as error:
                 logger.warning("The key for encrypted networks stays", extra=pairs(error=error))

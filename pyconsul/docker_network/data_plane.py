@@ -98,8 +98,7 @@ class DataPlane:
         return min(mtu, options.path_mtu(network) - options.overhead(network))
 
     async def renew_key(self) -> None:
-        if self.key:
-            await self._encrypt(is_key_new=True)
+        await self._encrypt(is_key_new=True)
 
     async def _encrypt(self, is_key_new: bool = False) -> None:
         peers = self._peers
@@ -129,7 +128,8 @@ class DataPlane:
     async def broken_paths(self, networks: Iterable[Network]) -> set[BrokenPath]:
         """Returns the paths to other hosts that answer pings, but lose the largest packets of one of the networks.
 
-        If there are no networks, the probes have the size that a new network would use.
+        If there are no networks, the probes have the size that a new network would use. If encrypted packets cannot be
+        sent or get lost, the WireGuard device is repaired: its setup may have failed, or wireguard-go may have ended.
         """
         peers = {address: key for address, key in (self._peers or {}).items() if self.pinger.answers(address)}
         if not peers or not self._started_at:
@@ -140,12 +140,12 @@ class DataPlane:
             self._mtu = mtu
         kinds = {(options.is_encrypted(one), min(mtu, options.path_mtu(one))) for one in networks} or {(False, mtu)}
         broken = await self._probe(peers, {size for is_encrypted, size in kinds if not is_encrypted}, False)
-        if not self.key and any(is_encrypted for is_encrypted, _ in kinds) and await self.segments.encrypts():
-            await self._encrypt()  # Retry the WireGuard setup, which failed at startup.
-        if self.key:
-            with_keys = [address for address, key in peers.items() if key]
-            broken |= await self._probe(with_keys, {size for is_encrypted, size in kinds if is_encrypted}, True)
-        return broken
+        sizes = {size for is_encrypted, size in kinds if is_encrypted}
+        with_keys = [address for address, key in peers.items() if key]
+        lost = await self._probe(with_keys, sizes, True) if self.key else set()
+        if sizes and (lost or not self.key) and await self.segments.encrypts():
+            await self._encrypt()
+        return broken | lost
 
     async def _probe(self, addresses: Iterable[str], sizes: set[int], is_encrypted: bool) -> set[BrokenPath]:
         """Probes hosts with packets of these sizes, and returns the smallest lost size for each host that loses any.

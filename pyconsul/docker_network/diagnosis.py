@@ -13,15 +13,15 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
 
-from pyconsul.docker_network.engine import DRIVER
+from pyconsul.docker_network.engine import DRIVER, endpoints_of
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.overlay.compose import (
     COMPOSE_ONE_OFF,
-    COMPOSE_PROJECT,
     COMPOSE_SERVICE,
     CONFIG_HASH,
     is_from_compose,
+    is_service_of,
 )
 from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE
 from pyconsul.docker_network.overlay.names import in_lookup_order
@@ -54,7 +54,7 @@ async def diagnose_containers(engine_socket: str, view: View) -> Report:
         paths = [
             f"/containers/{one['Id']}/json"
             for one in listed
-            if _endpoints(one).keys() - foreign or _has_lost_network(one, view)
+            if endpoints_of(one).keys() - foreign or _has_lost_network(one, view)
         ]
         inspected = await asyncio.gather(*(engine.request("GET", path, missing=True) for path in paths))
     finally:
@@ -87,14 +87,14 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str], hashe
             for limit in _limits(container, remote):
                 affected[limit].append(name)
             if loss := _lost_by_service(container, view):
-                (report.notes if _endpoints(container) else report.problems).append(
+                (report.notes if endpoints_of(container) else report.problems).append(
                     f"The container {name} has lost {loss}, as happens when Compose tries to replace a network. Run "
                     "docker compose down and up on this host"
                 )
         elif NETWORK_ERROR.search(state.get("Error") or ""):
             restarts = container["HostConfig"]["RestartPolicy"]["Name"] not in ("", "no")
             text = f"The container {name} could not start ({state['Error'].strip()}): {_remedy(container, ids)}"
-            is_shared = not _endpoints(container).keys().isdisjoint(remote)
+            is_shared = not endpoints_of(container).keys().isdisjoint(remote)
             (report.problems if restarts and is_shared else report.notes).append(text)
     report.problems += [
         f"In {', '.join(clients)}, the name {name} leads to a local container of {wrong}, although {right} comes first "
@@ -134,10 +134,10 @@ def _lost_by_service(container: Inspected, view: View) -> str:
     if _has_lost_network(container, view):
         return f"its network {container['HostConfig']['NetworkMode']}"
     service = labels.get(COMPOSE_SERVICE)
-    for name, endpoint in _endpoints(container).items():
+    for name, endpoint in endpoints_of(container).items():
         names = [container["Name"].removeprefix("/"), *(endpoint.get("Aliases") or ())]
         network = view.named(name)
-        if network and network.labels.get(COMPOSE_PROJECT) == labels.get(COMPOSE_PROJECT) and service not in names:
+        if network and is_service_of(labels, network) and service not in names:
             return f"its name {service} in {name}"
     return ""
 
@@ -145,12 +145,7 @@ def _lost_by_service(container: Inspected, view: View) -> str:
 def _has_lost_network(container: Inspected, view: View) -> bool:
     """Returns whether the container is disconnected from the Compose network that it was created in."""
     network = view.named(container["HostConfig"].get("NetworkMode"))
-    return network is not None and is_from_compose(network) and network.name not in _endpoints(container)
-
-
-def _endpoints(container: Inspected) -> dict[str, Inspected]:
-    """Returns a container's endpoints, keyed by network name, or by network ID before the container's first start."""
-    return dict((container.get("NetworkSettings") or {}).get("Networks") or {})
+    return network is not None and is_from_compose(network) and network.name not in endpoints_of(container)
 
 
 def _hidden_names(container: Inspected, view: View, own: set[str]) -> Iterator[tuple[str, str, str]]:
@@ -159,7 +154,7 @@ def _hidden_names(container: Inspected, view: View, own: set[str]) -> Iterator[t
     Docker's embedded DNS answers from this host's containers (``own``) without asking the plugin. So a local container
     shadows a remote one with the same name, even if the remote one's network comes first in the lookup order.
     """
-    joined = _endpoints(container)
+    joined = endpoints_of(container)
     networks = filter(None, map(view.named, joined))
     first: dict[str, str] = {}
     answered: set[str] = set()
@@ -177,7 +172,7 @@ def _remedy(container: Inspected, ids: dict[str, str]) -> str:
     name, mode = shlex.quote(container["Name"].removeprefix("/")), container["HostConfig"]["NetworkMode"]
     if mode not in ids and f"{mode} not found" in container["State"]["Error"] and NETWORK_ID.fullmatch(mode):
         return "it names a removed network by its ID, so create it again; with Compose, use up --force-recreate"
-    for network, endpoint in _endpoints(container).items():
+    for network, endpoint in endpoints_of(container).items():
         if network not in ids and not NETWORK_ID.fullmatch(network):
             return f"create the network {network} again, then docker start {name}"
         if network in ids and endpoint.get("NetworkID") not in ("", None, ids[network]):
@@ -197,7 +192,7 @@ def _limits(container: Inspected, remote: dict[str, set[str]]) -> set[str]:
         limits.add("dns")
     if NDOTS.search(_resolv_conf(container)):
         limits.add("ndots")
-    for network, endpoint in _endpoints(container).items():
+    for network, endpoint in endpoints_of(container).items():
         others = remote.get(network, set())
         links = [link.lower().removeprefix("/").partition(":") for link in endpoint.get("Links") or ()]
         if any(target in others and alias not in ("", target) for target, _, alias in links):

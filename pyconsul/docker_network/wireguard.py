@@ -7,6 +7,7 @@ host has the same address inside as outside. The private key exists only in the 
 from __future__ import annotations
 
 import errno
+import logging
 import socket
 import subprocess
 from collections.abc import Mapping
@@ -23,6 +24,8 @@ PORT = 51821
 KEEPALIVE_SECONDS = 25
 """Makes peers handshake as soon as they are configured, instead of at the first packet, which might be lost."""
 MISSING = "this host cannot encrypt: install wireguard-tools, and wireguard-go if the kernel has no WireGuard"
+
+logger = logging.getLogger("docker-network")
 
 
 class Wireguard:
@@ -42,6 +45,8 @@ class Wireguard:
         with IPRoute() as host:
             mtu = mtu_of(host, self._address) - WIREGUARD_OVERHEAD
             if not self._has_device():
+                if self.exists():
+                    logger.warning("The WireGuard device is gone, as when wireguard-go ends. Making a new one")
                 if not host.link_lookup(ifname=LINK):
                     _make_device(host)
                 self.renew_key(None)

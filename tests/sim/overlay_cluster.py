@@ -19,7 +19,6 @@ from msgspec.structs import replace
 from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker_network.overlay import changes, records
 from pyconsul.docker_network.overlay.changes import Container
-from pyconsul.docker_network.overlay.compose import labels_of_copy
 from pyconsul.docker_network.overlay.controller import Controller
 from pyconsul.docker_network.overlay.interfaces import EngineError, LocalNetwork
 from pyconsul.docker_network.overlay.records import Network
@@ -278,7 +277,7 @@ class Host:
         """The same, by the plugin."""
         async with self._creating(network.name):
             stored = await self._alive(self.controller.network(network.vni))
-            self.networks.append(EngineNetwork(replace(stored, labels=labels_of_copy(stored))))
+            self.networks.append(EngineNetwork(stored))
         self.notice()
 
     async def remove(self, network: EngineNetwork) -> None:
@@ -402,6 +401,9 @@ class _EngineApi:
         for network in self.host.networks:
             if network.shared.vni == vni:
                 self.host.reconnect(network)
+
+    async def restore_services(self, vni: int) -> None:
+        """Has nothing to do: the simulated Compose removes its containers instead of disconnecting them."""
 
     async def _travel(self) -> None:
         await Turn()

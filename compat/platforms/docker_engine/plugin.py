@@ -75,11 +75,14 @@ class PluginHost:
 
     def renew_key(self) -> None:
         """That of its encrypted networks. Returns when the others can know it."""
-        before = self._key()
-        self._signal("helper", "HUP")
-        wait_for("there is a new key", lambda: self._key() not in ("", before))
+        before = self.key()
+        self.ask_for_a_new_key()
+        wait_for("there is a new key", lambda: self.key() not in ("", before))
 
-    def _key(self) -> str:
+    def ask_for_a_new_key(self) -> None:
+        self._signal("helper", "HUP")
+
+    def key(self) -> str:
         host = json.loads(self.host.succeed("kv", "get", f"docker-network/hosts/{self.host.name}"))
         return str(host.get("key", ""))
 

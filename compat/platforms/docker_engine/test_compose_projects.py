@@ -37,11 +37,12 @@ CHANGES = [
     {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.8.0.0/24"}]}},
     {"labels": {"team": "shop"}},
 ]
+each_compose = pytest.mark.parametrize("program", [downloads.older_compose, downloads.current_compose])
 
 
 @pytest.fixture
-def hosts(request, tmp_path):
-    path = package.fetched_engine(getattr(request, "param", "current"))
+def hosts(tmp_path):
+    path = package.fetched_engine("current")
     package.write_image(tmp_path / "image.tar")
     with plugin_hosts(tmp_path, path, tmp_path / "image.tar") as made:
         yield made
@@ -59,10 +60,14 @@ class Project:
     def __init__(self, hosts, program):
         self.hosts, self.program = hosts, program
 
-    def compose(self, host, *commands, networks=SHARED):
-        """One after the other, without a pause. The host also has a network of its own."""
+    def compose(self, host, *commands, networks=SHARED, endpoints=None):
+        """One after the other, without a pause. The host also has a network of its own.
+
+        ``endpoints`` has the service's settings in some of the networks, such as aliases.
+        """
         networks = networks | {host.host.name: DRIVERS}
-        service = {"image": "busybox", "command": "sleep 3600", "stop_signal": "SIGKILL", "networks": list(networks)}
+        joined = {name: {} for name in networks} | (endpoints or {})
+        service = {"image": "busybox", "command": "sleep 3600", "stop_signal": "SIGKILL", "networks": joined}
         file = json.dumps({"services": {host.host.name: service}, "networks": networks})
         lines = [f"{self.program} -f /run/shop.json -p shop {command}" for command in commands]
         return host.engine.run("sh", "-ec", "\n".join(['echo "$1" >/run/shop.json', *lines]), "sh", file)
@@ -154,7 +159,6 @@ def test_project_can_be_redeployed_while_another_host_uses_its_networks(hosts, i
     wait_for("all is well", lambda: "All is well" in hosts[0].status())
 
 
-@pytest.mark.parametrize("hosts", ["ordinary", "current"], indirect=True)
 def test_changed_network_settings_apply_only_after_containers_on_all_hosts_stop(hosts):
     project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
     changed = DRIVERS | {"internal": True, "driver_opts": {"encrypted": "true"}}
@@ -184,16 +188,45 @@ def test_changed_network_settings_apply_only_after_containers_on_all_hosts_stop(
     assert settings_of(creator, "shop_front")[1:] == ["yes", "yes", "auto"]
 
 
-def test_dns_name_lost_in_compose_up_is_reported_by_plugin_status_and_restored_by_a_redeploy(hosts):
-    """Only on the host where Compose has created the network does it try to replace it."""
-    project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
-    changed = SHARED | {"front": DRIVERS | {"labels": {"team": "shop"}}}
-    project.deploy_all()
-    assert project.compose(creator, "up -d", networks=changed).returncode == 0
-    assert "shop-docker1-1 has lost its name docker1 in shop_front" in creator.status()
-    project.deploy(creator, "down", networks=changed)
-    project.check_name(other, creator, "front")
-    assert "has lost" not in creator.status()
+@each_compose
+def test_plain_up_with_a_changed_network_keeps_the_names_and_fixed_address_of_a_service(hosts, program):
+    """The change is ignored while two hosts use the network, and takes effect when only a copy is in use."""
+    project, (creator, other, third) = Project(hosts, program()), hosts
+    changed = SHARED["data"] | {"driver_opts": {"com.docker.network.driver.mtu": "1400"}}
+    addresses = {creator: "10.9.0.201", other: "10.9.0.202"}
+
+    def compose(host, *commands, data=changed):
+        endpoints = {"data": {"aliases": [f"alias-{host.host.name}"], "ipv4_address": addresses[host]}}
+        done = project.compose(host, *commands, networks={"data": data}, endpoints=endpoints)
+        assert done.returncode == 0, done.stderr
+
+    def check(host, mtu):
+        wait_for("the settings are stored", lambda: "(being made)" not in host.status())
+        assert settings_of(host, "shop_data")[-1] == mtu
+        for name in (host.host.name, f"alias-{host.host.name}"):
+            lookup = partial(third.engine.try_docker, "run", "--rm", "--network=shop_data", "busybox", "nslookup", name)
+            wait_for(f"{name} has its address", lambda lookup=lookup: addresses[host] in lookup().stdout)
+        assert "has lost" not in host.status()
+
+    compose(creator, "up -d", data=SHARED["data"])
+    wait_for("the network is shared", partial(other.has_network, "shop_data"))
+    compose(other, "up -d", data=SHARED["data"])
+    for host in (creator, other):
+        compose(host, "up -d")
+        check(host, "auto")
+    compose(creator, "down")
+    compose(other, "up -d")
+    check(other, "1400")
+
+
+def test_deployments_with_one_project_name_and_two_network_names_start_side_by_side(hosts):
+    project, (staging, production, _) = Project(hosts, downloads.current_compose()), hosts
+    assert project.compose(staging, "up -d", networks={"net": DRIVERS | {"name": "staging_net"}}).returncode == 0
+    wait_for("the network is shared", partial(production.has_network, "staging_net"))
+    done = project.compose(production, "up -d", "down", "up -d", networks={"net": DRIVERS | {"name": "prod_net"}})
+    assert done.returncode == 0, done.stderr
+    assert staging.reaches("shop-docker1-1", "docker1.staging_net")
+    assert production.reaches("shop-docker2-1", "docker2.prod_net")
 
 
 def network_that_answers(host, client):

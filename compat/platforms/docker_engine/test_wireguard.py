@@ -1,4 +1,4 @@
-"""What encrypts between hosts, on two hosts without an engine."""
+"""Encryption between hosts: the first handshake, and traffic that outlasts a dead agent or wireguard-go."""
 
 from __future__ import annotations
 
@@ -11,9 +11,16 @@ from pathlib import Path
 
 import pytest
 
+from compat.platforms.docker_engine import package
 from compat.platforms.docker_engine.machine import Machine
-from tests.kit.processes import wait_for
-from tests.support import netns
+from compat.platforms.docker_engine.plugin import plugin_hosts
+from tests.kit.processes import wait_for, wait_for_log
+from tests.support import netns, tutorial
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("wg") or not shutil.which("wireguard-go"), reason="there is no WireGuard here"),
+]
 
 DO = """
 import json, sys
@@ -34,8 +41,6 @@ def has_met_another(host: Machine) -> bool:
     return not run_on(host, *HANDSHAKES).endswith("\t0")
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("wg") or not shutil.which("wireguard-go"), reason="there is no WireGuard here")
 def test_wireguard_peers_complete_the_handshake_before_any_traffic(tmp_path: Path) -> None:
     """Whoever hears last of the other begins. A first packet that had to wait for a second attempt would be lost."""
     reason = netns.reason_against()
@@ -59,3 +64,42 @@ def test_wireguard_peers_complete_the_handshake_before_any_traffic(tmp_path: Pat
         finally:
             for host in hosts.values():
                 host.kill()
+
+
+@pytest.fixture
+def hosts(tmp_path):
+    """Three hosts. The first two run a container each in the encrypted network ``secret``."""
+    path = package.fetched_engine("current")
+    package.write_image(tmp_path / "image.tar")
+    with plugin_hosts(tmp_path, path, tmp_path / "image.tar") as made:
+        made[0].create_network("secret", "--opt=encrypted")
+        for host in made[:2]:
+            wait_for("the network is shared", partial(host.has_network, "secret"))
+            host.run_container("secret")
+        wait_for("packets pass", partial(made[0].reaches, made[0].container, made[1].address("secret")))
+        yield made
+
+
+def test_key_is_not_rotated_until_a_host_with_a_dead_agent_is_back(hosts):
+    one, other, _ = hosts
+    other.host.agent.kill9()
+    wait_for("the session has ended", lambda: "has no contact with the servers" in one.status())
+    key = one.key()
+    with one.pinging(other.address("secret")):
+        one.ask_for_a_new_key()
+        wait_for_log(one, "hosts without a session would not learn a new key: docker2")
+        one.ping(other.address("secret"))
+    assert one.key() == key
+
+    tutorial.start(other.host)
+    wait_for("the host has a session", lambda: "All is well" in one.status())
+    one.renew_key()
+    wait_for("the new key is used", partial(one.reaches, one.container, other.address("secret")))
+
+
+def test_encrypted_traffic_returns_after_the_wireguard_device_has_gone(hosts):
+    """The device goes when wireguard-go ends, and wireguard-go ends when its device is deleted."""
+    one, other, _ = hosts
+    one.shell("ip -netns pyconsul.encrypted link delete pyconsul-wg")
+    wait_for_log(one, "The WireGuard device is gone")
+    wait_for("packets pass again", partial(other.reaches, other.container, one.address("secret")))

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker_network.overlay import pools
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Subnet
-from pyconsul.docker_network.overlay.view import View
+from pyconsul.docker_network.overlay.view import NO_HOSTS, View
 from pyconsul.errors import CallerError, RetryError
 
 SUBNET_BITS = 24
@@ -257,7 +257,10 @@ def add_endpoint(
     """
     found = network(view, vni)
     if not found.name:
-        raise NotSharedError("this network is still being made: try again (--aux-address cannot be used)")
+        raise NotSharedError(
+            "this network is still being made: try again. If that does not help, create it with -d pyconsul, "
+            "and without --aux-address"
+        )
     endpoints = view.endpoints[vni]
     subnet, gateway, ip_range = found.range(is_ipv6)
     taken = {*endpoints.by_address, *busy}
@@ -310,8 +313,10 @@ def forget_host(view: View, host: str) -> list[RepairWrite]:
 
     Raises Refused if the host is alive or unknown.
     """
+    if not view.hosts:
+        raise Refused(NO_HOSTS)
     if host not in view.hosts:
-        raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts)) or 'none'}")
+        raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts))}")
     if view.sessions[host] and not view.is_current(host):
         raise Refused(f"{host} was alive a moment ago: wait a minute")
     if view.sessions[host]:

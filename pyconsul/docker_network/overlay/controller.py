@@ -180,10 +180,13 @@ class Controller:
         If the store does not answer, it stays too, and the next reconciliation creates it. Containers that were
         stopped for a reboot do not count, but they share the network again when they start. Those of a host that has
         crashed count until their addresses are freed.
+
+        In any case, the services that Compose has disconnected from the network get their endpoints back.
         """
         self.refusals.pop(vni, None)
         self._states.apply(NetworkEvent.REMOVAL_BEGAN, vni)
         try:
+            await self._engine.restore_services(vni)
             await self._change(lambda view: (changes.remove_network(view, vni), None))
             return
         except NetworkInUseError as in_use:

@@ -18,8 +18,7 @@ _KEEPS = "keeps its settings (encrypted, internal, subnet, MTU) while a containe
 RULE = f"A network {_KEEPS}. To change them, stop its containers on all hosts, then remove it and create it again"
 COMPOSE_RULE = (
     f"A Compose network {_KEEPS}, even if the Compose file declares other ones. To change them, stop its containers on "
-    "all hosts, then run docker compose down and up on a host whose file declares it. Without the down, up can cut "
-    "the services off from the network"
+    "all hosts, then run docker compose down and up on a host whose file declares it"
 )
 
 Declared = dict[str, str]

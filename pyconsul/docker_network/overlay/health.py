@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 
 from pyconsul.docker_network.overlay.options import MTU, hosts_that_refuse
-from pyconsul.docker_network.overlay.view import View
+from pyconsul.docker_network.overlay.view import NO_HOSTS, View
 
 
 def find_problems(view: View) -> list[str]:
@@ -14,7 +14,7 @@ def find_problems(view: View) -> list[str]:
 
     For a host that has lost its session, only that loss is reported, and not its conflicts or broken paths.
     """
-    problems: list[str] = []
+    problems = [] if view.hosts else [NO_HOSTS]
     for name in view.hosts:
         if successors := [other for other in view.hosts if view.is_former_name(name, other)]:
             problems.append(
@@ -45,7 +45,7 @@ def _of_paths(view: View, name: str) -> Iterator[str]:
     if cut_off := [other for other in others if other not in host.reaches]:
         yield (
             f"No packets of networks get from {name} to {', '.join(cut_off)} and back: UDP port 4789 must be open "
-            "between the hosts"
+            "between the hosts. If one of these plugins has only just started, ask again in a few seconds"
         )
     targets: dict[tuple[bool, int], list[str]] = {}
     for path in host.broken_paths:

@@ -24,6 +24,11 @@ PREFIX = "docker-network/"
 NETWORKS = f"{PREFIX}networks"
 ENDPOINTS = f"{PREFIX}endpoints/"
 HOSTS = f"{PREFIX}hosts/"
+NO_HOSTS = (
+    "No host is listed. If the cluster has ACLs, give this command a token, such as the plugin's -token-file. "
+    "Otherwise no plugin has registered yet"
+)
+"""The message for a view without hosts, which is also what a token gets that may not read the keys."""
 
 T = TypeVar("T")
 
@@ -87,6 +92,10 @@ class View:
     def peers(self, address: str) -> dict[str, str]:
         """Returns the WireGuard public keys of all hosts by address, except for this host's own ``address``."""
         return {other: self.hosts[name].key for other, name in self._current.items() if other != address}
+
+    def absent_with_keys(self) -> list[str]:
+        """Returns the names of the hosts that have a WireGuard key but no session."""
+        return sorted(name for name in self._current.values() if self.hosts[name].key and not self.sessions[name])
 
     def has(self, transaction: Iterable[RepairWrite]) -> bool:
         """Returns whether all of the transaction's keys already have the values that it would write."""

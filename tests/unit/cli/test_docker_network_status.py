@@ -3,10 +3,11 @@
 import msgspec
 import pytest
 
+from pyconsul import Client
 from pyconsul.docker_network import diagnosis, installation, report
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
-from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Networks
-from pyconsul.docker_network.overlay.view import ENDPOINTS, NETWORKS
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
+from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS
 from pyconsul.testing.local_thread import running_local_server
 
 COMPOSE = {"com.docker.compose.project": "shop"}
@@ -42,7 +43,9 @@ def status(run, monkeypatch):
             environ = {"CONSUL_HTTP_ADDR": address}
             for key, value in values.items():
                 assert run("kv", "put", key, msgspec.json.encode(value).decode(), environ=environ)[0] == 0
-            code, out, _ = run("docker-network", "status", environ=environ)
+            with Client(address) as client, client.session() as session:
+                assert session.put(f"{HOSTS}docker1", msgspec.json.encode(Host("192.0.2.1")))
+                code, out, _ = run("docker-network", "status", environ=environ)
         return code, out.strip().split("\n\n")[1:]
 
     return run_status
@@ -71,8 +74,7 @@ def test_compose_networks_used_by_other_hosts_get_a_note_and_status_exits_with_0
     assert note == (
         "Note: Other hosts use back, front. A Compose network keeps its settings (encrypted, internal, subnet, MTU) "
         "while a container runs in it on any host, even if the Compose file declares other ones. To change them, stop "
-        "its containers on all hosts, then run docker compose down and up on a host whose file declares it. Without "
-        "the down, up can cut the services off from the network."
+        "its containers on all hosts, then run docker compose down and up on a host whose file declares it."
     )
 
 

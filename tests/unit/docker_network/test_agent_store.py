@@ -73,6 +73,13 @@ async def test_reads_and_commits_raise_a_retry_error_without_a_leader(
         await store.commit(TRANSACTION)
 
 
+async def test_error_of_an_unanswered_read_names_a_missing_leader_as_a_cause(store, consul, monkeypatch) -> None:
+    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_SECONDS", 0.0)
+    monkeypatch.setattr(agent_store, "TIMEOUT_SECONDS", 0.05)
+    with consul.slow(60_000), pytest.raises(RetryError, match="the agent does not answer, or has no leader"):
+        await store.read()
+
+
 async def test_host_record_is_locked_by_its_session_against_other_sessions(store: AgentStore) -> None:
     known, session = await store.read_host()
     assert known == Host("192.0.2.1")

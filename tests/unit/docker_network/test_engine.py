@@ -6,12 +6,14 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+import pytest
 from aiohttp import web
 from msgspec.structs import replace
 
 from pyconsul.docker_network.engine import DockerEngine
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.docker_network.overlay.compose import COMPOSE_ONE_OFF, COMPOSE_PROJECT, CONFIG_HASH
 from pyconsul.docker_network.overlay.records import Network, Networks
 from pyconsul.docker_network.overlay.view import NETWORKS, View
 from pyconsul.model.kv import KVEntry
@@ -19,39 +21,76 @@ from pyconsul.model.kv import KVEntry
 PROD = Network(7, "10.77.0.0/24", "10.77.0.1", "docker1", options={"encrypted": ""})
 
 
-async def test_endpoint_has_no_dns_names_until_docker_reports_its_container(tmp_path: Path) -> None:
-    """The engine shows the endpoint before it says whose it is, and names of networks only after they were made."""
-    endpoint = {"EndpointID": "e1", "Name": "web", "IPv4Address": "10.77.0.2/24", "IPv6Address": "fd00:5::2/64"}
-    network: dict[str, Any] = {"Id": "n1", "Name": "prod", "Internal": False, "Labels": None, "Options": None}
-    network["IPAM"] = {"Config": [{"Subnet": PROD.subnet}]}
-    network["Containers"] = {"ep-e1": endpoint}
-    settings = {"Aliases": ["App"], "IPAMConfig": {"IPv4Address": "10.77.0.2"}}
-    container = {"Name": "/web", "NetworkSettings": {"Networks": {"prod": settings}}}
-    answers: dict[str, Any] = {
-        "/version": {"Version": "28.5.2", "ApiVersion": "1.51", "MinAPIVersion": "1.24"},
-        "/v1.51/networks": [network],
-        "/v1.51/networks/n1": network,
-        "/v1.51/containers/c1/json": container,
-    }
+SHOP = replace(PROD, name="prod", labels={COMPOSE_PROJECT: "shop", CONFIG_HASH: "1"})
+SERVICE = {COMPOSE_PROJECT: "shop", COMPOSE_ONE_OFF: "False"}
+ENDPOINT = {"EndpointID": "e1", "Name": "web", "IPv4Address": "10.77.0.2/24", "IPv6Address": "fd00:5::2/64"}
+SETTINGS = {"Aliases": ["App"], "IPAMConfig": {"IPv4Address": "10.77.0.2"}}
 
-    async def answer(request: web.Request) -> web.Response:
-        found = answers.get(request.path)
-        return web.json_response(found or {"message": "No such container"}, status=200 if found else 404)
 
+class FakeDocker:
+    """A Docker Engine with the network n1, and the running container c1 in it. It records the POST requests."""
+
+    def __init__(self) -> None:
+        self.network: dict[str, Any] = {"Id": "n1", "Name": "prod", "Internal": False, "Labels": None}
+        self.network |= {"IPAM": {"Config": [{"Subnet": PROD.subnet}]}, "Containers": {"c1": ENDPOINT}}
+        self.container: dict[str, Any] = {"Id": "c1", "Name": "/web", "Labels": {}, "State": "running"}
+        self.container |= {"HostConfig": {"NetworkMode": "prod"}, "NetworkSettings": {"Networks": {"prod": SETTINGS}}}
+        self.has_container = True
+        self.posted: list[tuple[str, Any]] = []
+
+    def set_state(self, state: str, is_connected: bool) -> None:
+        self.network["Containers"] = {"c1": ENDPOINT} if is_connected and state == "running" else {}
+        self.container |= {"State": state, "NetworkSettings": {"Networks": {"prod": SETTINGS} if is_connected else {}}}
+
+    async def answer(self, request: web.Request) -> web.Response:
+        path = request.path.removeprefix("/v1.51")
+        if request.method == "POST":
+            self.posted.append((path, await request.json()))
+            return web.json_response({})
+        answers = {
+            "/version": {"Version": "28.5.2", "ApiVersion": "1.51", "MinAPIVersion": "1.24"},
+            "/networks": [self.network],
+            "/networks/n1": self.network,
+            "/containers/json": [self.container] * self.has_container,
+        }
+        if self.has_container:
+            answers["/containers/c1/json"] = self.container | {"Config": {"Labels": self.container["Labels"]}}
+        return web.json_response(answers.get(path, {"message": "not found"}), status=200 if path in answers else 404)
+
+
+@pytest.fixture
+def docker():
+    return FakeDocker()
+
+
+@pytest.fixture
+def known(tmp_path: Path):
+    made = KnownNetworks(tmp_path)
+    made.add("n1", PROD)
+    return made
+
+
+@pytest.fixture
+async def engine(docker, known, tmp_path: Path):
     app = web.Application()
-    app.router.add_get("/{path:.*}", answer)
+    app.router.add_route("*", "/{path:.*}", docker.answer)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.UnixSite(runner, str(tmp_path / "docker.sock")).start()
-    known = KnownNetworks(tmp_path)
-    known.add("n1", PROD)
-    engine = DockerEngine(str(tmp_path / "docker.sock"), known)
+    made = DockerEngine(str(tmp_path / "docker.sock"), known)
+    yield made
+    await made.close()
+    await runner.cleanup()
 
+
+async def test_endpoint_has_no_dns_names_until_docker_reports_its_container(docker, known, engine) -> None:
+    """The engine shows the endpoint before it says whose it is, and names of networks only after they were made."""
+    docker.network["Containers"] = {"ep-e1": ENDPOINT}
     named = await engine.network(7)
     assert named == replace(PROD, name="prod")
     (found,) = await engine.networks(View(()))
     assert found == (named, dict.fromkeys(("10.77.0.2", "fd00:5::2"), Container("", [])))
-    network["Containers"] = {"c1": endpoint}
+    docker.network["Containers"] = {"c1": ENDPOINT}
     (found,) = await engine.networks(View(()))
     assert found.endpoints == {
         "10.77.0.2": Container("c1", ["web", "app"], is_dynamic=False),
@@ -67,5 +106,60 @@ async def test_endpoint_has_no_dns_names_until_docker_reports_its_container(tmp_
     assert await engine.networks(View(())) == []
     assert not known.networks
 
-    await engine.close()
-    await runner.cleanup()
+
+async def test_copy_of_a_network_has_all_its_labels(docker, engine) -> None:
+    await engine.make(SHOP)
+    assert [body["Labels"] for _, body in docker.posted] == [SHOP.labels]
+
+
+@pytest.fixture
+def service(docker):
+    """Makes the container a service of the Compose project that declares the network."""
+    docker.network["Labels"], docker.container["Labels"] = SHOP.labels, SERVICE
+
+
+@pytest.mark.parametrize("state", ["running", "created", "exited"])
+async def test_disconnected_service_gets_its_settings_back_when_its_network_is_removed(docker, engine, service, state):
+    docker.set_state(state, is_connected=True)
+    await engine.networks(View(()))
+    docker.set_state("exited", is_connected=False)
+    await engine.networks(View(()))
+    await engine.restore_services(PROD.vni + 1)
+    assert not docker.posted
+    await engine.restore_services(PROD.vni)
+    ((path, body),) = docker.posted
+    assert (path, body["Container"]) == ("/networks/prod/connect", "c1")
+    assert {field: body["EndpointConfig"][field] for field in SETTINGS} == SETTINGS
+
+
+@pytest.mark.parametrize(
+    ("labels", "state", "is_connected"),
+    [
+        (SERVICE | {COMPOSE_PROJECT: "other"}, "exited", False),
+        (SERVICE | {COMPOSE_ONE_OFF: "True"}, "exited", False),
+        (SERVICE, "running", False),
+        (SERVICE, "exited", True),
+    ],
+    ids=["of-another-project", "of-compose-run", "running", "still-connected"],
+)
+async def test_removal_of_a_network_connects_no_other_container(docker, engine, service, labels, state, is_connected):
+    docker.container["Labels"] = labels
+    await engine.networks(View(()))
+    docker.set_state(state, is_connected)
+    await engine.restore_services(PROD.vni)
+    assert not docker.posted
+
+
+@pytest.mark.parametrize("event", ["container-removed", "runs-without-the-network", "plugin-removes-the-network"])
+async def test_settings_of_a_service_are_forgotten_when_it_no_longer_needs_them(docker, engine, service, event):
+    await engine.networks(View(()))
+    if event == "plugin-removes-the-network":
+        await engine.remove(PROD.vni)
+    else:
+        docker.set_state("running" if event == "runs-without-the-network" else "exited", is_connected=False)
+        docker.has_container = event != "container-removed"
+        await engine.networks(View(()))
+    docker.has_container = True
+    docker.set_state("exited", is_connected=False)
+    await engine.restore_services(PROD.vni)
+    assert not docker.posted

@@ -205,6 +205,11 @@ def test_a_host_changes_only_its_own_endpoints(stored: Stored) -> None:
     )
 
 
+def test_forgetting_a_host_asks_for_a_token_if_no_host_is_listed() -> None:
+    with pytest.raises(Refused, match="give this command a token"):
+        changes.forget_host(View(()), "docker1")
+
+
 def test_forgetting_a_dead_host_removes_its_record_and_endpoints(stored: Stored) -> None:
     vni = stored.network().vni
     stored.endpoint(vni, "docker1")

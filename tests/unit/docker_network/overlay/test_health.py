@@ -28,7 +28,11 @@ def view(*broken: BrokenPath, **reaches: list[str] | None) -> View:
 
 def test_a_healthy_overlay_has_no_problems() -> None:
     assert find_problems(view(a=["b"], b=["a"])) == []
-    assert find_problems(view()) == []
+
+
+def test_a_list_without_hosts_is_reported_with_a_request_for_a_token() -> None:
+    (problem,) = find_problems(view())
+    assert problem.startswith("No host is listed. If the cluster has ACLs, give this command a token")
 
 
 def test_tunnel_that_passes_no_packets_is_reported_with_the_udp_port_to_open() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT, CONFIG_HASH
+from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT
 from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, RULE
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from tests.sim.overlay_cluster import Host, Runtime
@@ -49,12 +49,6 @@ async def test_removing_a_network_used_on_another_host_recreates_it_at_once_with
     await host.remove(removed)
     assert host.named("db").id != removed.id and host.named("db").shared == removed.shared
     assert host.warnings == [f"the network db stays: it has containers on docker2. {rule}"]
-
-
-async def test_recreated_network_keeps_all_labels_except_the_compose_config_hash():
-    host = await host_with_network(labels={COMPOSE_PROJECT: "shop", CONFIG_HASH: "1", "team": "a"})
-    await host.remove(host.named("db"))
-    assert host.named("db").shared.labels == {COMPOSE_PROJECT: "shop", "team": "a"}
 
 
 async def test_a_network_removed_while_the_store_does_not_answer_is_back_after_the_next_reconciliation():

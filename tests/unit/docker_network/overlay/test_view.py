@@ -27,6 +27,18 @@ def test_live_host_replaces_a_dead_host_of_the_same_address_in_the_peer_list() -
     assert view.peers("192.0.2.3") == {"192.0.2.1": "first"}
 
 
+def test_host_counts_as_absent_only_if_it_has_a_key_no_session_and_no_successor() -> None:
+    view = View(
+        [
+            entry("present", Host("192.0.2.1", "first"), "s1"),
+            entry("replaced", Host("192.0.2.1", "old"), ""),
+            entry("unencrypted", Host("192.0.2.2"), ""),
+            entry("absent", Host("192.0.2.3", "third"), ""),
+        ]
+    )
+    assert view.absent_with_keys() == ["absent"]
+
+
 def test_stored_overlay_records_keep_their_recorded_json_layout() -> None:
     """``networks.json`` is what each host keeps of its own ones."""
     kinds = {
