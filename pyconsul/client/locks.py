@@ -506,7 +506,7 @@ class AsyncSemaphore(AsyncLock):
 @lru_cache(maxsize=16)  # The cache makes this warn only once, since a program may wait for many locks.
 def _warn_of_slow_takeover(kind: str, ttl_s: float) -> None:
     LOGGER.warning(
-        "Waiting for a %s with ttl_s=%g. If the host of such a holder crashes, its place stays taken for up to %g s. "
+        "Waiting for a %s with ttl_s=%g. If the host of such a holder crashes, its place can stay taken for %g s. "
         "For a quicker takeover, lower ttl_s",
         kind, ttl_s, 2 * ttl_s,
     )  # fmt: skip

@@ -120,8 +120,8 @@ COMMANDS = {
         flags=FLAGS,
         about="Runs the Docker network plugin, which connects the containers of several hosts by overlay networks. "
         "Run it as root on each host, beside an agent, and start it before the Docker engine. SIGHUP rotates this "
-        "host's key for encrypted networks, unless a host that has a key has lost its session. "
-        "If you replace the file that holds the plugin's ACL token (-token-file), the plugin uses the new token within five seconds.",
+        "host's key for encrypted networks, unless a host that has a key has lost its session. If you replace the "
+        "file that holds the plugin's ACL token (-token-file), the plugin uses the new token within five seconds.",
         examples=("docker-network",),
     )
 }

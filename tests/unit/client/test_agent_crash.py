@@ -66,4 +66,4 @@ async def test_waiter_with_a_long_ttl_warns_once_of_the_slow_takeover(link, capl
     locks._warn_of_slow_takeover.cache_clear()
     async with link.client.lock("a", ttl_s=ttl_s):
         assert not await link.client.lock("a", ttl_s=ttl_s).acquire(timeout_s)
-    assert caplog.text.count("stays taken for up to 122 s") == len(caplog.records) == warnings
+    assert caplog.text.count("can stay taken for 122 s") == len(caplog.records) == warnings
