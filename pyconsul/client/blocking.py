@@ -447,7 +447,7 @@ class Client:
           a day. If the holder crashes, its session expires within about twice the TTL, or later if the servers change
           their leader meanwhile. The lock is free after the lock-delay that follows. Higher values keep the lock
           through longer outages. If the holder's host or agent crashes, a session with a TTL of up to 15 ends within
-          seconds. A longer one lasts until it expires, so that the holder learns of the loss before the next gets in.
+          seconds. A longer one lasts until it expires or its node is removed, to give the holder time to notice.
         - ``on_lost``: a function that is called if the held lock is lost. ``Client`` calls the function from a
           background thread, and ``AsyncClient`` calls it on the event loop.
         """
@@ -462,7 +462,7 @@ class Client:
         ``key`` is the prefix of its keys in the KV store. ``limit`` must be at least 1, and the same for all
         contenders: acquiring with another limit raises ConflictError. The other arguments are those of ``client.lock``.
         A semaphore has no lock-delay. So after the crash of a holder's host or agent, its place is free only when its
-        session has expired, which takes about twice the TTL.
+        session has expired, which takes about twice the TTL, or when its node is removed.
         """
         return Lock(self._twin.semaphore(key, limit, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost))
 

@@ -30,6 +30,7 @@ from pyconsul.client.sessions import (
     begin_session,
     end_session,
     hidden_behind,
+    is_stranded,
     requests_after,
 )
 from pyconsul.client.threads import Stopped, ThreadTransport, run
@@ -280,7 +281,7 @@ class AsyncLock:
     async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
         """Tries to acquire a lock that ``response`` shows as free, with a new session if necessary."""
         # There may be no session yet, or it may have expired during the wait, for example for lack of a leader.
-        if not self._session.alive:
+        if not self._session.alive or await is_stranded(self._session):
             await self._drop_session(self._requests)
             await self._new_session(self._requests.without_retries())
             await waits.pause(0)  # This raises ``Stopped`` if the thread was stopped meanwhile.

@@ -244,6 +244,22 @@ async def end_session(session: AsyncSession, requests: Requests) -> None:
     await shielded(requests, partial(session._destroy, ended, requests))
 
 
+async def is_stranded(session: AsyncSession) -> bool:
+    """Returns whether a session outlasts an agent that has failed, and so can no longer be renewed.
+
+    The servers would still let such a session acquire a key. Its agent is asked only if requests now go to another one.
+    """
+    requests = session._requests
+    if session._ends_with_agent or requests.failover.in_order()[0] == session._agent:
+        return False
+    try:
+        await requests.at(session._agent).for_cleanup().send("PUT", f"/v1/session/renew/{session.id}")
+    except ClientError as error:
+        LOGGER.info("%s cannot be renewed, and is replaced: %s", session._subject, error)
+        return True
+    return False
+
+
 def _may_create_again(error: ClientError) -> bool:
     return is_retryable(False, error) or (is_outage(error) and error_texts.NODE_NOT_READY.matches(error))
 

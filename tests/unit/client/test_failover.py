@@ -127,6 +127,26 @@ async def test_sync_and_async_clients_use_the_second_agent_if_the_first_is_down(
             assert await client.kv.get("a") == view.value["a"].value == b"1"
 
 
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("kind", ["lock", "semaphore"])
+async def test_waiter_whose_agent_has_failed_acquires_with_a_session_that_it_can_renew(kind):
+    agents = SeveralAgents()
+
+    def make(client):
+        return client.lock("a", ttl_s=600) if kind == "lock" else client.semaphore("a", 1, ttl_s=600)
+
+    waiter = make(agents.client)
+    async with make(MemoryTransport(agents.agent).client):
+        waiting = asyncio.create_task(waiter.acquire())
+        await asyncio.sleep(1)
+        agents.faults = {"own": REFUSED}
+        await asyncio.sleep(10)
+    assert await waiting
+    await asyncio.sleep(1000)
+    assert waiter.held
+    await waiter.release()
+
+
 class HangingAgent(SeveralAgents):
     """A request to an address in ``faults`` fails only at its timeout."""
 
