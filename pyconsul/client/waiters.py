@@ -26,9 +26,10 @@ OVERDUE_SECONDS = 1.5
 class Line:
     """The queue of a client's tasks or threads that wait for one lock. It exists only while it has waiters."""
 
-    def __init__(self, changing: threading.RLock, now: float, stuck_seconds: float) -> None:
-        self.stuck_seconds = stuck_seconds
-        """If an attempt of the first waiter takes longer, the next waiter gets the turn."""
+    def __init__(self, changing: threading.RLock, now: float, request_timeout_seconds: float = 0.0) -> None:
+        self.stuck_seconds = max(QUERY_SECONDS, request_timeout_seconds) + OVERDUE_SECONDS
+        """If an attempt of the first waiter takes longer, the next waiter gets the turn. By then the first has timed
+        out and found an agent to fail over to, so that those behind it need not wait for the hung agent too."""
         self.changing = changing
         """Guards ``waiters`` and ``attempted_at``."""
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
@@ -94,10 +95,8 @@ class Waiter:
 class Lines:
     """A client's queues of waiters, one per lock. A forked child starts with none, since it inherits no threads."""
 
-    def __init__(self, request_timeout_seconds: float) -> None:
-        # A waiter keeps its turn until its request has timed out. By then it has found an agent to fail over to, and
-        # those behind it need not wait for the hung agent too.
-        self._stuck_seconds = max(QUERY_SECONDS, request_timeout_seconds) + OVERDUE_SECONDS
+    def __init__(self, request_timeout_seconds: float = 0.0) -> None:
+        self._request_timeout_seconds = request_timeout_seconds
         self._lines: PerProcess[dict[Hashable, Line]] = PerProcess(dict)
         # The mutex is reentrant: a signal handler or the garbage collector may need it in the thread that holds it.
         self._changing = PerProcess(lambda: threading.RLock())
@@ -108,7 +107,7 @@ class Lines:
         lines, changing, waiter = self._lines.get(), self._changing.get(), None
         try:
             with changing:
-                line = lines.setdefault(lock, Line(changing, transport.now(), self._stuck_seconds))
+                line = lines.setdefault(lock, Line(changing, transport.now(), self._request_timeout_seconds))
                 waiter = Waiter(line, transport)
                 waiter.line.waiters[waiter] = None
             yield waiter
