@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from typing import NamedTuple
 
 from pyconsul.dns import wire
+from pyconsul.docker_network.engine import endpoints_of
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.links import namespace
 from pyconsul.docker_network.name_server import ADDRESS, PORT
@@ -45,7 +46,7 @@ async def list_sandboxes(engine_socket: str) -> tuple[list[Sandbox], str]:
         networks = {network["Name"]: network for network in await engine.request("GET", "/networks")}
         found: dict[frozenset[str], Sandbox] = {}
         for container in await engine.request("GET", "/containers/json"):
-            names = frozenset(container["NetworkSettings"]["Networks"] or ()) & set(networks)
+            names = frozenset(endpoints_of(container)) & set(networks)
             if not names or names in found or any(networks[name]["Driver"] in ("host", "null") for name in names):
                 continue
             inspected = await engine.request("GET", f"/containers/{container['Id']}/json", missing=True)
