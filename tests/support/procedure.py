@@ -29,6 +29,8 @@ SHELL_LANGUAGES = ("", "sh", "console")
 CODE = re.compile(r"^ *```(\w*)[^\n]*\n(.*?)^ *```$|`([^`]+)`|^(\d+)\. |\n\n(?=[^\s\d])", re.MULTILINE | re.DOTALL)
 """A fenced block, a code span, the number of a step, or a paragraph that ends the list of steps."""
 COMMAND_SECONDS_MAX = 180
+USUAL_INTERRUPTIONS = ROOT / "docs/reference/operator.md", "What programs notice"
+"""The page and the heading of the section that says what any restart or outage does to programs."""
 
 
 @dataclass(frozen=True)
@@ -88,7 +90,8 @@ class Procedure:
         self, page: str | Path, heading: str, folder: Path, placeholders: Mapping[str, object] | None = None
     ) -> None:
         self.name, self.folder = f'"{heading}" in {page}', folder
-        self.text = section((ROOT / "docs" / page).read_text(encoding="utf-8"), heading)
+        self._page = ROOT / "docs" / page
+        self.text = section(self._page.read_text(encoding="utf-8"), heading)
         self.placeholders = dict(placeholders or {})
         """What the test has in place of the page's names, addresses and paths."""
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
@@ -107,6 +110,14 @@ class Procedure:
     def says(self, words: str) -> None:
         """Ties an action that has no command, or a promise, to the page's words. Line breaks and links are ignored."""
         assert plain(words) in plain(self.text), f"{self.name} does not say {words!r}"
+
+    def names_interruption(self, words: str) -> None:
+        """Like ``says``, but the words may also stand in ``USUAL_INTERRUPTIONS``, if this section links there."""
+        page, heading = USUAL_INTERRUPTIONS
+        links = re.findall(rf"\]\(([^)#]*)#{heading.lower().replace(' ', '-')}\)", self.text)
+        is_linked = any((self._page.parent / link if link else self._page).resolve() == page for link in links)
+        if not is_linked or plain(words) not in plain(section(page.read_text(encoding="utf-8"), heading)):
+            self.says(words)
 
     def configuration(self, words: str = "") -> str:
         """A fenced block of HCL or JSON."""

@@ -8,7 +8,8 @@ anew, whose check it flips.
         bystander.allow([WRITE, CHECK], "writes fail until there is a leader")
         …
 
-At the end of the block, all of that must work, and each interruption must be one that the page names.
+At the end of the block, all of that must work, and each interruption must be one that the page names. A section
+that links to "What programs notice" in docs/reference/operator.md also names the interruptions that are listed there.
 """
 
 from __future__ import annotations
@@ -119,7 +120,7 @@ class Bystander:
 
         ``at``: only for the program at this agent, if there is one.
         """
-        self.page.says(words)
+        self.page.names_interruption(words)
         during = list(steps) or [self.page.step]
         names = self._names([kinds] if isinstance(kinds, str) else kinds, at)
         self._allowed |= {(name, step) for name in names for step in during}
@@ -127,7 +128,7 @@ class Bystander:
     @contextmanager
     def allowing(self, kinds: Iterable[str], words: str, at: AgentProcess | None = None) -> Iterator[None]:
         """Like ``allow``, but only during the block, and until the bystander is served again."""
-        self.page.says(words)
+        self.page.names_interruption(words)
         before = self._allowed_now
         self._allowed_now = before | self._names(kinds, at)
         yield

@@ -9,7 +9,7 @@ import pytest
 
 from tests.kit.processes import MANAGEMENT, acl_flags, call_api, new_token, wait_for, whole_cluster
 from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, RULES, Bystander
-from tests.support.procedure import Code, Procedure, code_in, section
+from tests.support.procedure import USUAL_INTERRUPTIONS, Code, Procedure, code_in, section
 
 PAGE = """# Title
 
@@ -92,6 +92,19 @@ def test_quoting_text_that_is_not_in_the_manual_section_fails_the_test(page: Pro
     page.says("Meanwhile, writes fail.")
     with pytest.raises(AssertionError, match="does not say"):
         page.says("root")
+
+
+def test_a_section_names_the_usual_interruptions_only_if_it_links_to_them(page: Procedure) -> None:
+    usual = "When a server stops, writes in flight may fail"
+    page.names_interruption("writes fail")
+    page.text += "[Another page](other.md#what-programs-notice)"
+    with pytest.raises(AssertionError, match="does not say"):
+        page.names_interruption(usual)
+    page.text += f"[Programs notice that]({USUAL_INTERRUPTIONS[0]}#what-programs-notice)"
+    page.names_interruption(usual)
+    page.names_interruption("writes fail")
+    with pytest.raises(AssertionError, match="does not say"):
+        page.names_interruption("Change one server at a time")  # in another section of the linked page
 
 
 @pytest.mark.slow
