@@ -333,7 +333,7 @@ def start_new_server(site: Site, name: str, address: str, copies: str) -> None:
 
 
 def replace_running_server(site: Site, old: AgentProcess, name: str, address: str) -> None:
-    page = site.page("If the old host still runs")
+    page = site.page("Replace a host")
     page.placeholders |= {"docker3": old.name, "docker5": name, "192.168.10.84": address}
     page.environment |= site.environ(old)
     with site.watched(page) as bystander:
@@ -352,17 +352,20 @@ def replace_running_server(site: Site, old: AgentProcess, name: str, address: st
 
 def replace_dead_server(site: Site, old: AgentProcess) -> None:
     """The new server has the same name and address."""
-    page = site.page("If the old host is dead")
-    page.placeholders |= {"docker3": old.name, "192.168.10.82": old.address}
+    page = site.page("Replace a host")
+    page.placeholders |= {"docker3": old.name, "docker5": old.name, "192.168.10.84": old.address}
     page.environment |= site.environ(old)
     old.kill9()
     wait_for("the client agent is served", lambda: site.pyconsul("kv put served 1", site.client))
     with site.watched(page) as bystander:
-        bystander.step(1)
-        remove_server(site, page, old)
-        bystander.step(3)
-        start_new_server(site, old.name, old.address, page.run("-host"))
+        page.says("If the old host is dead, do steps 4 and 5 first, and skip step 3")
+        for command in ("pyconsul leave", "systemctl"):
+            page.leave_out(command, because="the old host is dead")
         bystander.step(4)
+        remove_server(site, page, old)
+        bystander.step(1)
+        start_new_server(site, old.name, old.address, page.run("-host"))
+        bystander.step(2)
         assert old.name in page.run("list-peers")
 
 
