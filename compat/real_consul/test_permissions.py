@@ -3,7 +3,7 @@
 It is one test, because starting the agents costs much of it. ``-s`` shows the size of the matrix and what differs.
 
 A route is a server, our client agent or Consul's, in each datacenter for each datacenter. One secondary datacenter
-replicates tokens, and one does not. The figures in docs/compatibility.md are from
+replicates tokens, and one does not. The figures in compat/README.md are from
 
     python3 dev.py test -s -m soak compat/real_consul/test_permissions.py
 """

@@ -29,7 +29,7 @@ TEMPLATE = """# Compatibility with Consul
 <!-- Written by compat/replay/write_compatibility.py; do not edit. -->
 
 pyconsul has the HTTP API, DNS interface, commands and configuration of Consul 1.16.1. This page lists what is missing,
-what differs, what is added, and how that is tested. If you come from Consul, check these points first:
+the main differences, and what is added. If you come from Consul, check these points first:
 
 - Some features are [missing](#what-is-missing), above all the configuration of Envoy proxies, and cluster peering.
 - Overwritten and deleted values of keys [stay readable](#keys-sessions-and-http) for a time.
@@ -57,14 +57,7 @@ These endpoints return 404: `/v1/peering`, `/v1/internal/federation-state`, `/v1
 ### Newer clients
 
 Ordinary requests of newer client libraries work. If a client asks for a feature that Consul added after 1.16.1,
-pyconsul responds as Consul 1.16.1 does:
-
-| a client asks for | what happens |
-| --- | --- |
-| `TCPUseTLS` in a check | `/v1/agent/` responds with 400. `/v1/catalog/` and transactions ignore the field |
-| `Ports`, to register a service with several ports | The response is 400 |
-| templated policies, `/v1/exported-services` | Their endpoints return 404 |
-| `SessionName` in a catalog check's definition | It is accepted, but the check does not follow the session |
+pyconsul responds as Consul 1.16.1 does.
 
 ## Service mesh
 
@@ -83,70 +76,60 @@ agent, which works with pyconsul's servers. The table shows what works with each
 Traffic is tested with Envoy 1.36.2 at agents of Consul 1.12.9, with and without ACLs. The config entries `jwt-provider`
 and `mesh`, and Envoy's extensions, are passed on to Consul's agents, but not tested with traffic.
 [Connect-native services](reference/http/mesh.md#connect), which need no proxy, work with both agents.
-Gateways have [a few differences](reference/gateways.md#differences-from-consul).
+
+### Services behind gateways
+
+A service is *linked* to an ingress or terminating gateway if the gateway's
+[config entry](reference/http/mesh.md#config-entries) routes to the service. A config entry lists services by name, or
+by the wildcard `*`.
+
+| the gateway's config entry lists | linked services |
+| --- | --- |
+| a name | That service, even if it has no instances |
+| `*`, at a listener of an ingress gateway | \
+Each service that has a sidecar or a Connect-native instance, and the same protocol as the listener |
+| `*`, at a terminating gateway | \
+Each service with an ordinary instance: one that is not a proxy, a gateway or Connect-native. \
+Also each service whose `service-defaults` entry has a `Destination` |
+
+A wildcard never includes `consul`, the service under which the servers are registered. To find the gateways of a
+service, a token needs permission to read both the gateway and the service. In a prepared query, permission to read the
+gateway is enough.
+
+pyconsul derives the links at each read, by the rules above. In Consul, the links depend on the order of writes. So
+Consul's wildcard may miss a service with a sidecar, include a `Destination` where the rules above do not, or keep a
+service that no longer matches.
 
 ### Accepted with a warning
 
 These config entries and registrations are stored, but do not work. The server's log, pyconsul's commands,
 `pyconsul migrate -check` and restores warn of them. Consul's agents and commands show no warning.
 
-A *transparent proxy* intercepts a service's outgoing connections, whereas an ordinary proxy has a list of the services
-that it calls, its *upstreams*. *Permissive mTLS* also admits callers from outside the mesh. A *destination* is an
-address outside the mesh that services reach through a transparent proxy.
-
 | warning | caused by | remedy |
 | --- | --- | --- |
 {missing_features}
-
-The table's `service-intentions` with `Sources.Peer` can come only from a snapshot of Consul, or from a primary
-datacenter that runs Consul. pyconsul refuses to write such an entry itself. It also refuses the config entries
-`sameness-group`, `control-plane-request-limit` and `bound-api-gateway`.
 
 ## What differs on purpose
 
 ### Keys, sessions and HTTP
 
 - Overwritten and deleted values [stay readable](../SECURITY.md#former-values-of-keys), by default for up to 30 days.
-- A blocking query for a missing key wakes up only when that key is created. Consul also wakes it for some other keys.
 - A blocking query at a server without a leader fails after about 10 s, unless it is `?stale`. So a program that
   watches the key of its lock learns that it may be cut off. In Consul, a query that already blocks goes on waiting.
-- A session can lock at most 8,000 keys.
-- A JSON body can contain at most 20,000 JSON values. It can have at most 2 MiB, except that transactions have
-  [their own size limit](reference/http/conventions.md#size-limits-and-timeouts).
-- A transaction or the renaming of a node is refused if it would remove more than 2,000 services, checks and sessions.
-  `/v1/catalog/deregister` has no such limit.
-- A request gets 400 if its form allows request smuggling, in which a proxy and the agent disagree on where a request
-  ends. This applies to folded headers, bare line feeds, a space after a chunk's size, and a `Content-Length` that is
-  empty, repeated or beside `Transfer-Encoding`.
-- The API has no HTTP/2, not even over HTTPS. With Consul, Go clients use HTTP/2 over HTTPS to send all their requests
-  on one connection. With pyconsul, each concurrent request needs its own connection. The default of
-  `limits.http_max_conns_per_client` is therefore [up to 6,000](reference/errors.md#limits-of-connections), not 200.
-  Remove or raise a low value that was set for Consul. `pyconsul migrate -print-config` omits Consul's default, 200.
+- There are limits on [the keys of a session](reference/http/sessions.md), on
+  [transactions](reference/http/keys.md#transactions), and on JSON bodies, which can contain at most 20,000 JSON values.
+- The API has no HTTP/2, not even over HTTPS. With pyconsul, each concurrent request needs its own connection. The
+  default of `limits.http_max_conns_per_client` is therefore [up to 6,000](reference/limits.md#limits-of-connections),
+  not 200. Remove or raise a low value that was set for Consul.
 - `acl policy update -rules ''` keeps the policy's rules, and warns. Consul removes them.
-- A key may contain characters that are newer than Consul's Unicode tables. Consul answers 400.
-- The transaction `[null]` counts as empty. Consul closes the connection.
-- A client agent can create a session in another datacenter. Consul's client agent refuses that.
-- `/v1/operator/raft/transfer-leader` accepts PUT as well as POST.
 
 ### Agents and checks
 
-- A new server is [promoted to a voter](reference/autopilot.md#promotion-of-new-servers) as soon as it has caught up,
-  if that makes the number of voters odd, as with the third server. Consul waits for 10 s.
-- `force-leave` does not remove a member that is still running. When the request returns, the member is listed as
-  `alive`, whereas Consul lists it as `leaving`.
-- A server whose data directory is in use refuses to start. Consul waits indefinitely.
-- When disks are full, [writes fail](guarantees.md#writes) with 503 or 500, and reads still work.
 - An agent that has the name and ID of a live node, such as one on a cloned machine,
   [cannot change the catalog](reference/repair.md#an-agent-cannot-sync). In Consul, it removes the live node's services.
-- If the file in which the agent has saved a check is [damaged](reference/recovery.md#a-local-file-is-damaged), the
-  check's service becomes critical.
 - Checks keep their status when their agent restarts, so that a quick restart does not end sessions. After a stop of
   over 15 s, the check's first result replaces the stored status, regardless of `failures_before_critical`. After a
   leave or a reboot, checks start as critical. In all cases, a TTL check keeps its last update unless that has expired.
-- An HTTP check stops reading a body at 16 MiB.
-- An HTTP check whose URL has no host, as in `http://:8080/`, connects to `127.0.0.1`.
-- If an HTTP check defines the header `host`, `user-agent` or `authorization` in lower case, that header replaces the
-  agent's own. Consul sends both.
 - A script check that times out obeys `failures_before_critical`. In Consul, it is critical at once.
 - The differences in [rate limits](reference/limits.md#differences-from-consul) and
   [metrics](reference/metrics.md#differences-from-consul) are listed separately.
@@ -155,34 +138,20 @@ datacenter that runs Consul. pyconsul refuses to write such an entry itself. It 
 
 - With `client_addr` set to `0.0.0.0`, the agent listens on all IPv4 addresses and on `::1`. Consul also listens on all
   other IPv6 addresses.
-- If a server is unreachable from `bind_addr`, the agent warns and connects from another address. Consul fails.
-- A join address without a port is tried at the configured port, and then at 8301 (LAN) or 8302 (WAN).
-- A few [address templates](reference/addresses.md#templates) give another address than in Consul. The agent and
-  `validate` [warn of them](reference/upgrading.md#address-templates-of-030).
-- Requests to a cloud's metadata service never use a [proxy](reference/outbound-http.md).
+- A few [address templates](reference/addresses.md#templates) give another address than in Consul.
 - Certificates with [some unusual extensions](reference/tls.md#extensions-of-certificates) are refused.
 
 ### ACLs
 
 - A rule that denies `web` also denies `Web`, because the catalog ignores case in names. This applies to nodes,
   services, sessions and prepared queries.
-- `policy = "Deny"` with a capital letter denies like `"deny"`. In Consul, any other rule for the same name takes
-  precedence over it. `operator = "Read"` forbids writing, whereas Consul ignores that rule.
-- Rules without effect cause [a warning](reference/access-control.md#mistakes-in-rules).
-- At a login, binding rules decide which permissions the new token gets, by comparing the fields (claims) of a JWT. A
-  comparison with a [missing claim](reference/auth-methods.md#missing-claims) never makes a rule apply, not even with
-  `!=`. In Consul, it can.
-- Every request for a service's mesh certificate needs `service:write`, even if the certificate is cached.
+- At a login with a JWT, a comparison with a [missing claim](reference/access-control.md#missing-claims) never makes a
+  rule apply, not even with `!=`. In Consul, it can.
 - If a registration replaces a service or check with the same ID, the token also needs permission for the replaced one.
 - Registering an alias check also needs permission for the service or node whose health it mirrors.
-- A client agent without `acl.enabled` forwards `/v1/acl/…` to the servers. Consul responds with 401.
-- pyconsul refuses [a few more kinds of requests](#permissions), most of them with an invalid or local token.
 
 ### DNS
 
-- If the address of a service or node is a host name, an AAAA query returns its AAAA records. Consul looks up A records.
-- For a host with both IPv4 and IPv6, an ANY query returns both addresses. An SRV query returns the host's registered
-  `Address`, unless the agent translates it to a WAN address. Consul prefers IPv6.
 - With `dns_config.use_cache` but no `cache_max_age`, each DNS question executes a prepared query again, and the cached
   result is used only during an outage. Consul serves the cached result for days.
 - Names and addresses that [strict resolvers reject](reference/dns.md#addresses-and-records) are replaced or left out.
@@ -192,21 +161,11 @@ datacenter that runs Consul. pyconsul refuses to write such an entry itself. It 
 ### Commands
 
 - Commands ignore `HTTP_PROXY` and `HTTPS_PROXY`, and report a redirect to another address instead of following it.
-  The agent's address may end with a slash.
-- `validate` also finds the errors in a configuration that Consul finds only when the agent starts.
-- `kv import`, `kv put -base64` and `services register` write nothing if their input is malformed.
-- `operator raft list-peers -stale` works without a leader.
-- `debug` captures profiles only with `-capture=pprof`.
-- Snapshot files are readable only by their owner, because they contain the secrets of tokens.
 - `lock` kills its child process if `lock` is killed, or cannot renew its session within the TTL. If `lock` is asked to
   stop, or loses the lock, it also ends the processes that the child leaves behind.
-- Input files may have UTF-16, byte order marks and any line endings.
-- If a JSON file has `service` twice, both count, whereas Consul silently drops the first. A missing comma in JSON is an
-  error, whereas Consul drops everything after it. A duration without a unit is an error too.
 - Commands refuse to write or delete a key with `//`, `.` or `..` in its path, whereas `consul kv delete app//x` reports
   success and deletes nothing. As in Consul, reads and `kv import` clean the path, so that `app//x` means `app/x`.
   To reach such a key, use a [transaction](reference/http/keys.md#transactions), or a shorter prefix (`-recurse app/`).
-  The key's history can be reached only by such a prefix.
 
 ## Additions
 
@@ -239,9 +198,6 @@ The [command reference](reference/cli.md) describes them.
 - [Settings](reference/configuration.md): `format_upgrade_delay`, `http_config.allow_pages_from`, `key_history`,
   `limits.quota_bytes`, `primary_datacenter_confirmed`, `raft_skip_entries`, `raft_verification`.
 
-On a terminal, commands [give hints](reference/cli.md#syntax-environment-and-output), and use colours unless `NO_COLOR`
-is set.
-
 ## How compatibility is tested
 
 The tests replay {conversations:,} recorded HTTP conversations with Consul 1.16.1, and require the same status, headers,
@@ -270,27 +226,8 @@ Go tests that start agents with Consul's `sdk/testutil` can use pyconsul under t
 ### Permissions
 
 pyconsul's ACLs were compared with those of Consul 1.16.1 in three federated datacenters, for many combinations of a
-request, a token, the agent that takes the request, and the datacenter that it is for. A *local token* is valid only in
-the datacenter that created it.
-
-| outcome | combinations |
-| --- | --: |
-| Both give the same status, and the same names in the response | 65,217 |
-| **pyconsul grants more than Consul** | **0** |
-| In a secondary datacenter, pyconsul answers a local token of the primary with 403. \
-Consul treats it as a token without permissions | 920 |
-| pyconsul refuses a caller with an invalid token, even if the prepared query has its own token | 237 |
-| pyconsul refuses a DNS question if the agent's default token is local to another datacenter | 212 |
-| pyconsul reports an intention or Connect DNS name that the token may not read as not found. \
-Consul refuses the request | 156 |
-| pyconsul refuses a client agent's subscription to the proxies of a service that the token may not read. \
-Consul returns an empty list | 132 |
-| pyconsul responds with 403, and Consul with 500 | 48 |
-| With a local token of the primary, pyconsul refuses a request whose `?dc=` names a secondary, \
-even if only the primary handles that kind of request | 38 |
-
-The comparison also [revokes permissions](reference/access-control.md#when-permissions-are-revoked) during blocking,
-cached and streaming reads. No such read receives a change that is made after the revocation.
+request, a token, the agent that takes the request, and the datacenter that it is for. In none did pyconsul grant more
+than Consul. It refuses a few more kinds of requests, most of them with an invalid or local token.
 """
 
 EXCEPTIONS_TEMPLATE = """# Recordings that are skipped or differ
