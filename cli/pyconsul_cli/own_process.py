@@ -47,7 +47,8 @@ def _variables(block: bytes) -> dict[bytes, bytes]:
 def restore_name() -> None:
     """Gives the process the name and the command line of ``sys.argv``, by which ``ps`` and ``pidof`` know it.
 
-    With ``python -m`` or ``-c``, Python is the program that was started, and keeps its name.
+    With ``python -m`` or ``-c``, Python is the program that was started, and keeps its name. The running file is Python
+    in any case, so ``start-stop-daemon --exec`` finds nothing: it needs ``--name``, ``--pidfile`` and ``--startas``.
     """
     if sys.platform != "linux" or sys.argv[0].endswith(".py") or sys.argv[0] == "-c":
         return

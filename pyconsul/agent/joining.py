@@ -25,7 +25,9 @@ from pyconsul.system.tasks import NamedWork
 
 REJOIN_RETRY = RetryPolicy(2.0, 30.0)
 LOOKUP_SECONDS = 60.0
+"""The time after which a lookup of addresses is ended."""
 BOOTSTRAP_LOOKUP_SECONDS = 10.0
+"""How long a server that may start a cluster alone first looks up the addresses of an existing one."""
 
 Source = Callable[[], Awaitable[Sequence[str]]]
 """A function that returns the addresses for one attempt to join."""

@@ -17,8 +17,10 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError
 
 TEXT_MAX = 4096
+"""The maximum length of a template, in characters."""
 DEPTH_MAX = 32
 STEPS_MAX = 10_000
+"""The number of steps after which the evaluation of a template is aborted."""
 LENGTH_MAX = 65_536
 """The maximum length of any string or list that a template produces, including its output."""
 

@@ -18,7 +18,10 @@ INTERNAL = "internal error"
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 FAIL_STOP = 70
-"""The exit code of an agent that cannot go on: EX_SOFTWARE of sysexits.h. Requested stops exit with 0 or 1."""
+"""The exit code of an agent that cannot go on: EX_SOFTWARE of sysexits.h. Requested stops exit with 0 or 1.
+
+If no memory at all is left, the process can die of SIGSEGV instead, or hang on a Python older than 3.14.
+"""
 
 log = logging.getLogger("agent")
 

@@ -1,6 +1,14 @@
 """Implements the address template functions of go-sockaddr 1.0.2, such as ``GetPrivateIP``.
 
-The library's quirks are reproduced, because a template must select the same address as in Consul.
+The library's quirks are reproduced, because a template must select the same address as in Consul:
+
+- ``network`` and ``rfc`` match an address only if its whole subnet lies inside the given network.
+- ``sort`` by ``address`` or ``size`` does not order IPv4 against IPv6.
+- ``GetDefaultInterfaces`` and ``sort "default"`` ignore a default route that has no gateway.
+- ``_select`` and ``_has_flags`` describe those of ``a|b``.
+
+Two results differ from the library's. If more than INSERTION_SORT_MAX addresses are sorted, those that compare as equal
+may come in another order. And ``math "network" "+0"`` gives the network's address for IPv6, too.
 """
 
 from __future__ import annotations
