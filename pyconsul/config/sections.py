@@ -322,8 +322,8 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
         HTTP_CONNS_PER_CLIENT,
         "Maximum number of open HTTP and HTTPS connections from one IP address; further connections get status 429. "
         "Each blocking query holds one connection. 0 means no limit. If the agent may open fewer than about 24,500 "
-        "files, [the default is lower](errors.md#connections-from-one-address), but at least 200. While the key is "
-        "not set, the agent also [limits the memory](errors.md#memory-for-many-connections) of each address's "
+        "files, [the default is lower](limits.md#connections-from-one-address), but at least 200. While the key is "
+        "not set, the agent also [limits the memory](limits.md#memory-for-many-connections) of each address's "
         "connections beyond the first 200. Setting the key, even to 6000, turns that memory limit off.",
         live=True,
     )
@@ -448,8 +448,8 @@ class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
         True,
         "Record the former values of KV keys and who changed them, for `kv history` and `kv undo`. With false, the "
         "leader deletes the recorded history. Unless `format_upgrade_delay` is set, false also keeps the leader from "
-        "[raising the data format](upgrading.md#how-long-a-rollback-is-possible). Even a new cluster then stays in an "
-        "old format, in which streams have no timeline and checks have no status history.",
+        "[raising the data format](older-releases.md#how-long-a-rollback-is-possible). Even a new cluster then stays "
+        "in an old format, in which streams have no timeline and checks have no status history.",
     )
     max_bytes: int = setting(
         "key_history.max_size",

@@ -1,4 +1,4 @@
-"""The changelog's breaking changes warn of every setting that an earlier release ignored and this version obeys."""
+"""The changelog or older-releases.md warns of every setting that an earlier release ignored and this version obeys."""
 
 from __future__ import annotations
 
@@ -38,17 +38,30 @@ def has_effect(setting: str, listed: dict[str, bool]) -> bool:
 
 
 def warned_of(release: Release) -> set[str]:
-    """The patterns in the tables of breaking changes of all later versions, including the unreleased one."""
+    """The patterns in the tables of settings that somebody reads who upgrades from this release."""
+    tables = [
+        table
+        for part in (*breaking_changes_after(release), *older_sections_for(release))
+        for table in re.findall(r"(?m)^\| setting \| change \|\n((?:\|.*\n)+)", f"{part}\n")
+    ]
+    cells = re.findall(r"(?m)^\| (`.*?) \|", "".join(tables))
+    return {name for cell in cells for name in re.findall("`([^`]+)`", cell)}
+
+
+def breaking_changes_after(release: Release) -> list[str]:
+    """The changelog's breaking changes of all later versions, including the unreleased one."""
     newest_first = (ROOT / "CHANGELOG.md").read_text().split("\n## ")[1:]
     assert len(newest_first) == len(RELEASES), "a section for the next version, and for each release but the first"
     later = newest_first[: len(RELEASES) - RELEASES.index(release)]
-    sections = [each.partition("\n### Breaking changes in ")[2].partition("\n### ")[0] for each in later]
-    return {
-        name
-        for part in sections
-        for row in re.findall(r"^\| (`.*?) \|", part, re.MULTILINE)
-        for name in re.findall("`([^`]+)`", row)
-    }
+    return [each.partition("\n### Breaking changes in ")[2].partition("\n### ")[0] for each in later]
+
+
+def older_sections_for(release: Release) -> list[str]:
+    """The sections "Coming from" of this release and of all later ones."""
+    page = (ROOT / "docs/reference/older-releases.md").read_text()
+    sections = dict(each.split("\n", 1) for each in page.replace(" or earlier\n", "\n").split("\n## ")[1:])
+    names = [f"the first build of {RELEASES[0].version}", *(each.version for each in RELEASES[1:])]
+    return [sections.get(f"Coming from {name}", "") for name in names[RELEASES.index(release) :]]
 
 
 def is_named(setting: str, patterns: set[str]) -> bool:

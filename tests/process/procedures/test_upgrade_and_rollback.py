@@ -1,4 +1,4 @@
-"""The procedures of upgrading.md with released programs, while a program at a client agent keeps working."""
+"""The procedures of the upgrading pages with released programs, while a program at a client agent keeps working."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 
-PAGE = "reference/upgrading.md"
+PAGE, OLDER_PAGE = "reference/upgrading.md", "reference/older-releases.md"
 OWN_RESTART = "While an agent restarts, its own host has no DNS and no API"
 IN_FLIGHT = "a write that is in flight when a server stops or hands over its leadership can fail"
 LAST = RELEASES[-1]
@@ -144,7 +144,7 @@ def test_an_upgrade_from_the_last_release_keeps_data_with_only_documented_interr
             bystander.step(8)
             wait_for("all have the new version", lambda: LAST.version not in versions(client))
             assert not is_forgotten.search(page.attempt("doctor", at=client).stdout)
-            with Procedure(PAGE, "Coming from 0.3.0 or earlier", tmp_path) as older:
+            with Procedure(OLDER_PAGE, "Coming from 0.3.0 or earlier", tmp_path) as older:
                 older.run("raft verify", at=client)
         assert (LOCK, 7) in bystander.seen
         assert client.kv_get("kept") == b"1"
@@ -198,7 +198,7 @@ def roll_back(tmp_path: Path, release: Release, unknown_key: str) -> None:
 
 def test_a_rollback_by_snapshot_keeps_the_data_after_the_format_has_changed(tmp_path: Path) -> None:
     older = TOO_OLD.program(tmp_path / "release")
-    page = Procedure(PAGE, "Rolling back after the format has changed", tmp_path)
+    page = Procedure(OLDER_PAGE, "Rolling back after the format has changed", tmp_path)
     with cluster_of(PYCONSUL, tmp_path) as cluster:
         [client] = cluster.clients
         assert re.search("Way Back: +closed", autopilot_state(client))
