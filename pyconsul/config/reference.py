@@ -19,6 +19,7 @@ from pyconsul.config.runtime_config import SECTIONS
 from pyconsul.config.schema import IGNORED, OBJECT, OBJECTS, REFUSED, Key, go_text
 from pyconsul.config.sections import AclTokens
 from pyconsul.config.setting import keys_of, live_fields
+from pyconsul.system.invariant import invariant
 
 _TOPICS = {
     "Node and process": (
@@ -214,6 +215,7 @@ def _key_row(path: str, key: Key) -> str:
 
 
 def _definition_row(path: str, key: Key) -> str:
+    invariant(path in DEFINITION_HELP, "a key has no description: add it to config/definition_help.py", key=path)
     aliases = " or ".join(f"`{alias}`" for alias in key.aliases)
     text = DEFINITION_HELP[path] + (f" Also spelled {aliases}." if aliases else "")
     return f"`{path}` | {key.name if key.keys is CHECK_KEYS else key.kind} | {text}"

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from pyconsul.config.definition_help import DEFINITION_HELP
 from pyconsul.config.keys import CONFIG, keys_with_effect
 from pyconsul.config.reference import reference
 from pyconsul.config.schema import DURATION, DURATIONS, FLOAT, INT, SERVED, leaves
+from pyconsul.errors import InvariantError
 
 
 def test_the_reference_has_rows_for_keys_and_their_aliases() -> None:
@@ -34,6 +37,14 @@ def described_keys() -> dict[str, tuple[str, str]]:
 def test_every_key_with_an_effect_has_a_description() -> None:
     names = {key.name for key in keys_with_effect() if not key.keys} | DEFINITION_HELP.keys()
     assert names - {name for name, (_, text) in described_keys().items() if len(text.split()) >= 5} == set()
+
+
+def test_the_error_for_a_field_without_a_description_names_the_field_and_the_file(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.delitem(DEFINITION_HELP, "service.tags")
+    with pytest.raises(InvariantError, match=r"config/definition_help\.py.*service\.tags"):
+        reference()
 
 
 def test_the_description_of_every_number_and_duration_says_what_zero_does() -> None:
