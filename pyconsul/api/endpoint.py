@@ -1,7 +1,10 @@
 """Defines the classes with which endpoints are declared, and the checks that every call passes before its handler runs.
 
-A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and ACLs, so handlers need not
-(docs/reference/http/conventions.md, "Order of processing"). CONTRIBUTING.md explains how to add an endpoint.
+A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and ACLs, so handlers need not.
+The first error decides the response, in this order: an invalid parameter of reads (400; a transaction checks its body
+first), a missing key, name or ID at the end of the path (400), a namespace or partition (400), an invalid JSON body
+(400), and an unknown datacenter (500). app.py lists the checks that come before these. CONTRIBUTING.md explains how to
+add an endpoint.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Validates service registrations according to their kind, such as a proxy or a gateway.
 
-The rules are in docs/reference/http/catalog.md, "Kinds of services".
+The kinds are in docs/reference/http/catalog.md, "Kinds of services". Each rule stands here with its error message.
 """
 
 from __future__ import annotations

@@ -1,9 +1,13 @@
 """Records when each health check changed its status, and when each service last lost a passing instance.
 
 Both tables are replicated, compared between servers and saved in Raft's snapshots, but not in archives. For what users
-see of them, read "Status history" in docs/reference/http/ui.md. The checks alone cannot tell when an outage began,
-because the last passing instance may be gone, and failing ones may have been added since. A check takes about 200 bytes
-with one change and 260 with eight, and up to 120 more for copies of its names.
+see of them, read api/catalog/health_summary.py. The checks alone cannot tell when an outage began, because the last
+passing instance may be gone, and failing ones may have been added since. A check takes about 200 bytes with one change
+and 260 with eight, and up to 120 more for copies of its names.
+
+Times are by the leader's clock, and say when the catalog learned of a change: for a dead node, when gossip declared it
+failed. No time is known for a change before the cluster reached data format 5 or before a restore, nor for an outage
+that began with the deregistration of a node with over 250 instances.
 
 Code that writes to the catalog first reports the rows that it is about to change. After the log entry, ``record``
 compares those rows with the catalog, so neither a rollback nor an intermediate state leaves a trace. The time comes

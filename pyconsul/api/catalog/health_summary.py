@@ -1,4 +1,9 @@
-"""Summarizes how failing checks affect services, and which checks flap (docs/reference/http/ui.md).
+"""Summarizes how failing checks affect services, and which checks flap.
+
+An instance passes if all its checks and those of its node pass. A service without a passing instance has an outage,
+also if all its instances are in maintenance. A service is degraded if it has a passing instance, and another that is
+critical or has a warning. A sidecar proxy counts as a service of its own. The start of an outage is withheld from a
+token that may not read all instances of the service, because it may stem from a hidden instance.
 
 The web UI's overview and ``pyconsul health`` both show this summary, in the order chosen here. It is computed for each
 request, from the state at one index, in short steps that do not block the event loop.

@@ -1,6 +1,7 @@
 """``/v1/internal/ui/…``: nodes and services with their health, for Consul's web UI.
 
-See docs/reference/http/ui.md.
+In the summary of a service, the checks of a node count for all services on it, and the checks of a proxy also count for
+the service behind the proxy.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The web UI uses it to keep a copy of the catalog, so the cost of a change to the server does not depend on the catalog's
 size (docs/design/ui.md). Consul has no such endpoint.
+
+A response has the ``Cursor`` for the next request, which any server of the datacenter accepts, and the changed ``Rows``
+in no order. ``Reset`` means that they are the whole catalog, and ``Partial`` that the token may not read all of it. A
+repeated list of ``Tags`` is replaced by its number, counted from 0. A passing check has no ``Name`` and ``Output``.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Serves ``/v1/internal/ui/health-summary`` and ``check-history``, which show what is failing, and since when.
 
-Consul has neither endpoint.
+Consul has neither endpoint. health_summary.py defines the terms. ``Since`` is when an outage began, or when a check got
+its status. It is null if that time is not known, and always while ``RecordsTimes`` is false: before data format 5.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """``/v1/internal/ui/docker-damages``: finds damaged Docker networks, for the web UI (docs/design/docker.md).
 
-Consul has no such endpoint.
+Consul has no such endpoint. To repair a damage, a client sends one transaction with an operation for each of its
+``Changes``, with the change's ``Key``, ``Index`` and ``Flags``: ``cas`` with ``After`` as the value, or ``delete-cas``
+if ``After`` is null.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """``/v1/internal/ui/service-topology``: the upstreams and downstreams of a service.
 
-See docs/reference/http/ui.md.
+Upstreams are the services that it connects to, and downstreams are those that connect to it. The connections are known
+from the ``Upstreams`` of proxies, and from the configuration of ingress gateways. Connect-native services and
+transparent proxies need not register their upstreams, so their connections are inferred from intentions.
 """
 
 from __future__ import annotations

@@ -23,6 +23,7 @@ from pyconsul.system.fair_timers import FairTicker
 BACKLOG = 1024
 SWEEP_SECONDS = 1.0
 KEEP_ALIVE_SECONDS = 30
+"""The interval of TCP keepalive probes. On Linux, a client whose host has vanished times out after five minutes."""
 WRITE_BUFFER_HIGH_BYTES = 262_144
 """The high-water mark of a connection's write buffer.
 
