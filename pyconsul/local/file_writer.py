@@ -14,6 +14,7 @@ from pyconsul.system.log import pairs
 PATIENCE_SECONDS = 0.5
 """Once any write has been queued for this long, TTL updates stop waiting for the disk, unless they worsen a status."""
 STALLED_SECONDS = 10.0
+"""Once the disk has hung for this long, no TTL update waits for it, and the agent reports that it cannot sync."""
 
 Write = asyncio.Task[StorageError | None]
 
