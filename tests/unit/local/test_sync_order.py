@@ -1,4 +1,14 @@
-"""No state of the catalog between two registrations is worse than both."""
+"""No state of the catalog between two registrations is worse than both.
+
+The order of a sync's writes does not achieve that in the following cases, so no test here requires it:
+
+- A failing instance can pass for a moment if its only failing check moves to another instance with the status
+  ``warning``, if instances swap their critical checks, or if a failing check moves from the node to a service.
+- A service can be without a passing instance for a moment if one instance gets another service's name while another
+  instance gets this service's name, or if its next passing instance passes only because a failing check moves away.
+- If the servers refuse the write of a new instance or check, the agent still removes the one that it replaces.
+- During a large reload, check results and deregistrations of other services can overtake the reload's writes.
+"""
 
 from __future__ import annotations
 

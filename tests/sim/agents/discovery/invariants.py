@@ -9,6 +9,10 @@
 - A server on a new disk shows no state from before that.
 
 A write that its agent has given up may still be applied, after newer ones. The bounds of that node then begin anew.
+If such a write is over a minute late, or the agent has restarted, only the next periodic full sync corrects it.
+
+The simulated programs do not move checks between instances. tests/unit/local/test_sync_order.py lists what can go wrong
+for a moment if they do.
 """
 
 from __future__ import annotations

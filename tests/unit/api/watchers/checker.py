@@ -1,4 +1,16 @@
-"""Keeps a blocking query open for each read, and judges all of them after each write."""
+"""Keeps a blocking query open for each read, and judges all of them after each write.
+
+The index may fall when tombstones are reaped. The following can happen too, and is not judged here:
+
+- The index falls after a restore, or between stale reads at different servers. It can also fall at a change of leader,
+  for an ACL token or role that still links to a deleted policy or role.
+- The result changes without a higher index:
+    - The sorting by network distance, which ``near`` asks for, changes.
+    - A token expires, or the permissions of the query's own token change.
+    - A node loses its ID, and the query names the node by fewer than the first 8 characters of that ID.
+    - An ACL record is deleted. The queries that wait for it wake, but their response has no index.
+    - A policy or role is written, and the result is the list of tokens that a secondary datacenter replicates.
+"""
 
 from __future__ import annotations
 
