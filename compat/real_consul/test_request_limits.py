@@ -28,7 +28,13 @@ DIFFERENT = {
     "PUT /v1/event/fire/{name}",
     "POST /v1/internal/acl/authorize",  # Consul answers the empty list of this request without an RPC
 }
-"""docs/reference/limits.md, "Differences from Consul"."""
+"""Unlike Consul, pyconsul does not limit the keyring and the usage, counts the bootstrap as a write, and refuses an
+event with 429 or 503 instead of 500.
+
+It also counts the cloning of a token as a write. It does not limit ``auto_encrypt``, ``auto_config``, a leader's own
+anti-entropy, the resolution of tokens, or the intentions that agents cache. A rate between 0 and 1 works, whereas
+Consul then refuses all requests. docs/reference/limits.md, "Differences from Consul", has how reads are counted.
+"""
 
 
 def test_rpc_methods_have_consuls_rate_limit_category_except_for_five_known_differences(consul_source: Path) -> None:

@@ -1,6 +1,6 @@
 """Every route below ``/v1/agent/`` at a client agent during an outage, beside Consul's.
 
-The result must be the table in docs/reference/agent-cache.md. Each cell that differs is explained there.
+The result must be the table in without_servers.md, beside this file. Each cell that differs is explained there.
 """
 
 from __future__ import annotations
@@ -19,12 +19,11 @@ import pytest
 from compat.real_consul.fleet import client_agent
 from pyconsul.api.routes import ROUTES
 from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess, call_api, new_token, wait_for
-from tests.support.paths import ROOT
 from tests.support.permissions_table import TABLE, TOKENS, Asked
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
-PAGE = ROOT / "docs" / "reference" / "agent-cache.md"
+PAGE = Path(__file__).with_name("without_servers.md")
 NAMES = [
     f"{method.decode()} {route.template}"
     for route in ROUTES

@@ -11,6 +11,7 @@ from pyconsul.errors import CallerError
 from pyconsul.system.limits import limit_reached
 
 WAITING_MAX = 128
+"""The maximum number of one client's searches that wait. Further ones get status 429."""
 
 
 class HistoryQueue:

@@ -23,6 +23,7 @@ UNKNOWN_ROUTE = "unknown"
 """The route label for requests that match no endpoint. The real path is not shown, since it might hold a secret."""
 
 READERS_MAX = 8
+"""The maximum number of concurrent measurements of ``pyconsul top`` at one server. Further ones get an error."""
 PENDING_MAX = 32
 """The number of labels for which load is accumulated before it is passed to the running measurements."""
 

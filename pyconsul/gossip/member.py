@@ -14,6 +14,7 @@ NONE, ALIVE, LEAVING, LEFT, FAILED = range(5)
 STATUS_NAMES = ("none", "alive", "leaving", "left", "failed")
 
 NAME_MAX = 256
+"""The maximum length of a member's name."""
 VERSIONS = bytes((1, 5, 2, 2, 5, 4))
 """Supported versions: memberlist protocol min, max, current, then Serf protocol min, max, current."""
 

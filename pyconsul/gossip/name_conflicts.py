@@ -24,6 +24,7 @@ MISSED_PINGS_MAX = 10
 REPEAT_PINGS = 60
 """After this many acked pings, two agents with one name inform the servers again, which may have restarted."""
 RIVALS_MAX = 256
+"""How many agents that claim another's name are remembered. Others are refused too, but ``doctor`` cannot name them."""
 
 
 class _Rival(msgspec.Struct):

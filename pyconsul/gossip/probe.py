@@ -12,6 +12,7 @@ from pyconsul.gossip.swim import LOGGER, Swim
 from pyconsul.system.limits import limit_reached
 
 PENDING_RELAYS_MAX = 1024
+"""The maximum number of open probes on behalf of other members. Further ones are not relayed."""
 
 
 class _Probe:

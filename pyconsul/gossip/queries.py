@@ -36,6 +36,7 @@ from pyconsul.system.limits import limit_reached
 BUFFER_SIZE = 512
 IDS_PER_TIME_MAX = 64
 OPEN_MAX = 1024
+"""The maximum number of this agent's open queries, as for the keyring. Further ones fail with status 500."""
 INTERNAL = "_serf_"
 TIMEOUT_MULT = 16
 RELAY_PROTOCOL_MIN = 5

@@ -22,6 +22,7 @@ T = TypeVar("T")
 CHUNK = 64 * 1024
 BACKLOG = 128
 CONNECTIONS_MAX = 256
+"""The maximum number of incoming connections of one gossip pool. Further ones are closed."""
 
 _REASONS = {
     errno.ECONNREFUSED: "connect: connection refused",

@@ -12,7 +12,16 @@ T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)
 
 GRACE_SECONDS = 3600.0
-"""How long irreversible actions that depend on the wall clock are delayed, in case the clock is temporarily wrong."""
+"""How long irreversible actions that depend on the wall clock are delayed, in case the clock is temporarily wrong.
+
+The delay does not help in these cases:
+
+- An agent that starts with its clock ahead takes the saved update of a TTL check as expired.
+- A leader whose clock is ahead issues certificates that are not valid yet. Their agents renew them within an hour.
+- If the CA's root is rotated while the clock is behind, the next leader removes the old root early.
+- If the root is rotated while the clock is outside its lifetime, it does not cross-sign the new root.
+- A clock that jumps ahead may make one ``snapshot agent`` delete the unfinished file of another, which then retries.
+"""
 
 
 class Clock(Protocol):

@@ -1,4 +1,8 @@
-"""Tells the operator that a pool or a queue is full. docs/reference/limits.md lists them by name."""
+"""Tells the operator that a pool or a queue is full.
+
+docs/reference/limits.md lists the limits that an operator can set or plan for. For the others, the message must say
+enough.
+"""
 
 from __future__ import annotations
 

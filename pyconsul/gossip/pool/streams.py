@@ -24,6 +24,7 @@ SHORT = 2 * 1024
 """Messages up to this size are processed on the event loop."""
 PAUSE_SECONDS = 0.001
 BUFFERED_MAX = 32 * 1024 * 1024
+"""The limit on the buffers of all incoming streams of a pool. Beyond it, large streams are closed."""
 BUFFERED_GUARANTEED = 256 * 1024
 """Bytes that a stream may buffer even when others have used up the limit: the state of a thousand members."""
 
