@@ -100,8 +100,8 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         False,
         "Let these servers replicate from `primary_datacenter` even if that deletes their own config entries, ACLs "
         "and certificates. With false, a datacenter whose own data dates from before an upgrade, or comes from a "
-        "restored snapshot, [ignores `primary_datacenter`](recovery.md#a-primary-datacenter-that-was-ignored) to "
-        "protect that data. Data that a new cluster has created itself is not protected.",
+        "restored snapshot, [ignores `primary_datacenter`](older-releases.md#a-primary-datacenter-that-was-ignored) "
+        "to protect that data. Data that a new cluster has created itself is not protected.",
     )
     data_dir: str = setting(
         "data_dir",
