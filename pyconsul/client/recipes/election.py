@@ -288,7 +288,7 @@ class AsyncElection:
         """Runs the work for one term as leader, and then releases the key.
 
         An outage, or a failed transaction after the fencing token became stale, ends only the term. Other errors are
-        raised.
+        raised, and so is an ``ExceptionGroup`` that contains one.
         """
         leadership = AsyncLeadership(candidacy, waits.transport.now)
         try:
