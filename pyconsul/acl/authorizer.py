@@ -142,7 +142,10 @@ class Authorizer:
     ``default`` is the default policy: True allows what no rule covers, except ACL operations.
     """
 
-    __slots__ = ("_catalog_scope", "_decisions", "_default", "_kinds", "_lowercase_kinds", "reads_catalog", "rules")
+    __slots__ = (
+        "__weakref__", "_catalog_scope", "_decisions", "_default", "_kinds", "_lowercase_kinds", "reads_catalog",
+        "rules",
+    )  # fmt: skip
 
     def __init__(self, rules: Iterable[Rule], *, default: bool) -> None:
         self.rules = merged(_without_weak_levels(list(rules), default))

@@ -28,6 +28,7 @@ from pyconsul.api.feed.publisher import Publisher
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.backend import CachedLookup, DnsBackend, LocalDnsBackend
+from pyconsul.dns.search import InstanceCache
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.keys import KeyOperation
@@ -90,6 +91,7 @@ class ServerAgent(MemberAgent):
         self.wan_router.timeout_seconds = self.config.limits.rpc_client_timeout_seconds
         self.wan_router.hold_seconds = self.config.rpc_hold_seconds
         self.remote_datacenters = RemoteSearch(self.wan_router, self.datacenters, self._part_logger)
+        self._dns_instances = InstanceCache()
         self._gauges: ServerGauges
         self._port: ServerPort
         self._forwarder: LeaderForwarder
@@ -148,7 +150,7 @@ class ServerAgent(MemberAgent):
         learn = resolver.prefetch if resolver is not None else None
         local = LocalDnsBackend(
             self.consensus, self.datacenter, self._clock, self._random, self.node_name, filtered_store, default, learn,
-            self.remote_datacenters, cached,
+            self.remote_datacenters, cached, self._dns_instances,
         )  # fmt: skip
         forwarding = ForwardingDnsBackend(local, self._forwarder, self.node_name, default)
         return LimitedDnsBackend(forwarding, self._app.api.request_limits)

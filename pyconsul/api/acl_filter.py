@@ -10,6 +10,7 @@ from copy import copy
 from functools import cached_property
 from itertools import repeat
 from typing import Any, TypeVar
+from weakref import ref
 
 import msgspec
 from msgspec.structs import replace
@@ -151,6 +152,7 @@ class FilteredStore(Store):
         self.applied_index = store.applied_index
         self.epoch = store.epoch
         self.viewer = acl_filter.access.authorizer
+        self.viewer_key = ref(self.viewer)
         self.watches = store.watches
         self.kv = store.kv  # KV reads filter the keys themselves, see kv.py
         self.ca = store.ca  # the CA roots are public

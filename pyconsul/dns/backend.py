@@ -125,6 +125,7 @@ class LocalDnsBackend:
     - ``default`` returns the secret to use for requests that carry none.
     - ``prefetch`` fetches an ACL token that is not stored locally, as it does for an ACL ``Resolver``.
     - ``cached`` looks up names in remote datacenters if the request's settings have ``use_cache``.
+    - ``instances`` is a cache to share with the server's other backends.
     """
 
     def __init__(
@@ -139,6 +140,7 @@ class LocalDnsBackend:
         prefetch: Prefetch | None = None,
         others: RemoteDatacenters | None = None,
         cached: CachedLookup | None = None,
+        instances: InstanceCache | None = None,
     ) -> None:
         self._consensus = consensus
         self._node = node
@@ -147,7 +149,7 @@ class LocalDnsBackend:
         self._fetch_token: Prefetch = prefetch or (lambda secret: None)
         self._datacenter = datacenter
         self._random = random
-        self._services = InstanceCache()
+        self._services = instances or InstanceCache()
         self._remote = others
         self._cached = cached
         self._answerer = Answerer(datacenter, clock, random)
@@ -157,7 +159,7 @@ class LocalDnsBackend:
         if not self._is_fresh_enough(settings) or self._fetch_token(secret) is not None:
             return None
         try:
-            viewer = self._filtered_store(secret).viewer
+            viewer = self._filtered_store(secret).viewer_key
         except PyconsulError:
             return None
         store = self._consensus.store

@@ -6,6 +6,8 @@ import re
 from functools import lru_cache
 from typing import NamedTuple
 
+from pyconsul.dns.wire import CACHED_NAMES_MAX
+
 NODE, SERVICE, CONNECT, INGRESS, QUERY, ADDRESS, VIRTUAL = (
     "node", "service", "connect", "ingress", "query", "addr", "virtual",
 )  # fmt: skip
@@ -32,7 +34,7 @@ def in_domain(name: str, domain: str) -> bool:
     return name == domain or name.endswith(f".{domain}")
 
 
-@lru_cache(65_536)
+@lru_cache(CACHED_NAMES_MAX)
 def is_host_name(name: str) -> bool:
     """Returns whether ``name`` is a valid host name by RFC 1123, except that underscores are allowed.
 

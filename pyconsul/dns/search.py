@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.dns import names
-from pyconsul.model.catalog import CRITICAL, WARNING, Check, Health, Service
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check, Health, Service
 from pyconsul.model.config_entry import INGRESS, TERMINATING
 from pyconsul.state.cache import Cache
 from pyconsul.state.catalog import Catalog
@@ -15,8 +15,14 @@ from pyconsul.system.gil import next_step
 from pyconsul.system.time_slices import in_batches
 
 CACHE_BYTES_MAX = 48 * 1024 * 1024
-INSTANCE_BYTES = 256
-"""Estimated memory per instance in a cached list."""
+INSTANCE_BYTES = 1024
+"""The memory per instance in a cached list, once the instance is gone and only the list keeps its addresses alive."""
+CACHE_SHARE = 2
+"""One service may fill half of the cache, which is about 24,500 instances. The largest lists take longest to find."""
+
+_ALL_PASSING: list[Check] = []
+_NOT_ALL_PASSING = [Check("", "", "", WARNING)]
+"""The stand-ins for an instance's checks, of which DNS needs to know only whether they all pass."""
 
 
 Search = Callable[[], Awaitable[list[Health]]]
@@ -46,10 +52,14 @@ def search(
 
 
 class InstanceCache:
-    """Caches the healthy instances of a service until it changes."""
+    """Caches the healthy instances of a service until it changes.
+
+    The entry of a removed service stays until it is evicted. So an instance has only the fields that DNS answers need:
+    no tags, metadata or proxy settings, and no outputs of checks.
+    """
 
     def __init__(self) -> None:
-        self._cache: Cache[list[Health]] = Cache(CACHE_BYTES_MAX)
+        self._cache: Cache[list[Health]] = Cache(CACHE_BYTES_MAX, CACHE_SHARE)
 
     def healthy(self, store: Store, wanted: names.ParsedName, only_passing: bool) -> list[Health] | Search:
         """Returns a service's healthy instances in catalog order, or an async function that finds them if there are
@@ -59,7 +69,9 @@ class InstanceCache:
         index: object = catalog.service_index(wanted.name)
         if wanted.kind != names.SERVICE:
             index = (catalog.nodes_index, catalog.services_index, catalog.checks_index, store.config_entries.index)
-        key = (wanted.kind, wanted.name, wanted.tag, only_passing, store.viewer)
+        # Client agents often have a token each. All tokens that may read the whole catalog share their entries.
+        is_limited = isinstance(store.viewer, Authorizer) and not store.viewer.reads_catalog
+        key = (wanted.kind, wanted.name, wanted.tag, only_passing, store.viewer_key if is_limited else None)
         version = (store.epoch, index)
         cached = self._cache.find(key, version)
         if cached is not None:
@@ -96,5 +108,23 @@ def _healthy(catalog: Catalog, services: Iterable[Service], wanted_tag: str, onl
             continue
         node = catalog.node(service.node)
         checks = catalog.checks_of_instance(service.node, service.id)
-        if node is not None and is_healthy(checks, only_passing):
-            yield Health(node, service, checks)
+        if node is None:
+            continue
+        if all(check.status == PASSING for check in checks):
+            yield Health(node, _for_dns(service), _ALL_PASSING)
+        elif is_healthy(checks, only_passing):
+            yield Health(node, _for_dns(service), _NOT_ALL_PASSING)
+
+
+def _for_dns(service: Service) -> Service:
+    """Returns a copy of an instance with only the fields that ``Zone`` reads."""
+    return Service(
+        "",
+        "",
+        service.service,
+        address=service.address,
+        port=service.port,
+        weights_passing=service.weights_passing,
+        weights_warning=service.weights_warning,
+        tagged_addresses=service.tagged_addresses,
+    )

@@ -39,6 +39,8 @@ TTL_MAX = 2**31 - 1
 LABEL_MAX = 63
 NAME_MAX = 255
 TEXT_MAX = 255
+CACHED_NAMES_MAX = 24_576
+"""How many names and addresses keep their encoded form. Each takes up to 1 KB, also after its instance is gone."""
 WITH_TARGET = frozenset((NS, CNAME, PTR, SRV))
 SUBNET_OPTION = 8
 ADDRESS_BITS = {1: 32, 2: 128}
@@ -206,7 +208,7 @@ def address_record(owner: str, ttl: int, address: str) -> Record | None:
     return Record(owner, A if len(packed) == 4 else AAAA, ttl, packed)
 
 
-@lru_cache(65_536)
+@lru_cache(CACHED_NAMES_MAX)
 def packed_address(text: str) -> bytes | None:
     """Returns the 4 or 16 bytes of an IP address, or None if ``text`` is not an IP address."""
     with suppress(OSError, ValueError):
@@ -228,7 +230,7 @@ def txt_record(owner: str, ttl: int, text: str) -> Record:
     return Record(owner, TXT, ttl, b"".join(bytes([len(part)]) + part for part in parts))
 
 
-@lru_cache(65_536)
+@lru_cache(CACHED_NAMES_MAX)
 def name_bytes(name: str) -> bytes:
     """Encodes a name in wire format, without compression. Raises DecodeError if it is not a valid DNS name."""
     labels = name.encode("utf-8", "surrogateescape").split(b".") if name else []
@@ -240,7 +242,7 @@ def name_bytes(name: str) -> bytes:
     return found
 
 
-@lru_cache(65_536)
+@lru_cache(CACHED_NAMES_MAX)
 def _suffixes(name: str) -> tuple[bytes, ...]:
     """Returns the name and each of its parent domains in wire format. Raises DecodeError for an invalid name."""
     found = [name_bytes(name)]

@@ -3,7 +3,10 @@
 A version identifies the state that a value was derived from, for example the index of a service. It must change with
 everything that the value contains. Include ``Store.epoch``: after a restore, the same index may mean another state.
 
-Values that depend on ACLs are keyed by the token's authorizer (``Store.viewer``), which is resolved before each use.
+An outdated entry stays until it is replaced or evicted, so it must not keep anything alive that its size omits. Values
+that depend on ACLs are therefore keyed by a weak reference to the token's authorizer (``Store.viewer_key``), which is
+resolved before each use.
+
 No local version changes with responses from remote datacenters: api/cache/agent_cache.py is for those.
 """
 
@@ -17,17 +20,24 @@ V = TypeVar("V")
 
 ENTRY_BYTES = 768
 """Python's memory overhead per entry, including key and version."""
+ENTRIES_MAX = 24_576
+"""The most entries of a cache. If more keys than this are read in turn, every read misses."""
 SHARE_MAX = 8
-"""A value larger than ``bytes_max / SHARE_MAX`` is not cached."""
+"""By default, a value larger than ``bytes_max / SHARE_MAX`` is not cached."""
 
 
 class Cache(Generic[V]):
-    """A cache whose values are each valid for one version. Above ``bytes_max``, the oldest entries are evicted."""
+    """A cache whose values are each valid for one version.
 
-    __slots__ = ("_bytes_max", "_entries", "size")
+    Above ``bytes_max`` or ``ENTRIES_MAX``, the oldest entries are evicted. A value larger than ``bytes_max / share``
+    is not cached.
+    """
 
-    def __init__(self, bytes_max: int) -> None:
+    __slots__ = ("_bytes_max", "_entries", "_entry_bytes_max", "size")
+
+    def __init__(self, bytes_max: int, share: int = SHARE_MAX) -> None:
         self._bytes_max = bytes_max
+        self._entry_bytes_max = bytes_max // share
         self.size = 0
         self._entries: OrderedDict[Hashable, tuple[Hashable, V, int]] = OrderedDict()
         """The version, value and size by key, oldest first.
@@ -46,9 +56,9 @@ class Cache(Generic[V]):
         old = self._entries.pop(key, None)
         if old is not None:
             self.size -= old[2]
-        if size > self._bytes_max // SHARE_MAX:
+        if size > self._entry_bytes_max:
             return
         self._entries[key] = (version, value, size)
         self.size += size
-        while self.size > self._bytes_max:
+        while self.size > self._bytes_max or len(self._entries) > ENTRIES_MAX:
             self.size -= self._entries.popitem(last=False)[1][2]

@@ -5,7 +5,7 @@ Use it from one thread only. Records are immutable, so readers can keep them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Literal, TypeVar
 
 import msgspec
@@ -76,7 +76,8 @@ class Store:
     - ``epoch``: a new object whenever a snapshot has replaced the whole state, or after ``invalidate_reads`` (fsm).
     - ``first_index``: the state index at which that happened. Smaller indexes may belong to another state.
     - ``timeline``: the replicated ID that tells apart indexes that are reused after a restore or recovery.
-    - ``viewer``: the authorizer of an ACL-filtered view, for cache keys; None if unfiltered.
+    - ``viewer``: the authorizer of an ACL-filtered view; None if unfiltered.
+    - ``viewer_key``: stands for ``viewer`` in the keys of caches, without keeping it alive.
     - ``restoring``: the state that a restore is building. ``successor``: the store that replaces this one.
     - ``cut_restores``: the restores that began before the loaded Raft snapshot and have log entries after it, each with
       whether it may still complete. Versions up to 0.5.0 could take a snapshot during a restore. This is tracked from
@@ -109,6 +110,7 @@ class Store:
         self.epoch = object()
         self.first_index = 0
         self.viewer: object = None
+        self.viewer_key: Hashable = None
         self.restoring: PendingRestore | None = None
         self.successor: Store | None = None
         self.cut_restores: dict[str, bool] | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import weakref
 from collections.abc import Coroutine
 from typing import Any
 
@@ -285,14 +286,17 @@ class ExecuteQuery(ExplainQuery):
             access = await resolve_token(self._api.resolver, query.token)
         if not call.query.cached or not call.caller.settings.use_cache:
             return (await self._execute(query, access, meta, info))[0]
-        key = agent_cache_key(call), call.access.authorizer
-        version = self._api.consensus.store.epoch, access.authorizer
+        # Tokens share no results, because those with the same rules here may have other rules in a failover datacenter.
+        key = agent_cache_key(call), call.access.accessor_id
+        version = self._api.consensus.store.epoch, weakref.ref(call.access.authorizer), weakref.ref(access.authorizer)
         body, age, is_remote = kept.find(key, version) or (b"", math.inf, False)
         control = parse_cache_control(call.header(b"cache-control"))
         hit = json_bytes(body, info=with_cache_status(info, age if body else 0))
         # A result from a remote datacenter expires after the token TTL, because only a new request reveals whether the
-        # token's permissions there have changed.
-        is_due = is_remote and self._api.resolver is not None and age >= self._api.config.acl.token_ttl_seconds
+        # token's permissions there have changed. A result for a token that the primary datacenter resolves expires then
+        # too: programs in secondary datacenters may rely on that.
+        expires = is_remote or None in (call.access.index, access.index)
+        is_due = expires and self._api.resolver is not None and age >= self._api.config.acl.token_ttl_seconds
         if age < control.max_age and not is_due:
             return hit
         response, remote = await self._execute(query, access, meta, with_cache_status(info, None))

@@ -168,7 +168,7 @@ def cached_chunks(
     A body is cached by ``cache_key`` and the token's permissions, for as long as ``version`` returns the same value.
     """
     acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
-    key = (*cache_key, store.viewer)
+    key = (*cache_key, store.viewer_key)
     now = (store.epoch, version(store))
     found = api.cache.find(key, now)
     if found is not None:

@@ -68,7 +68,7 @@ class PrefixQuery(SharedQuery):
 
     def evaluate(self, store: Store) -> tuple[int, Response]:
         acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
-        key, body_format = (self._cache_key, store.viewer), self._call.body_format
+        key, body_format = (self._cache_key, store.viewer_key), self._call.body_format
         found = self._cache.find(key, _version(store))
         if found is None:
             index, body = self.encoded(store, acl_filter)

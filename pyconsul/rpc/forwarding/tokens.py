@@ -7,6 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -162,6 +163,8 @@ class RemoteResolver:
         """Whether requests without a token are allowed while no server replies. On a client agent that exposes only the
         agent's own endpoints, but on a server it would expose the data."""
         self._cache: dict[str, _CacheEntry] = {}
+        self._authorizers: WeakValueDictionary[tuple[Rule, ...], Authorizer] = WeakValueDictionary()
+        """The authorizers that are in use, by their rules. Tokens share them, because each rule takes 500 bytes."""
         self._pending: dict[str, list[OnTokenFetched]] = {}
         self._tasks = Tasks(reported_as("resolving a token"))
         self.stop = self._tasks.stop
@@ -234,8 +237,7 @@ class RemoteResolver:
         began = self._clock.monotonic()
         try:
             found = await self._resolve_remotely(secret)
-            rules = found.rules
-            authorizer = MANAGE_ALL if rules is None else Authorizer(rules, default=self._default)
+            authorizer = MANAGE_ALL if found.rules is None else self._authorizer(tuple(found.rules))
             resolved = ResolvedToken(found.accessor, authorizer, found.expires) if found.accessor else None
             self._store(secret, resolved, self._ttl_seconds)
         except PyconsulError as failure:
@@ -254,6 +256,12 @@ class RemoteResolver:
         waiting = self._pending.pop(secret)
         call_each(waiting, error)
         self._times.add((self._clock.monotonic() - began) * 1000, len(waiting))
+
+    def _authorizer(self, rules: tuple[Rule, ...]) -> Authorizer:
+        found = self._authorizers.get(rules)
+        if found is None:
+            found = self._authorizers[rules] = Authorizer(rules, default=self._default)
+        return found
 
     def _store(
         self, secret: str, resolved: ResolvedToken | None, seconds: float, grace_seconds: float = 0.0, refusal: str = ""

@@ -140,6 +140,33 @@ async def test_with_acls_a_cached_failover_result_is_refetched_but_kept_during_a
     assert await found(agent, "q/execute?cached") == []
 
 
+@pytest.mark.access_control
+async def test_a_cached_failover_result_is_not_served_to_another_token_with_the_same_local_rules() -> None:
+    """The other datacenter may have a policy for only one of the tokens."""
+
+    class Far:
+        async def fail_over(self, query: Any, secret: str, *arguments: Any) -> LookupResult:
+            instance = Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), [])
+            return LookupResult([instance] if secret == allowed else [], "dc2", tried=1)
+
+    agent = await MemoryAgent().with_acls()
+    agent.api.remote_datacenters = Far()
+    await created(agent, "q", agent.token)
+    allowed = (await agent.create_token('key "a" { policy = "read" }'))["SecretID"]
+    other = (await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "p"}]}))["SecretID"]
+    assert await found(agent, "q/execute?cached", allowed) == ["far"]
+    assert await found(agent, "q/execute?cached", other) == []
+
+
+async def test_a_cached_result_expires_with_a_token_that_is_not_stored_locally() -> None:
+    agent = MemoryAgent(agent_config(acl={"token_ttl": "0s"}))
+    agent.api.resolver = SomeTokens()
+    await created(agent, "q", ADMIN)
+    assert await found(agent, "q/execute?cached", ADMIN) == []
+    await registered(agent, ADMIN)
+    assert len(await found(agent, "q/execute?cached", ADMIN)) == 3
+
+
 async def test_renaming_a_query_needs_write_permission_on_its_old_name() -> None:
     agent, _, _ = await guarded_agent(mine='query_prefix "my-" { policy = "write" }')
     query_id = await created(agent, "theirs", ADMIN)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import random
+import weakref
 from collections.abc import Coroutine
 from contextlib import suppress
 from types import SimpleNamespace
@@ -31,11 +33,12 @@ from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state import sorted_map
-from pyconsul.state.cache import ENTRY_BYTES, SHARE_MAX, Cache
+from pyconsul.state.cache import ENTRIES_MAX, ENTRY_BYTES, SHARE_MAX, Cache
 from pyconsul.state.fsm.commands import CoordinateBatch, PreparedQuerySet, Register, SessionCreate
 from pyconsul.state.sorted_map import Block
 from pyconsul.state.store import Store
 from tests.kit.memory import MemoryAgent, headers_of, reply_of
+from tests.unit.api.guarded_agent import SomeTokens
 
 META = ReadMeta(known_leader=True, last_contact_ms=0, forwarded=False)
 KEYS = st.sampled_from([b"a", b"a/b", b"a/c", b"ab", b"b", b"\xff"])
@@ -245,6 +248,28 @@ def test_the_cache_evicts_the_oldest_entries_and_skips_large_ones() -> None:
     assert [kept.find(each, 1) for each in (0, 1, SHARE_MAX, "large")] == [None, "x", "x", None]
     kept.put(1, 2, "y", most)
     assert (kept.find(1, 1), kept.find(1, 2), kept.find(2, 1)) == (None, "y", "x")
+
+
+def test_a_cache_with_room_for_more_bytes_evicts_its_oldest_entry_at_the_limit_of_entries() -> None:
+    kept: Cache[str] = Cache(2**40)
+    for number in range(ENTRIES_MAX + 1):
+        kept.put(number, 1, "x", 1)
+    assert [kept.find(each, 1) for each in (0, 1, ENTRIES_MAX)] == [None, "x", "x"]
+
+
+@pytest.mark.parametrize("target", ["/v1/catalog/nodes", "/v1/kv/?recurse", "/v1/query/q/execute?cached"])
+async def test_a_cached_response_does_not_keep_the_rules_of_a_deleted_token(target: str) -> None:
+    agent = MemoryAgent()
+    await agent.ask("PUT", "/v1/kv/a", b"1")
+    await agent.ask("POST", "/v1/query", {"Name": "q", "Service": {"Service": "db"}})
+    agent.api.resolver = tokens = SomeTokens(job='key "a" { policy = "read" }')
+    authorizer = weakref.ref(tokens.resolve("job").authorizer)
+    await agent.ask("GET", target, token="job")
+    assert agent.api.cache.size or agent.api.response_cache._cache.size
+    tokens.revoke("job")
+    await agent.ask("PUT", "/v1/kv/b", b"1", token="managing")
+    gc.collect()
+    assert authorizer() is None
 
 
 @pytest.mark.storage

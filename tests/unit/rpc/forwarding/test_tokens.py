@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 
 import pytest
 
@@ -295,3 +296,30 @@ async def test_a_servers_token_resolution_error_is_raised_to_the_caller() -> Non
     server.says = CallerError("Cannot resolve root ACL", 500)
     with pytest.raises(CallerError, match="root"):
         await resolved(server.tokens(), "allow")
+
+
+async def test_tokens_with_the_same_rules_share_an_authorizer_until_the_rules_of_one_change() -> None:
+    source = TokenSource()
+    tokens = source.tokens()
+    first = await resolved(tokens, "first")
+    source.says = TokenRules("other", [Rule("key", "a", False, "read")])
+    second = await resolved(tokens, "second")
+    assert second.authorizer is first.authorizer
+    assert (first.accessor_id, second.accessor_id) == ("some", "other")
+
+    source.clock.now += 31
+    source.says = TokenRules("other", [Rule("key", "a", False, "deny")])
+    assert not (await resolved(tokens, "second")).allows("key:read", "a")
+    source.says = NoServersError()
+    assert (await resolved(tokens, "first")).allows("key:read", "a")
+
+
+async def test_an_authorizer_is_freed_when_no_cached_token_has_its_rules() -> None:
+    source = TokenSource()
+    tokens = source.tokens()
+    authorizer = weakref.ref((await resolved(tokens)).authorizer)
+    assert authorizer() is not None
+    source.clock.now += 31
+    source.says = NOT_FOUND
+    await assert_rejected(tokens)
+    assert authorizer() is None
