@@ -32,8 +32,8 @@ PAGE, OLDER_PAGE = "reference/upgrading.md", "reference/older-releases.md"
 OWN_RESTART = "While an agent restarts, its own host has no DNS and no API"
 IN_FLIGHT = "a write that is in flight when a server stops or hands over its leadership can fail"
 LAST = RELEASES[-1]
-OLDEST_READER = next(release for release in RELEASES if release.format >= LOG_FORMAT)
-"""The oldest release that reads the data of a new cluster."""
+READERS = [release for release in RELEASES if release.format >= LOG_FORMAT]
+"""The releases that read the data of a new cluster. There is none from a rise of LOG_FORMAT until the next release."""
 TOO_OLD = [release for release in RELEASES if release.format < LOG_FORMAT][-1]
 """The newest release that cannot read the data of a new cluster."""
 AGENT_TOKEN, DNS_TOKEN = "22222222-2222-3333-4444-555555555555", "33333333-2222-3333-4444-555555555555"
@@ -173,7 +173,7 @@ def test_a_rollback_to_the_last_release_keeps_data_with_only_documented_interrup
 
 
 def test_a_rollback_to_the_oldest_compatible_release_keeps_the_data(tmp_path: Path) -> None:
-    roll_back(tmp_path, OLDEST_READER, "format_upgrade_delay")
+    roll_back(tmp_path, READERS[0], "format_upgrade_delay")
 
 
 def roll_back(tmp_path: Path, release: Release, unknown_key: str) -> None:
@@ -181,7 +181,7 @@ def roll_back(tmp_path: Path, release: Release, unknown_key: str) -> None:
     with cluster_of(PYCONSUL, tmp_path) as cluster:
         [client] = cluster.clients
         with Procedure(PAGE, "Rolling back", tmp_path, {"/etc/pyconsul.d": "config"}) as page:
-            assert f"closed to versions before {OLDEST_READER.version}" in page.run("autopilot state", at=client)
+            assert f"closed to versions before {READERS[0].version}" in page.run("autopilot state", at=client)
             validate = page.command("validate").replace("pyconsul", shlex.join(older), 1)
             (tmp_path / "config/new.hcl").write_text(f'{unknown_key} = "1h"')
             assert unknown_key in page.shell(validate).stderr
