@@ -2,35 +2,20 @@
 
 from __future__ import annotations
 
-import ast
 import re
 
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.source_strings import strings_in
 
 REFERENCE = ROOT / "docs/reference"
 RUNBOOK = (REFERENCE / "repair.md").read_text(encoding="utf-8")
 
 
-def string_literals(node: ast.AST) -> list[str]:
-    """The strings below ``node``, without docstrings. Each field of an f-string becomes an ellipsis."""
-    match node:
-        case ast.Expr(value=ast.Constant()):
-            return []
-        case ast.Constant(value=str(text)):
-            return [text]
-        case ast.Constant(value=bytes(data)):
-            return [data.decode("latin-1")]
-        case ast.JoinedStr(values=parts):
-            return ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in parts)]
-    return [text for child in ast.iter_child_nodes(node) for text in string_literals(child)]
-
-
 @pytest.fixture(scope="module")
 def source_strings() -> str:
-    files = [*(ROOT / "pyconsul").rglob("*.py"), *(ROOT / "cli/pyconsul_cli").rglob("*.py")]
-    return "\n".join(text for file in files for text in string_literals(ast.parse(file.read_bytes())))
+    return strings_in([*(ROOT / "pyconsul").rglob("*.py"), *(ROOT / "cli/pyconsul_cli").rglob("*.py")])
 
 
 def quoted_messages(page: str) -> list[str]:

@@ -1,0 +1,26 @@
+"""The texts that a program can print, taken from its source."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterable
+from pathlib import Path
+
+
+def string_literals(node: ast.AST) -> list[str]:
+    """The strings below ``node``, without docstrings. Each field of an f-string becomes an ellipsis."""
+    match node:
+        case ast.Expr(value=ast.Constant()):
+            return []
+        case ast.Constant(value=str(text)):
+            return [text]
+        case ast.Constant(value=bytes(data)):
+            return [data.decode("latin-1")]
+        case ast.JoinedStr(values=parts):
+            return ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in parts)]
+    return [text for child in ast.iter_child_nodes(node) for text in string_literals(child)]
+
+
+def strings_in(files: Iterable[Path]) -> str:
+    """The strings of these Python files, one below the other."""
+    return "\n".join(text for file in files for text in string_literals(ast.parse(file.read_bytes())))
