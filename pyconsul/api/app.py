@@ -1,6 +1,19 @@
 """The HTTP application of an agent: routes a request to its endpoint.
 
-See docs/reference/http/conventions.md, "Order of processing".
+A request is validated in this order, and the first error decides the response:
+
+1. A head above ``http_config.max_header_bytes`` gets 431, and an invalid request line 400. Both close the connection.
+2. A decoded path with an unprintable character gets an empty 400.
+3. A path with ``//``, or with a segment that is only ``.`` or ``..``, gets 301 to the normalized path. A path that
+   lacks the slash before a route's key or name, such as ``/v1/kv``, gets 301 to the path with the slash.
+4. A path without an endpoint gets 404.
+5. A query with ``;`` or an invalid ``%`` escape gets an empty 500.
+6. A path that begins with one of ``http_config.block_endpoints`` gets 403.
+7. ``OPTIONS`` gets 200, and a method that the endpoint does not support gets 405, both with ``Allow``.
+8. A request from another site's web page gets 403.
+9. A write from an address that is not in ``http_config.allow_write_http_from`` gets 403.
+
+The endpoint's own checks follow (endpoint.py).
 """
 
 from __future__ import annotations
