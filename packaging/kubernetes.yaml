@@ -130,7 +130,9 @@ spec:
             preStop:
               exec: {command: [sleep, "3"]}
           resources:
-            requests: {cpu: 100m, memory: 256Mi} # a busy server with little data settles at this size
+            # A busy server with little data needs about 200Mi, or 400Mi if the names of its services are always new.
+            # These levels are calculated: see "Memory" in docs/sizing.md.
+            requests: {cpu: 100m, memory: 256Mi}
             limits: {memory: 1Gi} # 16 times quota_bytes above
           securityContext:
             allowPrivilegeEscalation: false
