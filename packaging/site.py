@@ -18,6 +18,8 @@ ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 FRONT_PAGE, INDEX = ROOT / "README.md", DOCS / "README.md"
 RENAMED = {FRONT_PAGE: "index.md", INDEX: "manual.md"}
+NOT_SEARCHED = (ROOT / "CHANGELOG.md", DOCS / "reference" / "older-releases.md")
+"""Pages on earlier releases. They would come before the page that describes today's behaviour."""
 STYLE = ROOT / "packaging" / "site.css"
 LINKED_FILE = re.compile(r"(?<=\]\()[^)#\s]+")
 TEST_MARK = re.compile(r"^( *```\w+) (?!title=).*$", re.MULTILINE)
@@ -57,7 +59,8 @@ def copy_page(page: Path, folder: Path) -> None:
         return Path(os.path.relpath(place(target, folder), there.parent)).as_posix()
 
     text = TEST_MARK.sub(r"\1", page.read_text().replace("```text output", '```text title="Output"'))
-    there.write_text(LINKED_FILE.sub(relocated, text))
+    front_matter = "---\nsearch:\n  exclude: true\n---\n\n" if page in NOT_SEARCHED else ""
+    there.write_text(front_matter + LINKED_FILE.sub(relocated, text))
 
 
 def navigation() -> list[dict[str, str | list[str]]]:

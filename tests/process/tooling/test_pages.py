@@ -57,3 +57,6 @@ def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
         r'<(?:script|link|img)[^>]* (?:src|href)="(https?://[^"]*)', (tmp_path / "site/index.html").read_text()
     )
     assert loaded == [], "the site asks other hosts"
+    search_index = (tmp_path / "site/search.json").read_text()
+    assert "reference/upgrading.html" in search_index
+    assert "CHANGELOG.html" not in search_index
