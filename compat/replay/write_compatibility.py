@@ -32,7 +32,7 @@ pyconsul has the HTTP API, DNS interface, commands and configuration of Consul 1
 the main differences, and what is added. If you come from Consul, check these points first:
 
 - Some features are [missing](#what-is-missing), above all the configuration of Envoy proxies, and cluster peering.
-- Overwritten and deleted values of keys [stay readable](#keys-sessions-and-http) for a time.
+- Overwritten and deleted values of keys [stay readable](../SECURITY.md#former-values-of-keys) for a time.
 - The API has [no HTTP/2](#keys-sessions-and-http), so clients that use HTTPS open more connections.
 
 ## What is missing
@@ -79,6 +79,9 @@ and `mesh`, and Envoy's extensions, are passed on to Consul's agents, but not te
 
 ### Services behind gateways
 
+An *ingress gateway* is a proxy through which clients outside the mesh reach services inside it. A *terminating gateway*
+is a proxy through which services in the mesh reach services outside it.
+
 A service is *linked* to an ingress or terminating gateway if the gateway's
 [config entry](reference/http/mesh.md#config-entries) routes to the service. A config entry lists services by name, or
 by the wildcard `*`.
@@ -109,11 +112,13 @@ These config entries and registrations are stored, but do not work. The server's
 | --- | --- | --- |
 {missing_features}
 
+The table's `service-intentions` with `Sources.Peer` can come only from a snapshot of Consul, or from a primary
+datacenter that runs Consul. pyconsul refuses to write such an entry itself.
+
 ## What differs on purpose
 
 ### Keys, sessions and HTTP
 
-- Overwritten and deleted values [stay readable](../SECURITY.md#former-values-of-keys), by default for up to 30 days.
 - A blocking query at a server without a leader fails after about 10 s, unless it is `?stale`. So a program that
   watches the key of its lock learns that it may be cut off. In Consul, a query that already blocks goes on waiting.
 - There are limits on [the keys of a session](reference/http/sessions.md), on
@@ -130,7 +135,6 @@ These config entries and registrations are stored, but do not work. The server's
 - Checks keep their status when their agent restarts, so that a quick restart does not end sessions. After a stop of
   over 15 s, the check's first result replaces the stored status, regardless of `failures_before_critical`. After a
   leave or a reboot, checks start as critical. In all cases, a TTL check keeps its last update unless that has expired.
-- A script check that times out obeys `failures_before_critical`. In Consul, it is critical at once.
 - The differences in [rate limits](reference/limits.md#differences-from-consul) and
   [metrics](reference/metrics.md#differences-from-consul) are listed separately.
 
@@ -152,11 +156,8 @@ These config entries and registrations are stored, but do not work. The server's
 
 ### DNS
 
-- With `dns_config.use_cache` but no `cache_max_age`, each DNS question executes a prepared query again, and the cached
-  result is used only during an outage. Consul serves the cached result for days.
 - Names and addresses that [strict resolvers reject](reference/dns.md#addresses-and-records) are replaced or left out.
 - Large UDP answers are [rate-limited](reference/limits.md#requests), and no answer has more than 1,024 SRV records.
-- A reverse lookup of an unknown address returns NXDOMAIN. Consul returns SERVFAIL.
 
 ### Commands
 
@@ -165,7 +166,6 @@ These config entries and registrations are stored, but do not work. The server's
   stop, or loses the lock, it also ends the processes that the child leaves behind.
 - Commands refuse to write or delete a key with `//`, `.` or `..` in its path, whereas `consul kv delete app//x` reports
   success and deletes nothing. As in Consul, reads and `kv import` clean the path, so that `app//x` means `app/x`.
-  To reach such a key, use a [transaction](reference/http/keys.md#transactions), or a shorter prefix (`-recurse app/`).
 
 ## Additions
 

@@ -1,4 +1,4 @@
-"""The page for operators: its rules are read, and its policy for Docker hosts is enough."""
+"""The manual's example of rules is read, and its policy for Docker hosts is enough."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from tests.support.paths import ROOT
 pytestmark = pytest.mark.access_control
 
 PAGE = (ROOT / "docs" / "reference" / "access-control.md").read_text()
+DOCKER_TUTORIAL = (ROOT / "docs" / "tutorial" / "docker-cluster-store.md").read_text()
 HOST = "docker/nodes/192.168.10.80:2375"
 
 
@@ -29,7 +30,8 @@ def test_the_documented_acl_rules_parse() -> None:
 
 async def test_the_documented_docker_policy_allows_the_requests_of_a_docker_engine() -> None:
     agent = await MemoryAgent().with_acls(token="")
-    await agent.ask("PUT", "/v1/acl/policy", {"Name": "docker", "Rules": rules("Docker hosts")}, token=MANAGEMENT)
+    [documented] = re.findall(r"acl policy create -name docker -rules '([^']+)'", DOCKER_TUTORIAL)
+    await agent.ask("PUT", "/v1/acl/policy", {"Name": "docker", "Rules": documented}, token=MANAGEMENT)
     token = (await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "docker"}]}, token=MANAGEMENT))["SecretID"]
     session = {"Behavior": "delete", "LockDelay": "1ms", "TTL": "30s"}
     id_ = (await agent.ask("PUT", f"/v1/session/create?token={token}", session))["ID"]
