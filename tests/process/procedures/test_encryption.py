@@ -64,6 +64,7 @@ def replace_ca(cluster: ConfiguredCluster, page: Procedure, bystander: Bystander
     new = create_certificates(files.with_name("new"))
     old_ca, new_ca = (files / CA).read_text(), (new / CA).read_text()
     page.leave_out("systemctl reload", because="it only sends SIGHUP")
+    page.leave_out("pyconsul tls cert create", because="create_certificates runs it, for the new CA")
 
     def reload_all() -> None:
         for agent in cluster.everyone:
