@@ -222,7 +222,8 @@ class LocalDnsBackend:
                 return NOTHING
             fetch_token = self._fetch_token(query.token) if query.token else None
             return after(fetch_token and partial(result_of, fetch_token), lambda _: self._execute(query, request))
-        healthy = self._services.healthy(store, wanted, request.settings.only_passing)
+        catalog_instances = len(self._consensus.store.catalog.service_table)
+        healthy = self._services.healthy(store, wanted, request.settings.only_passing, catalog_instances)
         return after(healthy, lambda found: LookupResult(found, self._datacenter))
 
     async def _remote_lookup(self, others: RemoteDatacenters, wanted: ParsedName, request: DnsRequest) -> LookupResult:

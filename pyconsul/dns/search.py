@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Sequence
+
+import msgspec
 
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.dns import names
@@ -15,10 +17,11 @@ from pyconsul.system.gil import next_step
 from pyconsul.system.time_slices import in_batches
 
 CACHE_BYTES_MAX = 48 * 1024 * 1024
-INSTANCE_BYTES = 1024
-"""The memory per instance in a cached list, once the instance is gone and only the list keeps its addresses alive."""
-CACHE_SHARE = 2
-"""One service may fill half of the cache, which is about 24,500 instances. The largest lists take longest to find."""
+"""The limit of the cache, beyond what it counts for the addresses of the instances that are in the catalog."""
+INSTANCE_BYTES = 256
+"""The memory per instance in a cached list, and for the list itself."""
+ADDRESSES_BYTES = 768
+"""The memory for an instance's addresses. The lists of a service share them, and keep them when the instance goes."""
 
 _ALL_PASSING: list[Check] = []
 _NOT_ALL_PASSING = [Check("", "", "", WARNING)]
@@ -51,38 +54,57 @@ def search(
     return rest
 
 
+class _Lists(msgspec.Struct):
+    """The cached lists of one service, by tag, ``only_passing`` and permissions. ``length`` is that of all together."""
+
+    by_question: dict[Hashable, list[Health]] = {}
+    length: int = 0
+
+
 class InstanceCache:
     """Caches the healthy instances of a service until it changes.
 
     The entry of a removed service stays until it is evicted. So an instance has only the fields that DNS answers need:
-    no tags, metadata or proxy settings, and no outputs of checks.
+    no tags, metadata or proxy settings, and no outputs of checks. All lists of a service form one entry, so that a
+    change also drops the lists for tags and tokens that never come again.
     """
 
     def __init__(self) -> None:
-        self._cache: Cache[list[Health]] = Cache(CACHE_BYTES_MAX, CACHE_SHARE)
+        self._cache: Cache[_Lists] = Cache(CACHE_BYTES_MAX, share=1)
 
-    def healthy(self, store: Store, wanted: names.ParsedName, only_passing: bool) -> list[Health] | Search:
+    def healthy(
+        self, store: Store, wanted: names.ParsedName, only_passing: bool, catalog_instances: int = 0
+    ) -> list[Health] | Search:
         """Returns a service's healthy instances in catalog order, or an async function that finds them if there are
         many.
+
+        ``catalog_instances`` is the number of all instances in the unfiltered catalog.
         """
         catalog = store.catalog
         index: object = catalog.service_index(wanted.name)
         if wanted.kind != names.SERVICE:
             index = (catalog.nodes_index, catalog.services_index, catalog.checks_index, store.config_entries.index)
-        # Client agents often have a token each. All tokens that may read the whole catalog share their entries.
+        key, version = (wanted.kind, wanted.name), (store.epoch, index)
+        # Client agents often have a token each. All tokens that may read the whole catalog share their lists.
         is_limited = isinstance(store.viewer, Authorizer) and not store.viewer.reads_catalog
-        key = (wanted.kind, wanted.name, wanted.tag, only_passing, store.viewer_key if is_limited else None)
-        version = (store.epoch, index)
+        question = (wanted.tag, only_passing, store.viewer_key if is_limited else None)
         cached = self._cache.find(key, version)
-        if cached is not None:
-            return cached
+        if cached is not None and question in cached.by_question:
+            return cached.by_question[question]
+        services = _services(store, wanted)
 
         def keep(found: list[Health]) -> list[Health]:
-            if found:  # Queries for nonexistent services must not evict useful cache entries.
-                self._cache.put(key, version, found, len(found) * INSTANCE_BYTES)
+            lists = self._cache.find(key, version) or _Lists()
+            # Queries for nonexistent services must not evict useful cache entries.
+            if found and question not in lists.by_question:
+                lists.by_question[question] = found
+                lists.length += len(found)
+                size = (lists.length + len(lists.by_question)) * INSTANCE_BYTES
+                self._cache.bytes_max = CACHE_BYTES_MAX + catalog_instances * ADDRESSES_BYTES
+                self._cache.put(key, version, lists, size + min(lists.length, len(services)) * ADDRESSES_BYTES)
             return found
 
-        return search(_services(store, wanted), lambda part: _healthy(catalog, part, wanted.tag, only_passing), keep)
+        return search(services, lambda part: _healthy(catalog, part, wanted.tag, only_passing), keep)
 
 
 def _services(store: Store, wanted: names.ParsedName) -> list[Service]:

@@ -139,10 +139,12 @@ class TokenResolver:
         )
 
     def _authorizer(self, token: Token) -> Authorizer:
-        policies = policies_in(self._datacenter, token, self._datacenter, self._store().acl.policies_of(token))
+        linked = self._store().acl.policies_of(token)
+        policies = policies_in(self._datacenter, token, self._datacenter, linked)
         if policies is None:
             return MANAGE_ALL
-        key = tuple((policy.id, policy.modify_index) for policy in policies)
+        # The policies for other datacenters count too: tokens with one authorizer share results from there.
+        key = tuple(sorted((policy.id, policy.modify_index) for policy in linked))
         found = self._authorizers.get(key)
         if found is None:
             if len(self._authorizers) >= AUTHORIZERS_MAX:

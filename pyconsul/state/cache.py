@@ -30,14 +30,14 @@ class Cache(Generic[V]):
     """A cache whose values are each valid for one version.
 
     Above ``bytes_max`` or ``ENTRIES_MAX``, the oldest entries are evicted. A value larger than ``bytes_max / share``
-    is not cached.
+    is not cached. A new value of the attribute ``bytes_max`` applies from the next ``put``.
     """
 
-    __slots__ = ("_bytes_max", "_entries", "_entry_bytes_max", "size")
+    __slots__ = ("_entries", "_share", "bytes_max", "size")
 
     def __init__(self, bytes_max: int, share: int = SHARE_MAX) -> None:
-        self._bytes_max = bytes_max
-        self._entry_bytes_max = bytes_max // share
+        self.bytes_max = bytes_max
+        self._share = share
         self.size = 0
         self._entries: OrderedDict[Hashable, tuple[Hashable, V, int]] = OrderedDict()
         """The version, value and size by key, oldest first.
@@ -56,9 +56,9 @@ class Cache(Generic[V]):
         old = self._entries.pop(key, None)
         if old is not None:
             self.size -= old[2]
-        if size > self._entry_bytes_max:
+        if size > self.bytes_max // self._share:
             return
         self._entries[key] = (version, value, size)
         self.size += size
-        while self.size > self._bytes_max or len(self._entries) > ENTRIES_MAX:
+        while self.size > self.bytes_max or len(self._entries) > ENTRIES_MAX:
             self.size -= self._entries.popitem(last=False)[1][2]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import weakref
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Hashable
 from typing import Any
 
 import msgspec
@@ -266,6 +266,14 @@ class ExplainQuery(ListQuery):
         }
 
 
+def _permissions_everywhere(access: ResolvedToken) -> Hashable:
+    """Returns a cache key that tokens share only if they have the same permissions in failover datacenters too.
+
+    Of a token that is not stored here, only the rules for this datacenter are known.
+    """
+    return access.accessor_id if access.index is None else (weakref.ref(access.authorizer), access.local)
+
+
 class ExecuteQuery(ExplainQuery):
     """A read that executes a prepared query, and responds with the service instances found."""
 
@@ -286,8 +294,7 @@ class ExecuteQuery(ExplainQuery):
             access = await resolve_token(self._api.resolver, query.token)
         if not call.query.cached or not call.caller.settings.use_cache:
             return (await self._execute(query, access, meta, info))[0]
-        # Tokens share no results, because those with the same rules here may have other rules in a failover datacenter.
-        key = agent_cache_key(call), call.access.accessor_id
+        key = agent_cache_key(call), _permissions_everywhere(call.access)
         version = self._api.consensus.store.epoch, weakref.ref(call.access.authorizer), weakref.ref(access.authorizer)
         body, age, is_remote = kept.find(key, version) or (b"", math.inf, False)
         control = parse_cache_control(call.header(b"cache-control"))

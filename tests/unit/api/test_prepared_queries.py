@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from pyconsul.acl.authorizer import ALLOW_ALL
+from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.model.catalog import Health, Node, Service
@@ -15,6 +18,17 @@ from tests.kit.memory import MemoryAgent
 from tests.unit.api.guarded_agent import SomeTokens, guarded_agent
 
 ADMIN = "managing"
+
+
+class FailoverFor:
+    """Another datacenter, whose one instance only the token with this secret may read."""
+
+    def __init__(self, secret: str) -> None:
+        self._secret = secret
+
+    async def fail_over(self, query: Any, secret: str, *arguments: Any) -> LookupResult:
+        instance = Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), [])
+        return LookupResult([instance] if secret == self._secret else [], "dc2", tried=1)
 
 
 async def registered(agent: MemoryAgent, token: str = "") -> None:
@@ -141,21 +155,36 @@ async def test_with_acls_a_cached_failover_result_is_refetched_but_kept_during_a
 
 
 @pytest.mark.access_control
-async def test_a_cached_failover_result_is_not_served_to_another_token_with_the_same_local_rules() -> None:
-    """The other datacenter may have a policy for only one of the tokens."""
-
-    class Far:
-        async def fail_over(self, query: Any, secret: str, *arguments: Any) -> LookupResult:
-            instance = Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), [])
-            return LookupResult([instance] if secret == allowed else [], "dc2", tried=1)
-
+@pytest.mark.parametrize(
+    ("second_token", "is_shared"),
+    [
+        ({"Policies": [{"Name": "p"}, {"Name": "far"}]}, True),
+        ({"Policies": [{"Name": "p"}]}, False),
+        ({"Policies": [{"Name": "p"}, {"Name": "far"}], "Local": True}, False),
+    ],
+)
+async def test_a_cached_failover_result_is_shared_only_by_tokens_with_the_same_permissions_there(
+    second_token: dict[str, Any], is_shared: bool
+) -> None:
     agent = await MemoryAgent().with_acls()
-    agent.api.remote_datacenters = Far()
     await created(agent, "q", agent.token)
-    allowed = (await agent.create_token('key "a" { policy = "read" }'))["SecretID"]
-    other = (await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "p"}]}))["SecretID"]
-    assert await found(agent, "q/execute?cached", allowed) == ["far"]
-    assert await found(agent, "q/execute?cached", other) == []
+    await agent.create_token('key "a" { policy = "read" }')
+    await agent.ask("PUT", "/v1/acl/policy", {"Name": "far", "Rules": 'acl = "read"', "Datacenters": ["dc2"]})
+    first = (await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "far"}, {"Name": "p"}]}))["SecretID"]
+    second = (await agent.ask("PUT", "/v1/acl/token", second_token))["SecretID"]
+    agent.api.remote_datacenters = FailoverFor(first)
+    assert await found(agent, "q/execute?cached", first) == ["far"]
+    assert await found(agent, "q/execute?cached", second) == (["far"] if is_shared else [])
+
+
+@pytest.mark.access_control
+async def test_tokens_that_are_not_stored_locally_share_no_failover_result_even_with_one_authorizer() -> None:
+    agent = MemoryAgent()
+    await created(agent, "q")
+    agent.api.resolver = SimpleNamespace(prefetch=None, resolve=lambda secret: ResolvedToken(secret, ALLOW_ALL))
+    agent.api.remote_datacenters = FailoverFor("first")
+    assert await found(agent, "q/execute?cached", "first") == ["far"]
+    assert await found(agent, "q/execute?cached", "second") == []
 
 
 async def test_a_cached_result_expires_with_a_token_that_is_not_stored_locally() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 import tracemalloc
 
 import pytest
@@ -37,9 +38,13 @@ def store_with(names, instances=1, text_bytes=0):
     return store
 
 
-async def instances_of(cache, store, name):
-    found = cache.healthy(store, ParsedName(SERVICE, name), False)
+async def instances_of(cache, store, name, tag="", catalog_instances=0):
+    found = cache.healthy(store, ParsedName(SERVICE, name, tag), False, catalog_instances)
     return await found() if callable(found) else found
+
+
+def viewed_with(rules, store):
+    return acl_filtered(ResolvedToken("", Authorizer(parse_rules(rules), default=False)), store)
 
 
 @pytest.mark.parametrize("instances", [1, 40])
@@ -61,12 +66,36 @@ async def test_removed_services_with_long_texts_take_no_more_memory_than_the_cac
     assert search.CACHE_BYTES_MAX / 2 < kept < search.CACHE_BYTES_MAX
 
 
-@pytest.mark.parametrize(("services", "instances"), [(12_000, 1), (1, 24_573)])
-async def test_many_services_and_one_large_service_stay_cached_when_asked_for_in_turn(services, instances):
+async def stay_cached(cache, questions, catalog_instances):
+    """Whether the questions, each a store and a service's name, get the same lists when they are asked again."""
+    first = [await instances_of(cache, *each, "", catalog_instances) for each in questions]
+    again = [await instances_of(cache, *each, "", catalog_instances) for each in questions]
+    return all(found and found is found_again for found, found_again in zip(first, again, strict=True))
+
+
+async def test_twenty_thousand_services_stay_cached_when_asked_for_in_turn():
+    names = [f"web-{number}" for number in range(20_000)]
+    store = store_with(names)
+    assert await stay_cached(InstanceCache(), [(store, name) for name in names], len(names))
+
+
+@pytest.mark.parametrize(("services", "tokens"), [(1, 38), (38, 1), (2, 19)])
+async def test_lists_of_live_instances_count_only_their_copies_towards_the_limit(services, tokens, monkeypatch):
+    """The real limit is about fifty times as high, and holds 38 lists of 5,000 instances."""
+    monkeypatch.setattr(search, "CACHE_BYTES_MAX", search.CACHE_BYTES_MAX // 49)
     names = [f"web-{number}" for number in range(services)]
-    cache, store = InstanceCache(), store_with(names, instances)
-    first = [await instances_of(cache, store, name) for name in names]
-    assert all([await instances_of(cache, store, name) is found for name, found in zip(names, first, strict=True)])
+    store = store_with(names, 100)
+    views = [viewed_with(f'{READS_ALL} service "db" {{ policy = "deny" }}', store) for _ in range(tokens)]
+    assert await stay_cached(InstanceCache(), [(view, name) for view in views for name in names], services * 100)
+
+
+async def test_a_change_of_a_service_drops_its_lists_for_tags_that_are_not_asked_for_again():
+    cache, store = InstanceCache(), store_with(["web"], 2)
+    of_old_build = await instances_of(cache, store, "web", "web-0")
+    references = sys.getrefcount(of_old_build)
+    store.catalog.service_changed(store.catalog.service("host", "web-0"), 7)
+    assert len(await instances_of(cache, store, "web", "web-1")) == len(of_old_build) == 1
+    assert sys.getrefcount(of_old_build) == references - 1
 
 
 @pytest.mark.access_control
@@ -74,8 +103,7 @@ async def test_only_tokens_that_may_read_the_whole_catalog_share_their_entries()
     cache, store = InstanceCache(), store_with(["web"])
 
     async def seen_with(rules):
-        token = ResolvedToken("", Authorizer(parse_rules(rules), default=False))
-        return await instances_of(cache, acl_filtered(token, store), "web")
+        return await instances_of(cache, viewed_with(rules, store), "web")
 
     shared = await seen_with(READS_ALL)
     assert len(shared) == 1
