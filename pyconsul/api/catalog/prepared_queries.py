@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
@@ -269,9 +270,11 @@ class ExplainQuery(ListQuery):
 def _permissions_everywhere(access: ResolvedToken) -> Hashable:
     """Returns a cache key that tokens share only if they have the same permissions in failover datacenters too.
 
-    Of a token that is not stored here, only the rules for this datacenter are known.
+    The authorizer of a management token, or of a token that is not stored here, stands for this datacenter only.
     """
-    return access.accessor_id if access.index is None else (weakref.ref(access.authorizer), access.local)
+    if access.index is None or access.authorizer is MANAGE_ALL:
+        return access.accessor_id
+    return weakref.ref(access.authorizer), access.local
 
 
 class ExecuteQuery(ExplainQuery):

@@ -178,6 +178,18 @@ async def test_a_cached_failover_result_is_shared_only_by_tokens_with_the_same_p
 
 
 @pytest.mark.access_control
+async def test_a_management_token_that_is_restricted_in_the_failover_datacenter_gets_no_result_of_another() -> None:
+    agent = await MemoryAgent().with_acls()
+    await created(agent, "q", agent.token)
+    policy = {"Name": "far", "Rules": 'service "db" { policy = "deny" }', "Datacenters": ["dc2"]}
+    await agent.ask("PUT", "/v1/acl/policy", policy)
+    token = await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "far"}, {"Name": "global-management"}]})
+    agent.api.remote_datacenters = FailoverFor(agent.token)
+    assert await found(agent, "q/execute?cached", agent.token) == ["far"]
+    assert await found(agent, "q/execute?cached", token["SecretID"]) == []
+
+
+@pytest.mark.access_control
 async def test_tokens_that_are_not_stored_locally_share_no_failover_result_even_with_one_authorizer() -> None:
     agent = MemoryAgent()
     await created(agent, "q")
