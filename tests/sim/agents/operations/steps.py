@@ -386,11 +386,13 @@ class Steps:
         else:
             for each in others:
                 each.kill(power=True)
-        log, refusals = forgetful.log, forgetful.refused_recoveries
-        while forgetful.refused_recoveries == refusals:  # A mistake may kill it before it has read the file.
+        log, refusals, starts = forgetful.log, forgetful.refused_recoveries, 0
+        # A mistake may kill it before it has read the file, or between setting the file aside and its exit.
+        while forgetful.refused_recoveries == refusals and not forgetful.agent:
             forgetful.start()
+            starts += 1
             await self._operator.until(lambda: forgetful.agent or not forgetful.runs)
-            if forgetful.agent or forgetful.log is not log:
+            if forgetful.log is not log or (forgetful.agent and starts == 1):
                 raise Violation(f"{forgetful.name} uses a forgotten peers.json")
         self._cluster.cut_off([])
         for each in (forgetful, *others):
