@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterable
 from pathlib import Path
+
+from tests.support.paths import ROOT
+
+CITATION = re.compile(r"""(?:["']([^"'\n]+)["'] in )?(docs/[\w/-]+\.md)(?:, "([^"\n]+)")?""")
+"""A page of the manual, with a heading before or after it."""
 
 
 def string_literals(node: ast.AST) -> list[str]:
@@ -24,3 +30,13 @@ def string_literals(node: ast.AST) -> list[str]:
 def strings_in(files: Iterable[Path]) -> str:
     """The strings of these Python files, one below the other."""
     return "\n".join(text for file in files for text in string_literals(ast.parse(file.read_bytes())))
+
+
+def citations(strings: str) -> set[tuple[str, str]]:
+    """Each page of the manual that the strings cite, with the cited heading, or "" if they cite the whole page."""
+    return {(page, before or after) for before, page, after in CITATION.findall(strings)}
+
+
+def is_in_manual(page: str, heading: str) -> bool:
+    file = ROOT / page
+    return file.is_file() and (not heading or f"# {heading}\n" in file.read_text("utf-8"))

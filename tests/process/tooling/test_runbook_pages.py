@@ -7,7 +7,7 @@ import re
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.source_strings import strings_in
+from tests.support.source_strings import citations, is_in_manual, strings_in
 
 REFERENCE = ROOT / "docs/reference"
 RUNBOOK = (REFERENCE / "repair.md").read_text(encoding="utf-8")
@@ -52,6 +52,6 @@ def test_each_runbook_section_has_a_symptom_a_check_with_a_command_and_a_remedy(
 
 
 def test_manual_sections_cited_in_program_messages_exist(source_strings: str) -> None:
-    named = set(re.findall(r'"([^"\n]+)" in (docs/[\w/-]+\.md)', source_strings))
-    assert named
-    assert [(title, page) for title, page in named if f"# {title}\n" not in (ROOT / page).read_text("utf-8")] == []
+    cited = citations(source_strings)
+    assert any(heading for _, heading in cited)
+    assert [each for each in cited if not is_in_manual(*each)] == []
