@@ -129,9 +129,9 @@ def _healthy(catalog: Catalog, services: Iterable[Service], wanted_tag: str, onl
         if wanted_tag and all(tag.lower() != wanted_tag for tag in service.tags or ()):
             continue
         node = catalog.node(service.node)
-        checks = catalog.checks_of_instance(service.node, service.id)
         if node is None:
             continue
+        checks = catalog.checks_of_instance(service.node, service.id)
         if all(check.status == PASSING for check in checks):
             yield Health(node, _for_dns(service), _ALL_PASSING)
         elif is_healthy(checks, only_passing):

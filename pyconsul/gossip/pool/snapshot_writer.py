@@ -14,9 +14,8 @@ from pyconsul.system.failures import report
 from pyconsul.system.limits import limit_reached
 from pyconsul.telemetry.metrics import Sample
 
-# The limit for queued writes, so that a hanging disk cannot fill the memory. The oldest matter least, and are dropped.
 RECORDS_MAX = 10_000
-"""The maximum number of changes of members that wait for the disk. Beyond it, the oldest are not written."""
+"""The limit for queued writes, so that a hanging disk cannot fill the memory. The oldest are dropped."""
 
 BATCH_SECONDS = 0.05
 """The batching delay. Short, because a server that is killed soon after it joined has to find the others again."""
