@@ -66,19 +66,18 @@ class FormatGate:
                 if server is not None and server.format is None and server.status == ALIVE:
                     await self._probe(server)
 
-    async def probed_format(self, server: ServerInfo) -> int:
-        """Returns a server's data format, and probes the server first if it advertises none.
+    async def learn_format(self, server: ServerInfo) -> None:
+        """Probes a server for its data format, if it advertises none.
 
         This is for servers that are not Raft peers, because only peers are probed periodically.
         """
         if server.format is None:
             await self._probe(server)
-        return self.format_of(server.id)
 
     def can_join(self, server: ServerInfo) -> bool:
         """Returns whether a server that is no Raft peer yet can read the current state.
 
-        Call ``probed_format`` first.
+        Call ``learn_format`` first.
         """
         return self.format_of(server.id) >= self._raft.machine.store.format
 

@@ -55,7 +55,7 @@ class OutsiderProbe:
         self._logged_at: dict[tuple[str, str], float] = {}  # When each message was last logged about each node name.
 
     async def ask(self, server: ServerInfo) -> LineageAnswer:
-        await self._consensus.format_gate.probed_format(server)  # ``FormatGate.can_join`` needs the server's format.
+        await self._consensus.format_gate.learn_format(server)  # ``FormatGate.can_join`` needs the server's format.
         client = self._consensus.pool.client(server.rpc_address)
         return await ask_lineage(client, self._raft.core.configuration, server.id)
 

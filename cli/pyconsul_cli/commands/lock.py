@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     Events = queue.SimpleQueue[tuple[str, int]]
 
 HANDLER_FAILED = 2
-QUERY_SECONDS = 60.0
+LOCK_WAIT_SECONDS = 60.0
 """How long a blocking query waits for the lock. A query that begins during an outage fails, which ends the command, so
 it should outlast most outages."""
 TIMEOUT_SECONDS = 60.0
@@ -98,7 +98,7 @@ def _set_up(context: Context, limit: int, events: Events) -> Lock:
         "session_name": context.flags.string("name") or f"Consul {kind} for '{' '.join(words)}' at '{prefix}'",
         "errors_max": context.flags.integer("monitor-retry"),
         "on_lost": lambda: events.put(("lost", signal.SIGTERM)),
-        "wait_s": QUERY_SECONDS,
+        "wait_s": LOCK_WAIT_SECONDS,
     }
     requests = Requests(ThreadTransport(context.client), timeout_s=TIMEOUT_SECONDS, retry_s=0)
     if limit == 1:
