@@ -36,6 +36,7 @@ print(client.request("GET", "/v1/session/list").json(), client.services.find("sh
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("library", PATCHES)
+@pytest.mark.consensus
 def test_client_writes_large_values_and_releases_its_lock_and_service_after_daemonizing(tmp_path, library, scheme):
     authority = create_ca(1, "consul", "test", "", [])
     (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)

@@ -33,6 +33,7 @@ def test_after_an_agent_leaves_and_restarts_only_checks_of_running_services_pass
 
 
 @pytest.mark.slow
+@pytest.mark.consensus
 def test_a_restarted_leader_rejoins_live_hosts_and_releases_the_lock_of_a_dead_host(tmp_path):
     """More hosts than a rejoin asks, and none of them knows the server or another."""
     with whole_cluster(tmp_path, 1) as cluster:

@@ -60,6 +60,7 @@ def run_program(code, *arguments):
     return done.stdout
 
 
+@pytest.mark.consensus
 def test_async_client_releases_its_lock_in_an_atexit_handler():
     with server() as consul:
         run_program(CLEANS_UP_AT_EXIT, consul.address)

@@ -16,6 +16,7 @@ from tests.unit.client.memory_transport import MemoryTransport
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("limit", [1, 2], ids=["lock", "semaphore"])
+@pytest.mark.consensus
 async def test_waiting_lock_command_acquires_after_an_outage_within_its_blocking_query(monkeypatch, limit):
     link = MemoryTransport(MemoryAgent())
     monkeypatch.setattr(command, "ThreadTransport", lambda _: link)

@@ -12,7 +12,7 @@ from tests.kit.memory import MemoryAgent
 from tests.unit.client.memory_transport import MemoryTransport
 from tests.unit.client.scripted_responses import REFUSED
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.virtual_time, pytest.mark.consensus]
 
 
 @pytest.fixture

@@ -160,6 +160,7 @@ def test_kv_watch_yields_existing_keys_followed_by_later_changes(client: pyconsu
     assert next(changes) == Change("app/a", None)
 
 
+@pytest.mark.consensus
 def test_a_lock_has_one_holder_at_a_time(client: pyconsul.Client) -> None:
     with client.lock("deploy", "by me") as lock:
         assert lock.held and client.kv["deploy"] == b"by me"
@@ -186,6 +187,7 @@ def test_lock_on_a_plain_or_semaphore_key_raises_conflict_error(client: pyconsul
 
 
 @pytest.mark.parametrize("kind", ["lock", "semaphore"])
+@pytest.mark.consensus
 def test_the_holder_of_a_lost_lock_is_notified_once(client: pyconsul.Client, kind: str) -> None:
     told: queue.SimpleQueue[str] = queue.SimpleQueue()
     make = client.lock if kind == "lock" else partial(client.semaphore, limit=2)
@@ -198,6 +200,7 @@ def test_the_holder_of_a_lost_lock_is_notified_once(client: pyconsul.Client, kin
     assert told.empty()
 
 
+@pytest.mark.consensus
 def test_lock_survives_writes_to_its_key_and_is_lost_when_the_key_is_deleted(client: pyconsul.Client) -> None:
     told: queue.Queue[str] = queue.Queue()
     lock = client.lock("leader", on_lost=lambda: told.put("lost"))
@@ -228,6 +231,7 @@ async def test_a_write_whose_answer_is_lost_is_not_sent_again_by_the_http_client
     server.close()
 
 
+@pytest.mark.consensus
 def test_a_lock_that_nobody_holds_can_be_removed(client: pyconsul.Client) -> None:
     for lock in (client.lock("deploy"), client.semaphore("workers", 2)):
         lock.remove()
@@ -237,6 +241,7 @@ def test_a_lock_that_nobody_holds_can_be_removed(client: pyconsul.Client) -> Non
     assert client.kv.keys() == []
 
 
+@pytest.mark.consensus
 def test_semaphore_admits_holders_only_up_to_its_limit(client: pyconsul.Client) -> None:
     with client.semaphore("workers", 2) as first, client.semaphore("workers", 2) as second:
         assert first.held and second.held
@@ -369,6 +374,7 @@ def test_iteration_yields_all_keys(client: pyconsul.Client) -> None:
     assert dict(client.kv) == {"a/b": b"2", "b": b"1"}
 
 
+@pytest.mark.consensus
 def test_entering_a_held_lock_raises_not_acquired_which_is_a_timeout_error(client: pyconsul.Client) -> None:
     with client.lock("a"), pytest.raises(TimeoutError, match=r"^a was not free within 0 s$") as failed:
         client.lock("a", timeout_s=0).__enter__()

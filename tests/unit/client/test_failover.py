@@ -79,6 +79,7 @@ async def test_session_stays_with_its_fallback_agent_and_the_next_session_tries_
 
 
 @pytest.mark.virtual_time
+@pytest.mark.consensus
 async def test_a_lock_is_released_at_once_although_the_agent_of_its_session_has_died():
     agents = SeveralAgents(own=REFUSED)
     async with agents.client.lock("a"):
@@ -129,6 +130,7 @@ async def test_sync_and_async_clients_use_the_second_agent_if_the_first_is_down(
 
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("kind", ["lock", "semaphore"])
+@pytest.mark.consensus
 async def test_waiter_whose_agent_has_failed_acquires_with_a_session_that_it_can_renew(kind):
     agents = SeveralAgents()
 

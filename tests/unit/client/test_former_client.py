@@ -36,6 +36,7 @@ def test_client_api_of_version_0_1_still_sends_requests_and_raises_errors(connec
 
 
 @pytest.mark.slow
+@pytest.mark.consensus
 def test_lock_excludes_others_and_notifies_its_holder_when_its_session_is_destroyed(
     connect: Callable[[], Client],
 ) -> None:
@@ -67,6 +68,7 @@ def test_interrupt_ends_a_blocked_acquire_and_destroys_its_session(connect: Call
     first.release()
 
 
+@pytest.mark.consensus
 def test_semaphore_admits_holders_up_to_its_limit_and_refuses_a_conflicting_limit(
     connect: Callable[[], Client],
 ) -> None:

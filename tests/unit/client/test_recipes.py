@@ -84,6 +84,7 @@ async def test_acquire_with_a_timeout_raises_request_error_if_an_outage_lasts_lo
     assert 98 < elapsed() < 116
 
 
+@pytest.mark.consensus
 async def test_a_waiter_replaces_a_session_that_was_invalidated_unnoticed(link, other):
     lock = link.client.lock("a")
     await lock.prepare()
@@ -97,6 +98,7 @@ async def test_invalid_session_ttl_fails_the_acquire_without_retries(other):
         await asyncio.wait_for(other.lock("a", ttl_s=1).acquire(), 1)
 
 
+@pytest.mark.consensus
 async def test_a_lock_whose_session_has_no_ttl_is_held_until_it_is_released_or_lost(other):
     async with other.lock("a", ttl_s=0) as lock:
         await asyncio.sleep(100)

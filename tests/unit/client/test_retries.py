@@ -124,6 +124,7 @@ class Alone(Script):
         return SimpleNamespace(stop=self.close)
 
 
+@pytest.mark.consensus
 def test_a_lock_waiter_whose_session_has_expired_acquires_with_a_new_session() -> None:
     def pair(session: str) -> Answer:
         value = f'[{{"Key":"a","Flags":{LOCK_FLAGS},"ModifyIndex":7,"Session":"{session}"}}]'

@@ -80,6 +80,7 @@ async def test_error_of_an_unanswered_read_names_a_missing_leader_as_a_cause(sto
         await store.read()
 
 
+@pytest.mark.consensus
 async def test_host_record_is_locked_by_its_session_against_other_sessions(store: AgentStore) -> None:
     known, session = await store.read_host()
     assert known == Host("192.0.2.1")

@@ -52,6 +52,7 @@ async def test_restarted_plugin_reuses_the_session_that_locks_its_host_record(st
 @pytest.mark.parametrize("was_own", [False, True], ids=["other machine", "this machine"])
 @pytest.mark.parametrize("answers", [False, True], ids=["silent", "answers"])
 @pytest.mark.parametrize("is_held", [False, True], ids=["released", "held"])
+@pytest.mark.consensus
 async def test_host_record_is_taken_over_only_if_its_address_is_silent_and_no_other_machine_locks_it(
     store, is_held, answers, was_own
 ):

@@ -44,6 +44,7 @@ def test_an_rpc_binding_that_maps_an_undeclared_parameter_is_refused() -> None:
         ("delete-cas", "DELETE /v1/kv/{key}", (("cas", "0"),)),
     ],
 )
+@pytest.mark.consensus
 def test_cas_and_lock_operations_stay_conditional_without_an_index_or_session(
     operation: str, endpoint: str, query: object
 ) -> None:
