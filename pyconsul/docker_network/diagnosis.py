@@ -17,11 +17,11 @@ from pyconsul.docker_network.engine import DRIVER, endpoints_of
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.overlay.compose import (
-    COMPOSE_ONE_OFF,
+    COMPOSE_PROJECT,
     COMPOSE_SERVICE,
     CONFIG_HASH,
     is_from_compose,
-    is_service_of,
+    is_service,
 )
 from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE
 from pyconsul.docker_network.overlay.names import in_lookup_order
@@ -129,7 +129,7 @@ def _lost_by_service(container: Inspected, view: View) -> str:
     Returns "" if it has lost neither.
     """
     labels = container.get("Config", {}).get("Labels") or {}
-    if labels.get(COMPOSE_ONE_OFF) != "False":
+    if not is_service(labels):
         return ""
     if _has_lost_network(container, view):
         return f"its network {container['HostConfig']['NetworkMode']}"
@@ -137,7 +137,7 @@ def _lost_by_service(container: Inspected, view: View) -> str:
     for name, endpoint in endpoints_of(container).items():
         names = [container["Name"].removeprefix("/"), *(endpoint.get("Aliases") or ())]
         network = view.named(name)
-        if network and is_service_of(labels, network) and service not in names:
+        if network and network.labels.get(COMPOSE_PROJECT) == labels.get(COMPOSE_PROJECT) and service not in names:
             return f"its name {service} in {name}"
     return ""
 

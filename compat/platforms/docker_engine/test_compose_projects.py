@@ -57,8 +57,8 @@ def settings_of(host, network):
 class Project:
     """Each host runs a service that has its name. The first host's keeps the networks in use."""
 
-    def __init__(self, hosts, program):
-        self.hosts, self.program = hosts, program
+    def __init__(self, hosts, program, name="shop"):
+        self.hosts, self.program, self.name = hosts, program, name
 
     def compose(self, host, *commands, networks=SHARED, endpoints=None):
         """One after the other, without a pause. The host also has a network of its own.
@@ -69,7 +69,7 @@ class Project:
         joined = {name: {} for name in networks} | (endpoints or {})
         service = {"image": "busybox", "command": "sleep 3600", "stop_signal": "SIGKILL", "networks": joined}
         file = json.dumps({"services": {host.host.name: service}, "networks": networks})
-        lines = [f"{self.program} -f /run/shop.json -p shop {command}" for command in commands]
+        lines = [f"{self.program} -f /run/shop.json -p {self.name} {command}" for command in commands]
         return host.engine.run("sh", "-ec", "\n".join(['echo "$1" >/run/shop.json', *lines]), "sh", file)
 
     def deploy(self, host, *commands, networks=SHARED):
@@ -217,6 +217,18 @@ def test_plain_up_with_a_changed_network_keeps_the_names_and_fixed_address_of_a_
     compose(creator, "down")
     compose(other, "up -d")
     check(other, "1400")
+
+
+def test_service_stays_in_the_network_of_another_project_that_declares_it_differently(hosts):
+    """Compose 2 tries to replace the network at each ``up``, although it belongs to the other project."""
+    shop, blog = (Project(hosts, downloads.older_compose(), name) for name in ("shop", "blog"))
+    (creator, other, _), declared = hosts, DRIVERS | {"name": "shared"}
+    assert shop.compose(creator, "up -d", networks={"net": declared | {"labels": {"team": "shop"}}}).returncode == 0
+    wait_for("the network is shared", partial(other.has_network, "shared"))
+    for _ in range(2):
+        done = blog.compose(other, "up -d", networks={"net": declared})
+        assert done.returncode == 0, done.stderr
+        wait_for("the service is reached", partial(creator.reaches, "shop-docker1-1", "docker2.shared"))
 
 
 def test_deployments_with_one_project_name_and_two_network_names_start_side_by_side(hosts):

@@ -118,8 +118,12 @@ def service(docker):
     docker.network["Labels"], docker.container["Labels"] = SHOP.labels, SERVICE
 
 
+@pytest.mark.parametrize("project", ["shop", "other"])
 @pytest.mark.parametrize("state", ["running", "created", "exited"])
-async def test_disconnected_service_gets_its_settings_back_when_its_network_is_removed(docker, engine, service, state):
+async def test_disconnected_service_gets_its_settings_back_when_its_network_is_removed(
+    docker, engine, service, state, project
+):
+    docker.container["Labels"] = SERVICE | {COMPOSE_PROJECT: project}
     docker.set_state(state, is_connected=True)
     await engine.networks(View(()))
     docker.set_state("exited", is_connected=False)
@@ -135,17 +139,24 @@ async def test_disconnected_service_gets_its_settings_back_when_its_network_is_r
 @pytest.mark.parametrize(
     ("labels", "state", "is_connected"),
     [
-        (SERVICE | {COMPOSE_PROJECT: "other"}, "exited", False),
         (SERVICE | {COMPOSE_ONE_OFF: "True"}, "exited", False),
         (SERVICE, "running", False),
         (SERVICE, "exited", True),
     ],
-    ids=["of-another-project", "of-compose-run", "running", "still-connected"],
+    ids=["of-compose-run", "running", "still-connected"],
 )
 async def test_removal_of_a_network_connects_no_other_container(docker, engine, service, labels, state, is_connected):
     docker.container["Labels"] = labels
     await engine.networks(View(()))
     docker.set_state(state, is_connected)
+    await engine.restore_services(PROD.vni)
+    assert not docker.posted
+
+
+async def test_removal_of_a_network_that_compose_has_not_created_connects_no_service(docker, engine):
+    docker.container["Labels"] = SERVICE
+    await engine.networks(View(()))
+    docker.set_state("exited", is_connected=False)
     await engine.restore_services(PROD.vni)
     assert not docker.posted
 
