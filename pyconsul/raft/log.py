@@ -36,7 +36,8 @@ def _conflict(leaders: Position, own: Position) -> LogConflictError:
         f"this server's log contradicts the leader's: the leader has entry {leaders[1]} of term {leaders[0]}, which "
         f"rules out this server's committed entry {own[1]} of term {own[0]}. This happens after a recovery with "
         "peers.json, if the new leader lacked entries of this server. Move the folder raft out of this server's data "
-        "directory and start it again: it gets its data from the leader"
+        "directory and start it again: it gets its data from the leader. But if the recovery was a mistake, keep that "
+        "folder, and follow 'Abandon a recovery' in docs/reference/recovery.md"
     )
 
 

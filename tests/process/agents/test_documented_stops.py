@@ -71,6 +71,7 @@ def test_a_server_whose_recovered_log_contradicts_the_leaders_exits_and_names_th
         cluster.leader().kv_put("after", b"1")
         said = refusal(late, exit_code=70)
         assert "this server's log contradicts the leader's" in said and "Move the folder raft" in said
+        assert "if the recovery was a mistake, keep that folder" in said
 
 
 def test_a_server_does_not_start_with_an_invalid_peers_json(server: AgentProcess) -> None:

@@ -148,8 +148,16 @@ def test_a_server_refuses_an_old_peers_json_while_it_is_alone_and_uses_it_after_
         assert (survivor.voters(), survivor.kv_get("kept")) == ({survivor.name}, b"1")
 
 
-def split_by_recovery(cluster: Cluster) -> tuple[AgentProcess, list[AgentProcess]]:
-    """Recovers one server while two are paused. Each side has a key that the other lacks: ``old``, ``recovered``."""
+def voters_in(listing: str, cluster: Cluster) -> list[AgentProcess]:
+    """Returns the cluster's servers that the output of ``list-peers`` shows as voters."""
+    return [each for each in cluster.agents if re.search(rf"{each.address}:\d+ +\w+ +true ", listing)]
+
+
+def split_by_recovery(cluster: Cluster, *arguments: str) -> tuple[AgentProcess, list[AgentProcess]]:
+    """Recovers one server while two are paused. Each side has a key that the other lacks: ``old``, ``recovered``.
+
+    The recovered server starts with the additional ``arguments``.
+    """
     command_output(cluster.leader(), "operator", "autopilot", "set-config", "-min-quorum=3")
     survivor = cluster.followers()[0]
     lost = [each for each in cluster.agents if each is not survivor]
@@ -158,6 +166,7 @@ def split_by_recovery(cluster: Cluster) -> tuple[AgentProcess, list[AgentProcess
     write_peers_file(survivor)
     for server in lost:
         server.pause()
+    survivor.arguments += arguments
     survivor.start()
     survivor.wait_for_leader()
     survivor.kv_put("recovered", b"1")
@@ -191,12 +200,19 @@ def test_two_clusters_raise_the_alarm_after_a_recovery_until_the_operator_picks_
         for side in ([survivor], lost):
             wait_for_log(lambda side=side: "".join(each.log() for each in side), alarm)
             wait_for("doctor raises the alarm", lambda side=side: any(alarm in doctor(each) for each in side))
-        assert (survivor.kv_get("old"), lost[0].kv_get("old"), lost[1].kv_get("recovered")) == (None, b"1", None)
-        peers = page.run("list-peers", at=survivor)
+        for server, key in ((survivor, "recovered"), (lost[0], "old"), (lost[1], "old")):
+            page.placeholders["FILE"] = tmp_path / f"{server.name}.snap"
+            page.run("snapshot save", at=server)
+            assert [each["key"] for each in json.loads(page.run("kv export", at=server))] == [key]
+        peers = page.run("pyconsul operator raft list-peers", at=survivor)
         assert [each for each in cluster.agents if f"{each.address}:" in peers] == [survivor]
         given_up = lost if kept == "recovered" else [survivor]
         for server in given_up:
             server.kill9()
+        if kept == "recovered":
+            assert voters_in(page.run("-stale", at=survivor), cluster) == [survivor]
+        else:
+            page.leave_out("-stale", because="the old cluster takes no recovered server over")
         for server in given_up:
             moved = (server.data_dir / "raft").rename(tmp_path / f"raft-of-{server.name}")
         assert exported_keys(given_up[-1], moved) == ["old" if kept == "recovered" else "recovered"]
@@ -206,6 +222,33 @@ def test_two_clusters_raise_the_alarm_after_a_recovery_until_the_operator_picks_
         cluster.wait_until_whole()
         for agent in (*cluster.agents, client):
             wait_for("it has the kept data", lambda agent=agent: json_or_none(agent, "/v1/kv/?keys") == [kept])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_recovered_cluster_gets_its_quorum_back_if_the_old_servers_are_stopped_one_by_one(tmp_path: Path) -> None:
+    """The last old server has no quorum, so the recovered cluster takes it over, and then depends on it."""
+    short_log = 'raft_snapshot_threshold = 50 raft_snapshot_interval = "1s" raft_trailing_logs = 10'
+    with cluster_with_client(tmp_path, 3, "a") as cluster:
+        page = Procedure(PAGE, "If the lost servers return", tmp_path)
+        survivor, (first, last) = split_by_recovery(cluster, f"-hcl={short_log}")
+        wait_for_log(survivor.log, page.span("Two clusters"))
+        # With its whole log, the survivor would make the old server exit, instead of sending it a snapshot.
+        wanted = survivor.log().count("snapshot complete") + 3
+        while survivor.log().count("snapshot complete") < wanted:
+            survivor.kv_put("recovered", b"1")
+        first.kill9()
+        wait_for("the last old server is taken over", lambda: last.name in survivor.voters(), DEADLINE_SECONDS)
+        last.kill9()
+        assert set(voters_in(page.run("-stale", at=survivor), cluster)) == {survivor, last}
+        page.says("Start such a server again as it is")
+        last.start()
+        (first.data_dir / "raft").rename(tmp_path / "raft-of-the-first")
+        first.arguments.append("-bootstrap-expect=0")
+        first.start()
+        cluster.wait_until_whole()
+        for agent in cluster.agents:
+            wait_for("it has the kept data", lambda agent=agent: json_or_none(agent, "/v1/kv/?keys") == ["recovered"])
 
 
 def alive_in(listing: str, agents: Sequence[AgentProcess]) -> list[str]:
