@@ -107,6 +107,17 @@ def test_a_section_names_the_usual_interruptions_only_if_it_links_to_them(page: 
         page.names_interruption("Change one server at a time")  # in another section of the linked page
 
 
+def restart_noticeably(client, bystander):
+    """Keeps the agent down until the bystander has noticed it, because a restart can fit between two attempts.
+
+    The loss of the lock shows only once the agent answers again.
+    """
+    client.terminate()
+    missed = {(kind, bystander.page.step) for kind in KINDS if kind != LOCK}
+    wait_for("the bystander misses the agent", lambda: all(each in bystander.seen for each in missed))
+    client.start()
+
+
 @pytest.mark.slow
 @pytest.mark.explore
 def test_the_background_client_fails_the_test_on_undocumented_interruptions(page: Procedure, tmp_path: Path) -> None:
@@ -125,11 +136,11 @@ def test_the_background_client_fails_the_test_on_undocumented_interruptions(page
             bystander.wait_until_served()
             bystander.step(3)
             bystander.allow(KINDS, "writes fail")
-            client.restart()
+            restart_noticeably(client, bystander)
             bystander.wait_until_served()
             bystander.step(4)
             with bystander.allowing(KINDS, "writes fail"):
-                client.restart()
+                restart_noticeably(client, bystander)
     unnamed = {(DNS, 1), (HEARTBEAT, 1), (LOCK, 2)}
     assert bystander.seen.keys() == {
         *unnamed,
