@@ -93,15 +93,26 @@ class Host(AgentProcess):
         return max(servers, key=lambda server: received[server.address])
 
     def drive_to(self, server: Host) -> None:
-        """Resets the connections of Consul's busy agent to other servers. Its RPC and gRPC each go on to the next."""
+        """Resets the connections of Consul's busy agent to other servers, until its RPC and gRPC both use this one.
+
+        Meanwhile it cannot connect to the others, because the gRPC of Consul 1.12 would return to the same server.
+        """
         elsewhere = f"dport = :{RPC_PORT} and not dst {server.address}"
+        rules = [
+            ("priority", "100", "to", server.address, "lookup", "main"),
+            ("priority", "101", "ipproto", "tcp", "dport", str(RPC_PORT), "prohibit"),
+        ]
 
         def has_settled() -> bool:
             run(*in_namespace(self.namespace), "ss", "--kill", "-t", elsewhere)
             threading.Event().wait(SETTLE_S)
             return set(self.bytes_received()) == {server.address}
 
+        for rule in rules:
+            run(*in_namespace(self.namespace), "ip", "rule", "add", *rule)
         wait_for(f"{self.name} uses only {server.name}", has_settled)
+        for rule in rules:
+            run(*in_namespace(self.namespace), "ip", "rule", "del", *rule)
 
 
 def leader_of(servers: Sequence[Host]) -> Host:
