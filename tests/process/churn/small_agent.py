@@ -22,6 +22,7 @@ from tests.process.churn.census import write_census, write_cycles
 ENTRIES, BYTES, SECONDS = 16, 32 * 1024, 1
 LIMITS = {
     "acl.authorizer.CACHED_DECISIONS_MAX": ENTRIES,
+    "agent.telemetry.RECENT_INTERVALS": 2,
     "api.acl.tokens.MINUTE": 0,  # the shortest lifetime of a token
     "api.cache.agent_cache.EMPTY_ENTRIES_MAX": ENTRIES,
     "api.cache.agent_cache.ENTRIES_MAX": ENTRIES,
@@ -50,6 +51,7 @@ LIMITS = {
     "state.history.key_history.OPEN_MAX": 8 * ENTRIES,
     "state.history.key_history.PAGE_BYTES": BYTES // 2,
     "state.changes.recent_changes.RECENT_BYTES_MAX": BYTES,
+    "telemetry.metrics.RECENT_INTERVALS": 2,
     "telemetry.metrics.RETAINED_MAX": ENTRIES,
 }
 PATIENCE = {"rpc.forwarding.server_monitor.PATIENCE_SECONDS_MIN": 600, "server.health.STARVED_SHARE": -1}
