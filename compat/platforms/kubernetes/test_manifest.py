@@ -62,8 +62,13 @@ def addresses(node: Node) -> set[str]:
 
 
 def wait_until_ready(node: Node, count: int) -> None:
+    """Waits until this many servers are available. A failure shows the pods, the events and the servers' logs."""
     condition = f"--for=jsonpath={{.status.availableReplicas}}={count}"
-    node.run("kubectl", "wait", "statefulset/pyconsul", condition, f"--timeout={ROLLOUT_S}s")
+    done = node.attempt("kubectl", "wait", "statefulset/pyconsul", condition, f"--timeout={ROLLOUT_S}s")
+    if done.returncode != 0:
+        commands = [("get", "nodes,pods,events"), *(("logs", "--tail=40", name) for name in pods(node))]
+        shown = [node.attempt("kubectl", *command) for command in commands]
+        pytest.fail("\n".join(each.stdout + each.stderr for each in (done, *shown)))
 
 
 def evict(node: Node, pod: str) -> str:
