@@ -17,7 +17,15 @@ from compat.real_consul.consul_release import Old
 from compat.real_consul.fleet import nodes_synced_to_consul
 from compat.real_consul.moving_fleet import HOSTS, Fleet, add_entry_of_a_later_kind, put
 from pyconsul.server.leadership.lost_members import LOST_SECONDS
-from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, create_certificates, run_command, wait_for
+from tests.kit.processes import (
+    MANAGEMENT,
+    PYCONSUL,
+    AgentProcess,
+    create_certificates,
+    run_command,
+    wait_for,
+    wait_until_healthy,
+)
 from tests.support import history
 from tests.support.load import last_reads, under_load
 from tests.support.netns import reason_against
@@ -124,7 +132,7 @@ def test_agents_keep_their_locks_when_migration_takes_longer_than_the_lost_membe
         new = fleet.start.servers("new", PYCONSUL)
         for server in new:
             server.restart()
-        wait_for("they are healthy", lambda: new[0].request("GET", "/v1/operator/autopilot/health").status == 200)
+        wait_until_healthy(new[0])
         fleet.program = (sys.executable, "-c", SLOW_COPIES.format(seconds=LOST_SECONDS + 5))
         fleet.move(new)
 

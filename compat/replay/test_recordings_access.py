@@ -6,14 +6,13 @@ import concurrent.futures
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from compat.replay.replaying import HERE, Results, judge, play, summary
-from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, wait_for, wait_until_healthy
 
 pytestmark = pytest.mark.access_control
 
@@ -82,6 +81,5 @@ def test_responses_for_acl_bootstrap_and_disabled_acls_match_consuls_recordings(
 def test_responses_with_default_policy_deny_match_consuls_recordings(tmp_path: Path) -> None:
     with recorded_agent(tmp_path, "deny") as agent:
         wait_for_tokens(agent)
-        health = partial(agent.request, "GET", "/v1/operator/autopilot/health", token=MANAGEMENT)
-        wait_for("autopilot has judged the server, as in the recordings", lambda: health().status == 200)
+        wait_until_healthy(agent, MANAGEMENT)
         replay(agent, "deny", (A_MINUTE,))

@@ -11,12 +11,11 @@ import pytest
 
 from compat.replay.replaying import HERE, Results, judge, play, summary
 from pyconsul.testing.local_thread import running_in_thread
-from tests.kit.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import Cluster, wait_until_healthy
 
 pytestmark = pytest.mark.consensus
 
 RECORDINGS = HERE / "recordings" / "operator"
-HEALTH = "/v1/operator/autopilot/health"
 
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 """The one with which the conversations about keys begin."""
@@ -42,10 +41,6 @@ def replay(files: Sequence[str], nodes: Sequence[str]) -> Results:
     results = {(file, one["name"]): play(nodes, one) for file in files for one in scenarios(file)}
     print(f"{summary(results)} on {len(nodes)} servers")
     return results
-
-
-def wait_until_healthy(agent: AgentProcess) -> None:
-    wait_for(f"{agent.name} calls all servers healthy", lambda: agent.request("GET", HEALTH).status == 200)
 
 
 def named(cluster: Cluster, names: Sequence[str]) -> None:

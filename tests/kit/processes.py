@@ -54,7 +54,8 @@ __all__ = [
     "CLOCK", "HTTP_PORT", "LOG_TAIL_LINES", "MANAGEMENT", "POLL_EVERY_S", "PYCONSUL", "AddressBlock", "AgentProcess",
     "Cluster", "Response", "WaitedTooLong", "acl_flags", "agent_at", "call_api", "closing_agents", "command_output",
     "cpu_seconds", "create_certificates", "json_or_none", "memory_bytes", "new_token", "raft_stats", "request",
-    "run_command", "running", "sees", "wait_for", "wait_for_log", "wan_members", "whole_cluster",
+    "run_command", "running", "sees", "wait_for", "wait_for_log", "wait_until_healthy", "wan_members",
+    "whole_cluster",
 ]  # fmt: skip
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
@@ -164,6 +165,14 @@ def json_or_none(agent: AgentProcess, path: str) -> Any:
 
 def raft_stats(agent: AgentProcess) -> dict[str, str]:
     return dict(call_api(agent, "GET", "/v1/agent/self")["Stats"]["raft"])
+
+
+def wait_until_healthy(agent: AgentProcess, token: str | None = None) -> None:
+    """Waits until autopilot calls all servers healthy. A new leader does not do so before its first update."""
+    wait_for(
+        f"{agent.name} calls all servers healthy",
+        lambda: agent.request("GET", "/v1/operator/autopilot/health", token=token).status == 200,
+    )
 
 
 def wan_members(agent: AgentProcess) -> dict[str, int]:
