@@ -25,6 +25,7 @@ from tests.kit.processes import (
     Cluster,
     acl_flags,
     call_api,
+    raft_stats,
     run_command,
     wait_for,
     wait_for_log,
@@ -62,6 +63,18 @@ def catch_up(cluster: Cluster, agent: AgentProcess) -> None:
     written = call_api(cluster.leader(), "PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "mark", "Value": "MQ=="}}])
     index = written["Results"][0]["KV"]["ModifyIndex"]
     wait_for("it has caught up", lambda: call_api(agent, "GET", "/v1/kv/mark?stale")[0]["ModifyIndex"] >= index)
+
+
+def write_until_snapshot(cluster: Cluster, agent: AgentProcess) -> None:
+    """Writes until the server has a snapshot of all earlier writes. An idle server takes no further snapshot."""
+    catch_up(cluster, agent)
+    applied = int(raft_stats(agent)["applied_index"])
+
+    def has_snapshot() -> bool:
+        catch_up(cluster, agent)
+        return int(raft_stats(agent)["last_snapshot_index"]) >= applied
+
+    wait_for(f"{agent.name} has a snapshot of index {applied}", has_snapshot)
 
 
 def start(agents: list[AgentProcess], *arguments: str) -> None:
@@ -150,8 +163,7 @@ def test_a_follower_that_diverged_under_an_older_release_is_repaired_after_the_u
         call_api(leader, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
         for number in range(100):
             leader.kv_put(f"lost/{number}", b"acknowledged")
-        catch_up(cluster, follower)
-        wait_for_log(follower, "snapshot complete", count=2)  # a snapshot has the wrong state
+        write_until_snapshot(cluster, follower)
         assert follower.request("GET", "/v1/kv/lost/0?consistent", token=token["SecretID"]).status == 404
 
         for agent in sorted(cluster.agents, key=lambda each: each is follower):  # last, or a dispute could begin
@@ -236,9 +248,7 @@ def test_a_diverged_majority_does_not_overwrite_the_correct_replica_during_a_dis
             forgetful(agent).touch()
         right.kv_put("precious", b"1")
         for agent in (wrong, copy):
-            taken = agent.log().count("snapshot complete")
-            while agent.log().count("snapshot complete") < taken + 2:  # the first may have begun before the write
-                catch_up(cluster, agent)
+            write_until_snapshot(cluster, agent)
             forgetful(agent).unlink()
         copy.kill9()
         assert "no majority" in verify(right)[1]
