@@ -23,6 +23,9 @@ pytestmark = pytest.mark.storage
 FAULTY = (sys.executable, str(Path(__file__).with_name("faulty_agent.py")))
 SMALL_MIB = 24
 LEAKED_BYTES = 50_000
+LEAK_DISK_MIB = 64
+"""The size of the disks that a leak fills. The leader first asks for the followers' limits when the state has 2 MiB,
+and applies them two ticks later. By then, a fast machine has written 12 MB, which must be well below the limit."""
 SLOW_SECONDS = 6.0
 FULL = b"no space left on device"
 
@@ -178,7 +181,7 @@ class TestLeak:
         """The steps of docs/reference/recovery.md, "The cluster has no room"."""
         with Cluster(tmp_path, size=3, extra=["-hcl", "performance { raft_multiplier = 2 }"]) as cluster:
             for agent in cluster.agents:
-                mount(agent.data_dir, f"size={SMALL_MIB}m")
+                mount(agent.data_dir, f"size={LEAK_DISK_MIB}m")
             try:
                 cluster.start()
                 self.drill(cluster)
@@ -194,7 +197,7 @@ class TestLeak:
         call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}})
         wait_for("web is in the catalog", lambda: call_api(agent, "GET", "/v1/health/service/web"))
         written = leak(agent, "leak")
-        assert written * LEAKED_BYTES > SMALL_MIB * 2**20 / 4
+        assert written * LEAKED_BYTES > LEAK_DISK_MIB * 2**20 / 4
 
         call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "new"})
         wait_for("a new instance is in the catalog", lambda: call_api(agent, "GET", "/v1/catalog/service/new"))
