@@ -72,17 +72,23 @@ def test_open_key_shows_a_notice_and_a_diff_when_another_client_changes_it(site:
     call_api(agent, "DELETE", "/v1/kv/seen/key")
 
 
+def wait_until_most_recent(page: Any, path: str) -> None:
+    """The UI records a visit only after it has drawn the page."""
+    page.wait_for_function("path => JSON.parse(localStorage['pyconsul:recent'] ?? '[]')[0] === path", arg=path)
+
+
 def test_bookmarks_and_recent_keys_are_listed_and_can_be_removed(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Bookmark").click()
     site.open("dc1/kv/odd/")
-    expect(page.get_by_role("link", name="create", exact=True)).to_be_visible()
+    wait_until_most_recent(page, "odd/")
     site.open("dc1/kv")
     bookmarks, recent = page.get_by_role("navigation", name="Bookmarks"), page.get_by_role("navigation", name="Recent")
     expect(bookmarks.get_by_role("link")).to_have_text(["app/motd"])
     expect(recent.get_by_role("link")).to_have_text(["odd/"])
     bookmarks.get_by_role("link", name="app/motd").click()
     expect(page.get_by_label("Value as text")).to_be_visible()
+    wait_until_most_recent(page, "app/motd")
     page.get_by_role("button", name="Bookmark").click()
     site.open("dc1/kv")
     expect(bookmarks).to_have_count(0)
