@@ -128,7 +128,8 @@ def test_history_benchmark_reports_write_rates_with_and_without_history(bench):
 
 @pytest.mark.slow
 def test_token_replication_benchmark_reports_its_timings(bench):
-    rows = bench("token-replication", "--tokens=1000")
+    """The benchmark sees only steps of over 5 ms, and with few tokens a fast machine has none."""
+    rows = bench("token-replication", "--tokens=20000")
     assert rows["time"]["all"] > 0 and rows["secondary: longest step, CPU time"]["all"] > 0
 
 
