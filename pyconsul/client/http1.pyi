@@ -1,5 +1,0 @@
-"""A module path of earlier releases, for type checkers. At run time, released_modules.py provides it."""
-
-from pyconsul.client.http.dial import *  # noqa: F403
-from pyconsul.client.http.errors import *  # noqa: F403
-from pyconsul.client.http.http1 import *  # noqa: F403

@@ -1,3 +1,0 @@
-"""A module path of earlier releases, for type checkers. At run time, released_modules.py provides it."""
-
-from pyconsul.client.http.settings import *  # noqa: F403
