@@ -235,7 +235,6 @@ OTHERS: Jobs = {
     **{f"the {age} Docker Engine": partial(docker_engine, age) for age in ENGINES},
     **_by_name(small_debian, nginx, kube_apiserver, etcd, seaweedfs, envoy),
     **_by_name(py_consul, python_consul2, python_servers, npm_consul, strict_node),
-    "Consul's source": consul_release.source,
 }
 PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS}
 """Each change of a source outdates them."""

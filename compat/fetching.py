@@ -104,7 +104,7 @@ def conda_package(package: str) -> Path:
 
 
 def go_source(module: str) -> Path:
-    """A folder with the source of a published Go module, given as PATH@VERSION."""
+    """A folder with the source of a published Go module, given as PATH@VERSION, for ``go_program`` to build."""
 
     def copy(folder: Path) -> None:
         source = json.loads(download(folder, tool("go"), "mod", "download", "-json", module))["Dir"]

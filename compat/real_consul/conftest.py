@@ -64,8 +64,16 @@ def old_consul(request: pytest.FixtureRequest) -> Iterator[Old]:
 
 @pytest.fixture(scope="session")
 def consul_source() -> Path:
-    """The folder of its Go module."""
+    """The folder with Consul's source: that of 1.12.9, or the one that CONSUL_SOURCE names."""
     return consul_release.source()
+
+
+@pytest.fixture(scope="session")
+def reference_source() -> Path:
+    """The folder with the source of 1.16.1. Skips the test unless CONSUL_SOURCE names it."""
+    return consul_release.reference_source() or pytest.skip(
+        f"needs Consul {consul_release.REFERENCE} itself: name the folder with its source in CONSUL_SOURCE"
+    )
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from compat.fetching import QUICK_BUILD, conda_package, debian_packages, go_program, go_source
+from compat.fetching import QUICK_BUILD, conda_package, debian_packages, download, go_program, tool
 
 HERE = Path(__file__).parent
 MODULE = "github.com/hashicorp/consul"
@@ -73,7 +73,11 @@ def version() -> str:
 def program() -> str:
     """The Consul of the live tests: the one that CONSUL names, or else 1.12.9, which is built once."""
     version()  # It refuses any other program.
-    return os.environ.get("CONSUL") or str(go_program("consul", HERE, "build", *QUICK_BUILD, MODULE))
+    return os.environ.get("CONSUL") or str(_built())
+
+
+def _built() -> Path:
+    return go_program("consul", HERE, "build", *QUICK_BUILD, MODULE)
 
 
 def for_benchmarks() -> str:
@@ -91,9 +95,23 @@ def require_inlining(program: str) -> None:
         )
 
 
-def source() -> Path:
-    """The main Go module of 1.16.1, for tests that read it. It has neither of the two modules, and is not compiled."""
-    return go_source(f"{MODULE}@v{REFERENCE}")
+def reference_source() -> Path | None:
+    """The folder with the source of 1.16.1 that the variable CONSUL_SOURCE names, if it is set."""
+    named = os.environ.get("CONSUL_SOURCE")
+    if named and not Path(named, "agent/structs").is_dir():
+        raise ValueError(f"CONSUL_SOURCE={named} is not a folder with the source of Consul {REFERENCE}")
+    return Path(named) if named else None
+
+
+def source(module: str = "") -> Path:
+    """Consul's source, for tests that read it: the folder in CONSUL_SOURCE, or else the one that is built here.
+
+    ``module`` names one of the further Go modules in Consul's repository, such as ``api``.
+    """
+    if named := reference_source():
+        return named / module
+    _built()
+    return Path(download(HERE, tool("go"), "list", "-m", "-f={{.Dir}}", f"{MODULE}/{module}".rstrip("/")).strip())
 
 
 if __name__ == "__main__":

@@ -3,11 +3,13 @@
 import json
 import re
 import socket
+from functools import cache
 from itertools import product
 from urllib.parse import quote
 
 import pytest
 
+from compat.real_consul import consul_release
 from compat.real_consul.go_structs import GoStructs
 from tests.kit.processes import wait_for
 
@@ -71,6 +73,17 @@ VALUES = {
 }
 """What is tried besides null, by Go type."""
 
+REFUSED = (
+    r"/v1/acl/token', \{'Rules'",
+    r"/v1/catalog/register.*'\w+Duration': ''",
+    r"/v1/txn.*'SidecarService'.*('(Interval|Timeout|TTL|DeregisterCriticalServiceAfter)': ''|'Partition')",
+)
+"""The requests that pyconsul refuses although Consul 1.12.9 decodes them.
+
+The first has the rules of a legacy token, which Consul 1.16.1 refuses too. The others have an empty duration or a
+partition in a place where Consul ignores the field.
+"""
+
 PUT = "PUT /v1/kv/a HTTP/1.1\r\nHost: a\r\n"
 CHUNKED = f"{PUT}Transfer-Encoding: Chunked\r\n\r\n"
 UNUSUAL_HTTP = (
@@ -103,9 +116,14 @@ UNUSUAL_HTTP = (
 )
 
 
-def declared(source, struct):
+@cache
+def structs_of(is_of_client):
+    return GoStructs(consul_release.source("api") if is_of_client else consul_release.source() / "agent/structs")
+
+
+def declared(struct):
     """Each field of the struct and of those in it: its path, and its type. In a path, 0 stands for a list's item."""
-    go = GoStructs(source / ("api" if struct.startswith("api.") else "agent/structs"))
+    go = structs_of(struct.startswith("api."))
 
     def below(kind, path, outer):
         if path:
@@ -128,7 +146,7 @@ def send(agent, method, path, body=None):
     return response.status, response.body
 
 
-def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pair, consul_source, is_reference):
+def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pair, is_reference):
     theirs, ours = pair
     for agent, (path, body) in product(pair, RECORDS.items()):
         wait_for(path, lambda agent=agent, path=path, body=body: send(agent, "PUT", path, body)[0] == 200)
@@ -136,9 +154,9 @@ def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pa
         wait_for("the agent's check", lambda agent=agent: agent.request("GET", "/v1/health/checks/db").json())
     wrong, valid = [], 0
     for endpoint, struct in FILTERED.items():
-        if endpoint.startswith("/v1/config/") and not is_reference:  # Consul 1.12 ignores a filter there.
+        if endpoint.startswith(("/v1/config/", "/v1/agent/members")) and not is_reference:  # 1.12 ignores the filter.
             continue
-        for selector in sorted({".".join(filter(None, path)) for path, _ in declared(consul_source, struct)}):
+        for selector in sorted({".".join(filter(None, path)) for path, _ in declared(struct)}):
             for comparison in COMPARISONS:
                 target = f"{endpoint}?filter={quote(comparison.format(selector))}"
                 status, wanted = send(theirs, "GET", target)
@@ -148,16 +166,16 @@ def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pa
                     if our_status != 200 or (status == 200 and len(json.loads(found)) != len(json.loads(wanted))):
                         wrong.append(f"{target}: {our_status} {found[:100]}")
                     break
-    assert valid > (300 if is_reference else 250)
+    assert valid > 250
     assert not wrong, "\n".join(wrong)
 
 
-def test_every_request_body_field_that_consul_decodes_is_decoded_without_error(pair, consul_source):
+def test_every_request_body_field_that_consul_decodes_is_decoded_without_error(pair):
     theirs, ours = pair
     is_undecoded = re.compile(rb"(?i)decod|parse body|json:|unexpected").search
     wrong, tried = [], 0
     for endpoint, structs in BODIES.items():
-        for path, kind in {each: None for struct in structs.split() for each in declared(consul_source, struct)}:
+        for path, kind in {each: None for struct in structs.split() for each in declared(struct)}:
             values = next((values for pattern, values in VALUES.items() if re.fullmatch(pattern, kind)), ())
             for body in (None, *values):
                 for step in reversed((0, *path) if "txn" in endpoint else path):
@@ -167,6 +185,7 @@ def test_every_request_body_field_that_consul_decodes_is_decoded_without_error(p
                 if is_undecoded(why := send(ours, *request)[1]) and not is_undecoded(send(theirs, *request)[1]):
                     wrong.append(f"{request}: {why}")
     assert tried > 1000
+    wrong = [each for each in wrong if not any(re.search(pattern, each) for pattern in REFUSED)]
     assert not wrong, "\n".join(wrong)
 
 

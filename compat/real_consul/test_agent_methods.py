@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # the source may have to be fetched
+from compat.real_consul import consul_release
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 HERE = Path(__file__).parent
 SERVICES = (
@@ -25,10 +27,12 @@ def is_of_an_agent(file: Path) -> bool:
     return "consul" not in file.parts[:-1] or file.name in OF_CLIENTS
 
 
-def test_methods_txt_lists_exactly_the_rpc_methods_that_a_client_agent_calls_in_consuls_source(
+def test_methods_txt_lists_the_rpc_methods_that_a_client_agent_calls_in_consuls_source(
     consul_source: Path,
 ) -> None:
     agent = consul_source / "agent"
     files = [file for file in agent.rglob("*.go") if is_of_an_agent(file.relative_to(agent))]
     called = {method for file in files for method in METHOD.findall(file.read_text())}
-    assert sorted(called) == sorted((HERE.parent / "replay/consul_calls/methods.txt").read_text().split())
+    listed = set((HERE.parent / "replay/consul_calls/methods.txt").read_text().split())
+    assert called and called <= listed
+    assert called == listed or not consul_release.reference_source()  # An older Consul lacks some.

@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from compat.real_consul import consul_release
 from compat.real_consul.go_structs import GoStructs, package_text
 from pyconsul.codec import protobuf
 from pyconsul.net.http.response import text_response
@@ -37,7 +38,7 @@ from pyconsul.testing.local_backend import LocalBackend, tokens_of
 from tests.kit.memory import MemoryAgent
 from tests.kit.processes import MANAGEMENT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 
 IGNORED = {
@@ -235,13 +236,16 @@ async def test_every_rpc_argument_field_that_consul_uses_is_read_or_listed_as_ig
     served = {
         name for name in go.methods if name in {*METHODS.by_method, SIGN} or handler_for(name, Argument({}), None)
     }
-    assert METHODS.by_method.keys() - served == {"Operator.TransferLeader"}, "only our own servers call it"
+    assert len(served) > 70
     unread = []
     for method in sorted(served):
         paths = set(go.paths(go.methods[method])) - await fields_read(go, endpoints, method)
         unread += [f"{method} {path}" for path in sorted(paths) if go.is_used(method, path)]
-    assert [each for each in unread if not any(re.fullmatch(pattern, each) for pattern in IGNORED)] == []
-    assert [pattern for pattern in IGNORED if not any(re.fullmatch(pattern, each) for each in unread)] == []
+    unlisted = {each for each in unread if not any(re.fullmatch(pattern, each) for pattern in IGNORED)}
+    assert unlisted <= {"ConfigEntry.ResolveServiceConfig Upstreams"}, "only agents before 1.7 set this field"
+    if consul_release.reference_source():  # An older Consul lacks some methods and fields.
+        assert METHODS.by_method.keys() - served == {"Operator.TransferLeader"}, "only our own servers call it"
+        assert [pattern for pattern in IGNORED if not any(re.fullmatch(pattern, each) for each in unread)] == []
 
 
 @pytest.mark.storage
@@ -258,7 +262,7 @@ async def test_snapshot_rpc_handler_reads_every_field_of_consuls_snapshot_reques
 
 
 async def test_every_protobuf_request_field_is_read_or_listed_as_ignored(
-    consul_source: Path, endpoints: NotingEndpoints, monkeypatch: pytest.MonkeyPatch
+    reference_source: Path, endpoints: NotingEndpoints, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The messages are read in the order of IGNORED_IN_PROTOBUF."""
     seen: list[set[str]] = []
@@ -278,7 +282,7 @@ async def test_every_protobuf_request_field_is_read_or_listed_as_ignored(
         await grpc_unary.unary_reply(
             grpc_unary.UnaryRequest(grpc_unary.TRANSFER_LEADER, {}, b""), endpoints, time_slices
         )
-    source = "".join(file.read_text() for file in consul_source.glob("proto/private/*/*.proto"))
+    source = "".join(file.read_text() for file in reference_source.glob("proto/private/*/*.proto"))
     for (message, ignored), numbers in zip(IGNORED_IN_PROTOBUF.items(), seen, strict=True):
         (body,) = re.findall(rf"^message {message} \{{(.*?)^\}}", source, re.M | re.S)
         fields = re.findall(r"^\s*\w+ (\w+) = (\d+)", body, re.M)

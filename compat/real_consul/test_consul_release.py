@@ -48,6 +48,19 @@ def test_program_in_the_variable_consul_is_used_only_if_its_version_matches_exac
         consul_release.program()
 
 
+@pytest.mark.usefixtures("nothing_installed")
+def test_consuls_source_is_downloaded_only_for_a_build_and_can_be_named_instead(tmp_path, monkeypatch):
+    monkeypatch.delenv("CONSUL_SOURCE", raising=False)
+    assert consul_release.reference_source() is None
+    with pytest.raises(SkipTest, match="cannot be fetched"):
+        consul_release.source()
+    monkeypatch.setenv("CONSUL_SOURCE", str(tmp_path))
+    with pytest.raises(ValueError, match="is not a folder with the source"):
+        consul_release.source()
+    (tmp_path / "agent/structs").mkdir(parents=True)
+    assert (consul_release.source(), consul_release.source("api")) == (tmp_path, tmp_path / "api")
+
+
 def test_no_go_module_needs_the_modules_of_consul_whose_licence_is_not_free():
     files = [file for name in ("go.mod", "go.sum") for file in (ROOT / "compat").rglob(name)]
     assert f"consul v{consul_release.BUILT}\n" in (consul_release.HERE / "go.mod").read_text()

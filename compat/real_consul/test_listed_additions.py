@@ -11,7 +11,7 @@ from compat.replay.write_compatibility import PAGE
 from pyconsul.api.routes import ROUTES
 from pyconsul_cli.registry import COMMANDS
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # the source may have to be fetched
+pytestmark = pytest.mark.slow
 
 
 def listed(start: str, end: str) -> set[str]:
@@ -24,15 +24,17 @@ def topmost(names: set[str], separator: str) -> set[str]:
     return {name for name in names if not any(name.startswith(other + separator) for other in names)}
 
 
-def test_the_compatibility_page_lists_all_added_and_missing_endpoints(consul_source: Path) -> None:
-    consuls = set(re.findall(r'registerEndpoint\("([^"]+?)/?"', (consul_source / "agent/http_register.go").read_text()))
+def test_the_compatibility_page_lists_all_added_and_missing_endpoints(reference_source: Path) -> None:
+    consuls = set(
+        re.findall(r'registerEndpoint\("([^"]+?)/?"', (reference_source / "agent/http_register.go").read_text())
+    )
     ours = {route.path.decode().rstrip("/") for route in ROUTES if route.path.startswith(b"/v1/")}
     assert listed("# Added endpoints", "\n#") == ours - consuls
     assert listed("These endpoints return 404:", "\n\n") == topmost(consuls - ours, "/")
 
 
-def test_the_compatibility_page_lists_all_added_and_missing_commands(consul_source: Path) -> None:
-    consuls = set(re.findall(r'entry\{"([^"]+)"', (consul_source / "command/registry.go").read_text()))
+def test_the_compatibility_page_lists_all_added_and_missing_commands(reference_source: Path) -> None:
+    consuls = set(re.findall(r'entry\{"([^"]+)"', (reference_source / "command/registry.go").read_text()))
     ours = set(COMMANDS)
     our_groups = {name.rsplit(" ", words)[0] for name in ours for words in (1, 2)}
     assert listed("# Added commands", "\n#") == topmost(ours - consuls, " ")

@@ -37,8 +37,8 @@ Consul then refuses all requests. docs/reference/limits.md, "Differences from Co
 """
 
 
-def test_rpc_methods_have_consuls_rate_limit_category_except_for_five_known_differences(consul_source: Path) -> None:
-    table = (consul_source / "agent/rpc/middleware/rate_limit_mappings.go").read_text()
+def test_rpc_methods_have_consuls_rate_limit_category_except_for_five_known_differences(reference_source: Path) -> None:
+    table = (reference_source / "agent/rpc/middleware/rate_limit_mappings.go").read_text()
     theirs = dict(re.findall(r'"(\S+)": +{Type: rate.OperationType(\w+)', table))
     served = [method for method, rows in METHODS.by_method.items() if isinstance(rows[0], RpcBinding)]
     ours = {method: declaration_of(method).request_limit or "exempt" for method in theirs.keys() & {*served, *HANDLERS}}
