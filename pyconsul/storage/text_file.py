@@ -1,6 +1,6 @@
 """A short text in its own file, such as the node ID. It is always read and replaced as a whole.
 
-Operators may write such files by hand, so they are decoded leniently (codec/text.py).
+Operators may write such files by hand, so they are decoded by codec/text.py.
 """
 
 from __future__ import annotations
