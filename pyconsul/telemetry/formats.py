@@ -142,23 +142,22 @@ def _with_header(naming: Naming, metric: Metric, lines: list[str]) -> str:
 def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
     """Yields an interval's metrics as lines for statsd and statsite.
 
-    That protocol has no labels, so label values are appended to the name. A metric that has gained a label is also sent
-    under the name that it had up to 0.3.0.
+    That protocol has no labels, so label values are appended to the name.
     """
 
-    def names(metric: Metric, labels: Labels) -> Iterator[str]:
-        if naming.allows(metric) and not metric.of_process:
-            yield _flat_name(naming.name_with_host(metric), labels)
-            if metric.has_new_label and (metric.labels, labels) != ((NETWORK,), ("wan",)):
-                yield _flat_name(naming.name_with_host(metric), labels[:-1])
+    def name(metric: Metric, labels: Labels) -> str:
+        return _flat_name(naming.name_with_host(metric), labels)
 
     for metric, labels, value in interval.gauges:
-        yield from (f"{name}:{value:.6f}|g" for name in names(metric, labels))
+        if naming.allows(metric) and not metric.of_process:
+            yield f"{name(metric, labels)}:{value:.6f}|g"
     for metric, labels, number in interval.counts:
-        yield from (f"{name}:{number:.6f}|c" for name in names(metric, labels))
+        if naming.allows(metric):
+            yield f"{name(metric, labels)}:{number:.6f}|c"
     for metric, labels, summary in interval.samples:
-        for name in names(metric, labels):
-            yield from (f"{name}:{value:.6f}|ms{rate}" for value, rate in _sampled_values(summary))
+        if naming.allows(metric):
+            flat = name(metric, labels)
+            yield from (f"{flat}:{value:.6f}|ms{rate}" for value, rate in _sampled_values(summary))
 
 
 def _flat_name(name: str, labels: Iterable[str]) -> str:

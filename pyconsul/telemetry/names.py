@@ -18,7 +18,6 @@ class Metric(msgspec.Struct, frozen=True, eq=False):
     """The declaration of a metric: its name, kind, help text and label names.
 
     ``of_process`` marks a standard process metric, which is exported to Prometheus only, and without the prefix.
-    ``has_new_label`` marks a metric that lacked its last label up to 0.3.0, and so had a shorter name in statsd.
     """
 
     name: str
@@ -26,14 +25,13 @@ class Metric(msgspec.Struct, frozen=True, eq=False):
     help: str
     labels: tuple[str, ...] = ()
     of_process: bool = False
-    has_new_label: bool = False
 
 
 ALL: list[Metric] = []
 
 
-def _declare(name: str, kind: str, help_text: str, labels: str = "", **flags: bool) -> Metric:
-    metric = Metric(name, kind, help_text, tuple(labels.split()), **flags)
+def _declare(name: str, kind: str, help_text: str, labels: str = "", of_process: bool = False) -> Metric:
+    metric = Metric(name, kind, help_text, tuple(labels.split()), of_process)
     ALL.append(metric)
     return metric
 
@@ -67,8 +65,8 @@ def _renamed(name: str, help_text: str, labels: str = "datacenter") -> tuple[Met
     )
 
 
-def _of_pool(name: str, kind: str, help_text: str, has_new_label: bool = False) -> Metric:
-    return _declare(name, kind, help_text, NETWORK, has_new_label=has_new_label)
+def _of_pool(name: str, kind: str, help_text: str) -> Metric:
+    return _declare(name, kind, help_text, NETWORK)
 
 
 def _process(name: str, help_text: str) -> Metric:
@@ -81,7 +79,6 @@ VERSION = _declare(
     GAUGE,
     "Always 1. Its label names the version of Consul whose API this agent serves.",
     "version pre_release",
-    has_new_label=True,
 )
 ALLOC_BYTES = _gauge("runtime.alloc_bytes", "Resident memory (RSS) of this agent, in bytes.")
 SYS_BYTES = _gauge("runtime.sys_bytes", "Peak resident memory of this agent since its start, in bytes.")
@@ -408,7 +405,6 @@ CLIENT_RPC_FAILED = _declare(
     COUNTER,
     "Requests to a server that failed after all retries, or that ACLs denied. Client agents only.",
     "server",
-    has_new_label=True,
 )
 CLIENT_RPC_EXCEEDED = _counter(
     "client.rpc.exceeded",
@@ -508,51 +504,37 @@ SNAPSHOT_AGE = _gauge(
 # Gossip
 MEMBERS_SERVERS = _renamed("members.servers", "Number of servers that this agent sees as alive in the LAN pool.")
 MEMBERS_CLIENTS = _renamed("members.clients", "Number of client agents that this agent sees as alive in the LAN pool.")
-MEMBER_JOIN = _of_pool(
-    "serf.member.join", COUNTER, "Members that this agent saw join or rejoin the gossip pool.", has_new_label=True
-)
+MEMBER_JOIN = _of_pool("serf.member.join", COUNTER, "Members that this agent saw join or rejoin the gossip pool.")
 MEMBER_FAILED = _of_pool(
     "serf.member.failed",
     COUNTER,
     "Members of the gossip pool that this agent saw fail: they stopped answering without leaving.",
-    has_new_label=True,
 )
-MEMBER_LEFT = _of_pool(
-    "serf.member.left", COUNTER, "Members that this agent saw leave the gossip pool gracefully.", has_new_label=True
-)
+MEMBER_LEFT = _of_pool("serf.member.left", COUNTER, "Members that this agent saw leave the gossip pool gracefully.")
 MEMBER_FLAP = _of_pool(
     "serf.member.flap",
     COUNTER,
     "Members that this agent saw return within a minute after they had failed. A rise points to packet loss, "
     "overloaded hosts or restarts.",
-    has_new_label=True,
 )
-SERF_EVENTS = _of_pool("serf.events", COUNTER, "User events that this agent received by gossip.", has_new_label=True)
+SERF_EVENTS = _of_pool("serf.events", COUNTER, "User events that this agent received by gossip.")
 QUEUE_EVENT = _of_pool(
     "serf.queue.Event",
     SAMPLE,
     "User events in this agent's gossip queue. A queue that stays long means that events are fired faster than gossip "
     "spreads them.",
-    has_new_label=True,
 )
 QUEUE_INTENT = _of_pool(
-    "serf.queue.Intent",
-    SAMPLE,
-    "Join and leave announcements (intents) in this agent's gossip queue.",
-    has_new_label=True,
+    "serf.queue.Intent", SAMPLE, "Join and leave announcements (intents) in this agent's gossip queue."
 )
 QUEUE_QUERY = _of_pool(
-    "serf.queue.Query",
-    SAMPLE,
-    "Serf queries, such as keyring operations, in this agent's gossip queue.",
-    has_new_label=True,
+    "serf.queue.Query", SAMPLE, "Serf queries, such as keyring operations, in this agent's gossip queue."
 )
 HEALTH_SCORE = _of_pool(
     "memberlist.health.score",
     GAUGE,
     "This agent's estimate of its own gossip health, from 0 (healthy) to 7. Higher values mean that its probes go "
     "unanswered or others suspect it, as with packet loss or a lack of CPU.",
-    has_new_label=True,
 )
 MEMBER_UPDATE = _of_pool("serf.member.update", COUNTER, "Changes of a gossip member's tags that this agent saw.")
 SERF_RECEIVED = _of_pool(

@@ -233,11 +233,6 @@ def _state_fields(server: AutopilotServer) -> dict[str, Any]:
 _PEERS = "/v1/operator/raft"
 _AUTOPILOT = "/v1/operator/autopilot"
 
-_TRANSFER_LEADER = (transfer_leader, "Hands leadership on", "operator:write", "id", ANY_OBJECT)
-"""The endpoint arguments for transfer-leader, shared by POST and PUT because pyconsul 0.1.0 documented both.
-
-Each method needs its own endpoint object, since metrics are labelled with the method.
-"""
 _VERIFY = (verify, "Verifies that all servers have the same state", "operator:write", "", ref("Verification"))
 _LONG = Forwarding(may_wait_long=True, for_operators=True, exempt_from_limits=True)
 
@@ -256,8 +251,7 @@ ROUTES = (
     ),
     Route(
         f"{_PEERS}/transfer-leader",
-        POST=Write(*_TRANSFER_LEADER, forwarding=OPERATOR),
-        PUT=Write(*_TRANSFER_LEADER, forwarding=OPERATOR),
+        POST=Write(transfer_leader, "Hands leadership on", "operator:write", "id", ANY_OBJECT, forwarding=OPERATOR),
     ),
     Route(
         f"{_PEERS}/verify",

@@ -86,17 +86,6 @@ def test_idle_counters_of_a_gossip_pool_stay_in_prometheus() -> None:
     assert 'consul_serf_member_failed{network="lan"} 0' in as_prometheus(metrics).splitlines()
 
 
-def test_statsd_also_gets_a_lan_gossip_metric_under_its_former_name_without_the_label() -> None:
-    metrics = Metrics()
-    metrics.count(MEMBER_FAILED, "lan").total += 1
-    metrics.count(MEMBER_FAILED, "wan").total += 2
-    assert list(as_statsd(metrics.end_interval(10.0), Naming())) == [
-        "consul.serf.member.failed.lan:1.000000|c",
-        "consul.serf.member.failed:1.000000|c",
-        "consul.serf.member.failed.wan:2.000000|c",
-    ]
-
-
 def test_prometheus_has_the_gauges_of_the_last_interval() -> None:
     metrics = some()
     metrics.end_interval(10.0)

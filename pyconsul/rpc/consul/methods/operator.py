@@ -57,8 +57,7 @@ ROWS: Rows = (
                shape=empty_reply, respond=render.no_body),
     RpcBinding("Operator.RaftRemovePeerByAddress", f"DELETE {_RAFT}/peer", text("address", "Address"),
                shape=empty_reply, respond=render.no_body),
-    *(RpcBinding("Operator.TransferLeader", f"{verb} {_RAFT}/transfer-leader", text("id", "ID"),
-                 respond=render.plain()) for verb in ("PUT", "POST")),
+    RpcBinding("Operator.TransferLeader", f"POST {_RAFT}/transfer-leader", text("id", "ID"), respond=render.plain()),
 
     RpcBinding("Operator.AutopilotGetConfiguration", f"GET {_AUTOPILOT}/configuration",
                shape=shapes.AUTOPILOT, respond=render.plain(responses.AUTOPILOT)),
