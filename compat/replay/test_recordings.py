@@ -82,7 +82,7 @@ class NoLeader(LocalConsensus):
         await asyncio.sleep(self.HOLD_S)
         raise NoLeaderError()
 
-    async def renew_session(self, session_id: str, only_if: object = None) -> Session | None:
+    async def renew_session(self, session_id: str, precondition: object = None) -> Session | None:
         await asyncio.sleep(self.HOLD_S)
         raise NoLeaderError()
 

@@ -1,7 +1,7 @@
 """Settings of the servers that matter at client agents, which learn of them by gossip tags.
 
-Up to 0.2.0, a server applied its own size limits and ``translate_wan_addrs`` to forwarded requests, so there are
-clusters in which only the servers have them.
+The agent that receives a request applies its own size limits and ``translate_wan_addrs``. So a client agent adopts the
+servers' higher limits, and warns if only the servers translate addresses.
 """
 
 from __future__ import annotations

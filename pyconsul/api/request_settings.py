@@ -15,7 +15,7 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import DecodeError
 
 SETTINGS_HEADER = b"Settings"
-"""The header in which a client agent sends its settings. It is part of data format 4; older servers ignore it.
+"""The header in which a client agent sends its settings.
 
 No HTTP client can send it, because the header names of HTTP requests are converted to lower case.
 """

@@ -199,7 +199,7 @@ class _Builder:
         self._warnings += checks.check_bootstrap(config)
         for at, entry in enumerate(config.config_entries):
             self._warnings += (f"config_entries.bootstrap[{at}]: {each}" for each in without_unit(dict(entry)))
-        # Consul rejects this setting on a client agent. Here it is only a warning, because pyconsul 0.1.0 accepted it.
+        # Consul rejects this setting on a client agent. Here it is only a warning, since it does no harm.
         if config.introductions.enabled and not config.server:
             self._warnings.append("auto_config.authorization.enabled has no effect on a client agent")
             off = msgspec.structs.replace(config.introductions, enabled=False)
@@ -252,7 +252,7 @@ class _Builder:
         port = self._values.port
         ports = Ports(**{name: port(name) for name in Ports.__struct_fields__})
         checks.check_ports(ports)
-        # Consul rejects an inverted range. Here it is only a warning, because earlier versions accepted it.
+        # Consul rejects an inverted range. Here it is only a warning, since the defaults work.
         if ports.sidecar_max_port < ports.sidecar_min_port:
             self._warnings.append(
                 "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. The defaults apply."
@@ -464,7 +464,7 @@ class _Builder:
         for name, url in values.mapping("ui_config.dashboard_url_templates").items():
             if url.lower().startswith(("http://", "https://")):
                 dashboards[name] = url
-            else:  # Consul rejects such a URL. Here it is only a warning, because earlier versions accepted it.
+            else:  # Consul rejects such a URL. Here it is only a warning, since the agent works without the link.
                 self._warnings.append(
                     f"ui_config.dashboard_url_templates.{name} is ignored: it is no http or https URL"
                 )

@@ -159,8 +159,7 @@ class Responder:
     def _warn_of_missing_instances(self, name: str, reply: Reply, size: int) -> None:
         """Warns, once per name, that an SRV response has no room for all instances of the service.
 
-        A load balancer drops the missing instances. They may have fitted in pyconsul 0.4.0, which compressed SRV
-        targets.
+        A load balancer drops the missing instances.
         """
         is_due = self._warnings.is_due(MISSING_INSTANCES, name)
         if is_due and all(is_host_name(item.record.target) for item in reply.items):

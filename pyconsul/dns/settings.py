@@ -43,11 +43,8 @@ class DnsSettings(msgspec.Struct, frozen=True):
     """The upstream DNS servers, each as ``host:port``."""
     recursor_timeout: float = DEFAULTS.recursor_timeout_seconds
     random_recursor: bool = False
-    translate_wan_addrs: bool | None = None
-    """Whether to answer with WAN addresses for remote datacenters.
-
-    Client agents older than data format 4 do not send this field. It is then None, and the server's setting applies.
-    """
+    translate_wan_addrs: bool = False
+    """Whether to answer with WAN addresses for remote datacenters."""
     use_cache: bool = False
     cache_max_age: float = 0.0
 

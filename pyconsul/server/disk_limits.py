@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable
 
 from pyconsul.errors import PyconsulError
 from pyconsul.model.capacity import DiskLimit
@@ -30,19 +29,12 @@ POLL_SECONDS = 1.0
 
 
 class DiskLimits:
-    """The limit of this server's disk, and at the leader also the limits that the other voters report.
+    """The limit of this server's disk, and at the leader also the limits that the other voters report."""
 
-    ``format_of(id)`` returns the data format that a server reads. Older servers cannot report a limit.
-    """
-
-    def __init__(
-        self, raft: RaftLoop, space: DiskSpace, pool: RpcPool, format_of: Callable[[str], int], tasks: Tasks,
-        logger: logging.Logger,
-    ) -> None:  # fmt: skip
+    def __init__(self, raft: RaftLoop, space: DiskSpace, pool: RpcPool, tasks: Tasks, logger: logging.Logger) -> None:
         self._raft = raft
         self._space = space
         self._pool = pool
-        self._format_of = format_of
         self._tasks = tasks
         self._logger = logger
         # The last report of each server, by ID. Only the leader reads them. A missing report, or None, means no limit.
@@ -106,8 +98,7 @@ class DiskLimits:
         return [each for each in voters if each.id != core.id and core.is_in_contact(peers[each.id])]
 
     async def _poll(self) -> None:
-        able = [each for each in self._other_voters() if self._format_of(each.id) >= DISK_LIMIT.since]
-        await asyncio.gather(asyncio.sleep(POLL_SECONDS), *map(self._ask, able))
+        await asyncio.gather(asyncio.sleep(POLL_SECONDS), *map(self._ask, self._other_voters()))
 
     async def _ask(self, server: Server) -> None:
         """Fetches a server's disk limit. If the server does not reply, its last report stays in force."""

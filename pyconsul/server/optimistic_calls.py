@@ -67,7 +67,7 @@ class OptimisticCalls:
     def __init__(self, raft: RaftLoop, health: ServerHealth, catch_up: Callable[[Callable[[Any], None]], None]) -> None:
         self.default_policy = ""
         self._declined_term = 0
-        """The last term whose leader could not check preconditions, because it is older or has other ACL settings."""
+        """The last term whose leader could not check preconditions, because it has other ACL settings."""
         self._raft = raft
         self._health = health
         self._catch_up = catch_up

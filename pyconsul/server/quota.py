@@ -126,7 +126,7 @@ class Quota:
     def check(self, command: Command[Any]) -> ApplyError | None:
         """Returns an error if the leader must refuse the command for lack of room, otherwise None.
 
-        The error is an ApplyError because only then does anti-entropy, also in older agents, go on with other writes.
+        The error is an ApplyError because only then does anti-entropy go on with other writes.
         """
         raft = self._raft
         if raft.core.log.bytes_added + raft.queued_bytes < self._unchecked_to:

@@ -2,7 +2,7 @@
 
 ``layouts/PART.txt`` has one line for each layout, a Python literal: the name, the number of the format (formats.py)
 that began with it, an example with every field set, and what the fields of this example mean. Lines are added, never
-changed: somebody has such data, or still sends it.
+changed: somebody has such data, or still sends it. A message's lines go once neither of the last two releases sends it.
 """
 
 from __future__ import annotations

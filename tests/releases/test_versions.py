@@ -9,7 +9,7 @@ from itertools import pairwise
 from pyconsul import formats
 from pyconsul.testing.processes import PYCONSUL
 from pyconsul.version import VERSION
-from tests.releases.released import RELEASES
+from tests.releases.released import PEERS, RELEASES
 
 
 def numbers(version: str) -> list[int]:
@@ -25,6 +25,10 @@ def test_data_formats_never_count_down() -> None:
     assert all(one.format <= other.format for one, other in pairwise(RELEASES))
     assert RELEASES[-1].format <= formats.FORMAT
     assert all(release.format in formats.RELEASES for release in RELEASES)
+
+
+def test_no_agent_of_the_last_two_releases_counts_as_too_old() -> None:
+    assert all(release.format >= formats.OLDEST_PEER for release in PEERS)
 
 
 def test_each_data_format_names_a_released_version_or_this_one() -> None:

@@ -170,7 +170,7 @@ def _state_lines(found: dict[str, Any]) -> list[str]:
         lines += [
             f"      {'Problem:':<17}{each['Reason']} (since {each['Since']})" for each in server.get("Problems") or []
         ]
-        if server.get("DataFormat"):  # Leaders older than version 0.2.0 do not report the data format.
+        if server.get("DataFormat"):  # Consul has no data format.
             lines.append(f"      {'Data Format:':<17}{server['DataFormat']}")
             lines.append(f"      {'Pyconsul:':<17}{server.get('PyconsulVersion', '')}")
         meta = server.get("Meta") or {}

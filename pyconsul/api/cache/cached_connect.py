@@ -52,8 +52,8 @@ def _authorize(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> 
         key = CacheKey(DECISIONS.encode(), ((b"name", connection.target.encode()),), call.effective_token, vital=True)
         found = await cache.get(key, CacheControl(), patient=True)
         if isinstance(found, Response):
-            # Forward the request after a 4xx: an older server lacks the endpoint for decisions, and a token may be
-            # allowed to authorize connections but not to read intentions.
+            # Forward the request after a 4xx: a token may be allowed to authorize connections but not to read
+            # intentions.
             return forward() if found.status < 500 else found
         known = await found.result.derived(Decisions, _decode)
         return json_response(known.decide(connection), info=with_cache_status(NO_INFO, found.age))

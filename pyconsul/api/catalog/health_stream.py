@@ -37,7 +37,7 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
 SUBSCRIBE = b"Subscribe"
-"""The header with which a client agent asks for a stream of changes. Older servers ignore it.
+"""The header with which a client agent asks for a stream of changes.
 
 No HTTP client can send it, because the header names of HTTP requests are converted to lower case.
 """

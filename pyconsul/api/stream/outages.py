@@ -12,7 +12,7 @@ from pyconsul.net.http.response import Answer, Deferred, Response
 WANTS_STATUS = b"pyconsul"
 """The ``User-Agent`` of pyconsul's own clients, which get the real error status.
 
-Their released versions treat a 200 as a success, and would retry forever.
+They treat a 200 as a success, and would otherwise retry forever.
 """
 
 

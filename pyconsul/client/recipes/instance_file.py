@@ -6,8 +6,6 @@ deregisters the instance.
 The file contains a *mark*, which identifies the process and the service definition that were registered last. When that
 process leaves, it overwrites the mark with ``VACANT``, so that another one registers its own definition. In case it is
 killed, it also locks a byte whose offset is part of the mark (byte_locks.py): if that byte is free, it has died.
-
-Processes of 0.5.0 take no byte locks, and write random marks.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Diagnoses connectivity and version problems among the overlay's hosts, from the records that they publish."""
+"""Diagnoses connectivity problems among the overlay's hosts, from the records that they publish."""
 
 from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
 
-from pyconsul.docker_network.overlay.options import MTU, hosts_that_refuse
+from pyconsul.docker_network.overlay.options import MTU
 from pyconsul.docker_network.overlay.view import NO_HOSTS, View
 
 
@@ -33,9 +33,6 @@ def find_problems(view: View) -> list[str]:
                 f"{name} is not there: its containers are not found by name, and their addresses stay in use. If it "
                 f"never comes back: pyconsul docker-network forget {shlex.quote(name)}"
             )
-    for network in view.all.networks:
-        if old := hosts_that_refuse(view, network):
-            problems.append(f"{network.name} has the option {MTU}: upgrade the plugin on {', '.join(old)} to 0.5.0")
     return problems
 
 

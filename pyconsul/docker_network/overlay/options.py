@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.records import Network
-from pyconsul.docker_network.overlay.view import View
-from pyconsul.formats import FORMAT_6
 
 ENCRYPTED = "encrypted"
 MTU = "com.docker.network.driver.mtu"
@@ -45,10 +43,3 @@ def check_options(network: Network) -> None:
     least = (MTU_MIN_IPV6 if network.subnet6 else MTU_MIN) + overhead(network)
     if not (text.isascii() and text.isdigit() and len(text) < 10 and least <= path_mtu(network) <= MTU_MAX):
         raise Refused(f"{MTU}={text} is no MTU for this network: use a number from {least} to {MTU_MAX}")
-
-
-def hosts_that_refuse(view: View, network: Network) -> list[str]:
-    """Returns the live hosts whose plugin is too old to support the network's options."""
-    if MTU not in network.options:
-        return []
-    return sorted(name for name, host in view.hosts.items() if host.format < FORMAT_6 and view.is_alive(name))

@@ -97,10 +97,10 @@ class Host(msgspec.Struct, frozen=True):
     - ``address`` is the host's VXLAN endpoint, and ``key`` is its public WireGuard key.
     - ``reaches`` names the hosts that answer its pings.
     - ``kept_subnets`` are the subnets of the removed networks that it keeps for stopped containers.
-    - ``conflicts`` holds its messages for ``status`` on other hosts, since format 7.
+    - ``conflicts`` holds its messages for ``status`` on other hosts.
 
     Only the host itself writes its record, so an older plugin on another host cannot drop fields. A downgrade of this
-    host does drop them, and correctly resets ``format`` (formats.py).
+    host does drop them, and correctly resets ``format`` (formats.py). Plugins of 0.7.0 and 0.8.0 read that field.
     """
 
     address: str

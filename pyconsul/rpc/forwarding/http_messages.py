@@ -24,7 +24,7 @@ HTTP = "http"
 CHUNK_BYTES = 256 * 1024
 
 CLIENT_HEADER = b"x-pyconsul-client"
-"""The header with the HTTP client's address in a forwarded write, for the KV history. Older servers ignore it."""
+"""The header with the HTTP client's address in a forwarded write, for the KV history."""
 
 
 class HttpCall(msgspec.Struct, array_like=True, forbid_unknown_fields=True, frozen=True, gc=False):

@@ -34,7 +34,7 @@ class ForwardedHttp:
         request = Request(call.method, call.target, call.headers, given, call.announced, peer)
         request.stream = body
         app, header = self._app, call.headers.get(SETTINGS_HEADER)
-        # Older agents do not send their settings, so this server's own settings apply.
+        # An agent's own requests come without settings, so those of this server apply.
         settings = app.caller.settings if header is None else RequestSettings.decode(header)
         answer = app.handle_forwarded(request, Caller(app.api, time_slices, call.node, settings))
         if isinstance(request.subject, Read):

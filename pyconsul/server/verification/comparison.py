@@ -14,7 +14,7 @@ NOT_CONFIRMED = "the second comparison did not confirm or refute it, so nothing 
 NO_MAJORITY = "no majority of the voters with its version has the same state, so nothing is replaced"
 """The ``detail`` of a verdict that marks a server as a party to a dispute.
 
-The text must not change, because it also identifies the parties in the outcomes that leaders of older versions send.
+The text must not change, because it also identifies the parties in stored disputes, and in messages between servers.
 """
 DISPUTED = "no majority of the voters agreed at index {}, so nothing is replaced until an operator decides"
 NOW_EQUAL = "it now equals the servers that were compared"

@@ -1,4 +1,4 @@
-"""A service instance that a process of this version shares with one of 0.5.0, as during a deployment."""
+"""A service instance that a process of this version shares with one of the last release, as during a deployment."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ OLD, NEW = 80, 81
 @pytest.mark.slow
 @pytest.mark.parametrize("ends", [(OLD, NEW), (NEW, OLD)], ids=str)
 @pytest.mark.parametrize("starts", [(OLD, NEW), (NEW, OLD)], ids=str)
-def test_a_service_shared_with_an_older_release_stays_registered_until_the_last_process_exits(tmp_path, starts, ends):
-    release = next(each for each in RELEASES if each.version == "0.5.0")
+def test_a_service_shared_with_the_last_release_stays_registered_until_the_last_process_exits(tmp_path, starts, ends):
+    release = RELEASES[-1]
     sources, workers = {OLD: release.program(tmp_path / "release")[-1], NEW: ROOT}, {}
     with testing.server() as server, ExitStack() as stack:
 

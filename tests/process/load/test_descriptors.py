@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from pyconsul.net.frames import RPC_PROTOCOL, frame
-from pyconsul.server.rpc_methods import STATUS_PEERS
+from pyconsul.server.rpc_methods import LINEAGE
 from tests.kit.processes import HTTP_PORT, Cluster, wait_for_log
 
 pytestmark = pytest.mark.storage
@@ -31,7 +31,7 @@ def test_idle_http_clients_leave_room_for_other_servers(tmp_path: Path) -> None:
         try:
             wait_for_log(agent, "too many open files")
             with socket.create_connection((agent.address, RPC_PORT), 30.0) as peer:
-                peer.sendall(bytes([RPC_PROTOCOL]) + frame(msgspec.msgpack.encode([1, STATUS_PEERS.name, b""])))
+                peer.sendall(bytes([RPC_PROTOCOL]) + frame(msgspec.msgpack.encode([1, LINEAGE.name, b""])))
                 assert peer.recv(4096)
         finally:
             for connection in idle:

@@ -6,13 +6,11 @@ import re
 import subprocess
 import sys
 
-import pytest
-
 from tests.unit.testing.harness import assert_limit_of_ten_bytes
 
 
-@pytest.mark.parametrize("settings", ['{"kv_max_value_size": 10}', '{"limits": {"kv_max_value_size": 10}}'])
-def test_the_program_serves_with_the_settings_that_it_is_given(settings):
+def test_the_program_serves_with_the_settings_that_it_is_given():
+    settings = '{"limits": {"kv_max_value_size": 10}}'
     command = [sys.executable, "-m", "pyconsul.testing.local_backend", "--port", "0", "--settings", settings]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
         try:

@@ -1,4 +1,4 @@
-"""Settings that only the servers have, as was enough up to 0.2.0."""
+"""Settings that only the servers have."""
 
 import base64
 import json

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyconsul.agent.joining import RetryJoin, rejoin
+from pyconsul.agent.old_members import OldMembers
 from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.errors import StorageError
 from pyconsul.gossip.context import GossipEvent
@@ -53,6 +54,7 @@ class SimAgent(ServerAgent):
         self._join_tasks = Tasks(cluster.runtime.failures.append)
         self._started = [server.stop]
         self._left = False
+        self._old_members = OldMembers(logger)
         self._owner = owner
         self._process = process
         self._checker: GossipChecker = cluster.gossip_checker

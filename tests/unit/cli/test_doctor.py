@@ -92,15 +92,15 @@ def test_consul_agents_get_only_a_note_but_an_outdated_pyconsul_agent_is_a_findi
 
 
 def test_translate_wan_addrs_on_the_servers_only_is_a_finding_once_there_is_another_datacenter() -> None:
-    def member(name: str, number: int, role: str = "node", **tags: str) -> AgentProbe:
-        return agent(name, member={"Tags": {"role": role, "format": str(number), "use_tls": "1", **tags}})
+    def member(name: str, role: str = "node", **tags: str) -> AgentProbe:
+        return agent(name, member={"Tags": {"role": role, "use_tls": "1", **tags}})
 
-    clients = [member("lacks", 5), member("has", 5, translate_wan_addrs="1"), member("unknown", 4), member("old", 3)]
-    agents, two = [member("s", 5, "consul", translate_wan_addrs="1"), *clients], {"dc1": {}, "dc2": {}}
+    clients = [member("lacks"), member("has", translate_wan_addrs="1")]
+    agents, two = [member("s", "consul", translate_wan_addrs="1"), *clients], {"dc1": {}, "dc2": {}}
     (finding,) = find(agents, [], [], NOW, two)
     assert "but not lacks:" in finding.what and not list(agent_notes(agents, two))
     assert not list(find(agents, [], [], NOW)) and "but not lacks:" in next(agent_notes(agents, {}))
-    assert not list(find([member("s", 5, "consul"), *clients], [], [], NOW, two))
+    assert not list(find([member("s", "consul"), *clients], [], [], NOW, two))
 
 
 def test_agents_that_cannot_sync_are_a_finding() -> None:

@@ -15,7 +15,7 @@ from pyconsul.api.chunked_json import chunked_response, encode_rows
 from pyconsul.api.state_query import read_info
 from pyconsul.errors import CallerError, NotFoundError
 from pyconsul.net.http.response import EMPTY, FALSE, TRUE, Response, json_response
-from pyconsul.net.http.response_info import ResponseInfo, with_cache_status
+from pyconsul.net.http.response_info import ResponseInfo
 from pyconsul.rpc.consul.methods.mappings import Fields
 from pyconsul.rpc.consul.responses import Form, readable
 from pyconsul.server.backend import ReadMeta, ReadMode
@@ -34,13 +34,8 @@ def reply_info(reply: Fields, mode: ReadMode | None = None) -> ResponseInfo:
 
 
 def full_info(call: Call, reply: Fields) -> ResponseInfo:
-    """Returns the response header values for a reply: its query metadata, the consistency mode and the cache status.
-
-    ``?cached`` reaches this function only from older client agents, which have no cache of their own.
-    """
-    info = reply_info(reply, call.options.mode)
-    cached = "cached" in call.query and "cached" in getattr(call.access_rules, "parameters", ())
-    return with_cache_status(info, None) if cached and call.caller.settings.use_cache else info
+    """Returns the response header values for a reply: its query metadata and the consistency mode."""
+    return reply_info(reply, call.options.mode)
 
 
 def meta_fields(reply: Fields) -> Fields:

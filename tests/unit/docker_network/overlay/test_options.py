@@ -1,14 +1,10 @@
 """The driver options of a network."""
 
-import msgspec
 import pytest
 
 from pyconsul.docker_network.overlay.changes import Refused
-from pyconsul.docker_network.overlay.options import MTU, check_options, hosts_that_refuse
-from pyconsul.docker_network.overlay.records import Host, Network
-from pyconsul.docker_network.overlay.view import HOSTS, View
-from pyconsul.formats import FORMAT
-from pyconsul.model.kv import KVEntry
+from pyconsul.docker_network.overlay.options import MTU, check_options
+from pyconsul.docker_network.overlay.records import Network
 
 
 def network(options, subnet6=""):
@@ -30,18 +26,3 @@ def test_the_least_mtu_leaves_room_for_ipv6_inside_vxlan_and_wireguard():
 def test_an_unknown_option_is_refused():
     with pytest.raises(Refused, match="no option mtu, only encrypted and com"):
         check_options(network({"mtu": "1300"}))
-
-
-def test_only_live_hosts_with_an_older_plugin_block_the_mtu_option():
-    hosts = {
-        "new": (Host("192.0.2.1", reaches=["old-without-agent"], format=FORMAT), "session"),
-        "old": (Host("192.0.2.2"), "other session"),
-        "old-without-agent": (Host("192.0.2.3"), ""),
-        "old-and-dead": (Host("192.0.2.4"), ""),
-    }
-    view = View(
-        KVEntry(f"{HOSTS}{name}".encode(), msgspec.json.encode(host), 0, 1, 1, 0, session)
-        for name, (host, session) in hosts.items()
-    )
-    assert hosts_that_refuse(view, network({MTU: "1300"})) == ["old", "old-without-agent"]
-    assert hosts_that_refuse(view, network({})) == []

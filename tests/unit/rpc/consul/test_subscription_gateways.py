@@ -6,7 +6,6 @@ import asyncio
 
 import pytest
 
-from pyconsul.formats import FORMAT_4, FORMAT_5
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.config_entry import TERMINATING, ConfigEntry
 from pyconsul.state.changes import feed
@@ -68,15 +67,12 @@ async def test_resubscribing_drops_a_gateway_unlinked_meanwhile_and_advances_the
     assert not agent.view and agent.index > index
 
 
-@pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
-async def test_a_connect_subscription_with_a_gateway_resumes_in_data_format_5_but_not_4(number: int) -> None:
+async def test_a_connect_subscription_with_a_gateway_resumes() -> None:
     server, agent = server_with("web"), Agent("web", connect=True)
-    server.consensus.store.use_format(number)
     server.apply(link("web"))
     server.apply(Register(Node("", "n", "10.0.0.1", "dc1"), Service("", "web", "web", connect={"Native": True})))
-    agent.index = index = server.consensus.store.catalog.connect_index("web")
+    agent.index = server.consensus.store.catalog.connect_index("web")
     server.apply(register("other"))
     agent.subscribe(server)
     await server.settle()
-    assert server.count(FEED_RESUMED) == (number == FORMAT_5)
-    assert number == FORMAT_5 or (agent.view == await server.plain_read(agent) and agent.index > index)
+    assert server.count(FEED_RESUMED) == 1

@@ -9,7 +9,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.errors import NoServersError, PyconsulError, RateLimitError, RpcError
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer
@@ -326,10 +325,7 @@ async def test_a_new_route_errors_while_newer_servers_are_down_and_gives_404_onc
     assert (await client.request("n", b"GET", b"/now")).status == 404
 
 
-async def test_a_404_for_a_cache_fill_or_missing_record_is_not_retried_on_newer_servers(mixed: Any) -> None:
+async def test_a_404_for_a_missing_record_is_not_retried_on_newer_servers(mixed: Any) -> None:
     client, servers = mixed
-    answered = asyncio.get_running_loop().create_future()
-    client.http("n", b"GET", b"/now", {FILLS_CACHE: b""}, b"", 0, lambda answer, _: answered.set_result(answer))
-    assert (await answered).status == 404
     servers[0].body = b""
     assert (await client.request("n", b"GET", b"/now")).status == 404

@@ -1,0 +1,32 @@
+"""Warns of members whose release is too old to run in one cluster with this version."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+
+from pyconsul.formats import FORMAT_1, OLDEST_PEER, RELEASE_TAG, RELEASES, format_of
+from pyconsul.gossip.foreign import is_ours
+from pyconsul.gossip.member import ALIVE, Member
+from pyconsul.system.log import pairs
+
+TOO_OLD = (
+    f"A member's release is too old for this version, which runs in one cluster only with {RELEASES[OLDEST_PEER]} and "
+    "later. Stop all agents and upgrade them together, or first upgrade all agents to 0.8.0"
+)
+
+
+class OldMembers:
+    """Logs one warning for each live member that is too old."""
+
+    def __init__(self, logger: logging.Logger) -> None:
+        self._logger = logger
+        self._warned_of: set[str] = set()
+
+    def check(self, members: Iterable[Member]) -> None:
+        for member in members:
+            is_too_old = is_ours(member.tags) and (format_of(member.tags) or 0) < OLDEST_PEER
+            if is_too_old and member.status == ALIVE and member.name not in self._warned_of:
+                self._warned_of.add(member.name)
+                version = member.tags.get(RELEASE_TAG, RELEASES[FORMAT_1])
+                self._logger.warning(TOO_OLD, extra=pairs(member=member.name, version=version))
