@@ -14,9 +14,11 @@ from pyconsul.system.time_slices import TimeSlices
 READ_METHODS = (b"GET", b"HEAD", b"OPTIONS")
 
 _token = re.compile(
-    b"([?&]%b=)[^&]*" % b"".join(b"(?:%c|%%%02x)" % (letter, letter) for letter in b"token"), re.IGNORECASE
+    b"([?&;]%b=)[^&]*" % b"".join(b"(?:%c|%%%02x)" % (letter, letter) for letter in b"token"), re.IGNORECASE
 )
 """Matches the ``token`` query parameter, even if letters of its name are percent-encoded."""
+_token_in_path = re.compile(rb"(v1/+acl/+(?:clone|create|destroy|info|list|update)/)[^?]+")
+"""Matches the secret in a path of Consul's legacy ACL API. These endpoints do not exist, but old clients call them."""
 
 
 class Request(msgspec.Struct, eq=False):
@@ -53,5 +55,5 @@ class Request(msgspec.Struct, eq=False):
 
 
 def without_token(target: bytes) -> str:
-    """Returns the request target with the value of its ``token`` parameter hidden, so that it is safe to log."""
-    return to_text(_token.sub(rb"\1<hidden>", target))
+    """Returns the request target with the ACL tokens in its path and query hidden, so that it is safe to log."""
+    return to_text(_token.sub(rb"\1<hidden>", _token_in_path.sub(rb"\1<hidden>", target)))

@@ -302,6 +302,27 @@ async def test_kv_max_value_size_applies_to_chunked_bodies() -> None:
 
 
 @pytest.mark.access_control
+@pytest.mark.parametrize(
+    ("target", "logged"),
+    [
+        *((f"/v1/acl/{verb}/secret", f"/v1/acl/{verb}/<hidden>") for verb in ("info", "clone", "destroy", "update")),
+        ("//v1//acl/info/secret?dc=dc1&token=secret", "//v1//acl/info/<hidden>?dc=dc1&token=<hidden>"),
+        ("http://x/v1/acl/info/secret", "http://x/v1/acl/info/<hidden>"),
+        ("/v1/kv/a?raw;token=secret", "/v1/kv/a?raw;token=<hidden>"),
+        ("/v1/kv/acl/info/public", "/v1/kv/acl/info/public"),
+    ],
+)
+async def test_a_token_in_the_path_of_a_legacy_acl_endpoint_or_after_a_semicolon_is_not_logged(
+    caplog: pytest.LogCaptureFixture, target: str, logged: str
+) -> None:
+    caplog.set_level("DEBUG", logger="agent.http")
+    async with http_port() as here:
+        await (await here.connect()).ask(f"GET {target} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+    assert f"Request finished: method=GET url={logged} from=" in caplog.text
+    assert "secret" not in caplog.text
+
+
+@pytest.mark.access_control
 async def test_requests_are_logged_without_tokens(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("DEBUG", logger="agent.http")
     async with http_port() as here:
