@@ -38,6 +38,9 @@ OWN_SERVICES = [
 AGENT_FILES = [*OWN_SERVICES, "agent-check-alias", "agent-check-ttl", "agent-check-kinds-slow"]
 """The recordings in AGENT that are played against one real server."""
 
+REFUSED_WRITES = {"http-methods": ("double slashes are cleaned by redirect", "a redirected PUT did not write")}
+"""By file: the scenarios with writes to a path that is not normalized. Consul redirects those, and pyconsul refuses."""
+
 Results = dict[tuple[str, str], str]
 """What differs, by file and scenario; "" when it holds."""
 
@@ -48,10 +51,22 @@ def files(folder: Path) -> list[str]:
 
 
 def scenarios_of(name: str, tags: set[str], nodes: int = 1) -> list[dict[str, Any]]:
-    """The scenarios of a file that so many servers with this set-up can show."""
+    """The scenarios of a file that so many servers with this set-up can show, with the responses that pyconsul owes."""
     [path] = [path for folder in (KV, AGENT, CATALOG) if (path := folder / f"{name}.json").exists()]
     found = json.loads(path.read_text())
+    for scenario in found:
+        if scenario["name"] in REFUSED_WRITES.get(name, ()):
+            _expect_refused_writes(scenario)
     return [one for one in found if one.get("cluster", 1) <= nodes and set(one.get("needs", [])) <= tags]
+
+
+def _expect_refused_writes(scenario: dict[str, Any]) -> None:
+    """Makes each write of a scenario expect a 400 that names the path to which Consul redirects."""
+    for step in scenario["steps"]:
+        if step["method"] != "GET":
+            meant = step["expect"]["headers"]["Location"]
+            headers = {"Content-Type": "text/plain; charset=utf-8"}
+            step["expect"] = {"status": 400, "headers": headers, "body": f"Nothing was done: <any> the path {meant}"}
 
 
 def play(nodes: Sequence[str], scenario: dict[str, Any], attempts: int = 3) -> str:

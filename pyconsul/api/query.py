@@ -65,8 +65,10 @@ class Query:
 
         Raises DecodeError for a semicolon or an invalid escape, and CallerError for too many parameters.
         """
-        if raw.find(b";") >= 0 or is_malformed(raw):
-            raise DecodeError("invalid query")
+        if raw.find(b";") >= 0:
+            raise DecodeError("invalid semicolon in the query: write it as %3B, or separate parameters with &")
+        if is_malformed(raw):
+            raise DecodeError("invalid URL escape in the query: write a percent sign as %25")
         if raw.count(b"&") >= PARAMETERS_MAX:
             raise CallerError(f"More than {PARAMETERS_MAX} query parameters")
         pairs = []

@@ -26,11 +26,13 @@ from pyconsul.errors import (
     RpcError,
 )
 from pyconsul.local.events import EventBuffer
+from pyconsul.logs.log_lines import text_line
 from pyconsul.model.catalog import Node
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.server.backend import MemberInfo, ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import Command, KVSet, R
 from pyconsul.system.clock import SystemClock
+from pyconsul.system.limits import LOG_INTERVAL_SECONDS
 from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
 from pyconsul.testing.clocks import SetClock
@@ -92,6 +94,59 @@ async def test_a_non_canonical_path_is_redirected_to_its_cleaned_form(
     answer = await agent.fetch("GET", target)
     assert answer.status == status
     assert answer.headers.get("Location", "").encode() == location
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "body", "meant"),
+    [
+        ("PUT", "/v1/kv/app//x?token=secret", b"new", "/v1/kv/app/x"),
+        ("PUT", "/v1/kv/app%2F%2Fx", b"new", "/v1/kv/app/x"),
+        ("PUT", "/v1/kv/app/y/../x", b"", "/v1/kv/app/x"),
+        ("DELETE", "/v1/kv/app//?recurse", b"", "/v1/kv/app/"),
+        ("DELETE", "/v1/erase/app//?recurse", b"", "/v1/erase/app/"),
+        ("DELETE", "/v1/history/app/./x", b"", "/v1/history/app/x"),
+        ("PUT", "/v1/undo/app//?recurse", b"", "/v1/undo/app/"),
+        ("PUT", "//v1/session/create", b'{"TTL": "10s"}', "/v1/session/create"),
+        ("POST", "/v1//acl/login", b"{}", "/v1/acl/login"),
+    ],
+)
+async def test_a_write_to_a_non_canonical_path_is_refused_if_a_redirect_could_lose_data(
+    method: str, target: str, body: bytes, meant: str
+) -> None:
+    """After a 301, curl and requests repeat a PUT without its body, and a DELETE at a shorter prefix."""
+    agent = MemoryAgent()
+    await agent.fetch("PUT", "/v1/kv/app/x", b"old")
+    answer = await agent.fetch(method, target, body)
+    assert answer.status == 400 and "Location" not in answer.headers
+    assert answer.body.startswith(b"Nothing was done") and answer.body.endswith(f"use the path {meant}".encode())
+    assert (await agent.fetch("GET", "/v1/kv/app/x?raw")).body == b"old"
+
+
+async def test_a_write_without_a_body_or_a_key_is_redirected_to_its_cleaned_path() -> None:
+    """A heartbeat works although the agent's address ends in a slash, because the redirect loses nothing."""
+    answer = await MemoryAgent().fetch("PUT", "//v1/agent/check/pass/disk?note=fine")
+    assert (answer.status, answer.headers["Location"]) == (301, "/v1/agent/check/pass/disk?note=fine")
+
+
+@pytest.mark.parametrize(("note", "remedy"), [("used=50%", "%25"), ("a;b", "%3B")])
+async def test_an_invalid_query_is_logged_with_its_remedy_once_per_interval_and_without_its_values(
+    caplog: pytest.LogCaptureFixture, note: str, remedy: str
+) -> None:
+    clock = SetClock(1000.0)
+    agent = MemoryAgent(clock=clock)
+
+    async def send_heartbeats() -> None:
+        for _ in range(3):
+            answer = await agent.fetch("PUT", f"/v1/agent/check/pass/disk?token=secret&note={note}", peer="192.0.2.1")
+            assert (answer.status, answer.body) == (500, b"")
+
+    await send_heartbeats()
+    [line] = map(text_line, caplog.records)
+    assert "Failed to decode query: method=PUT url=/v1/agent/check/pass/disk from=192.0.2.1 error=" in line
+    assert remedy in line and "secret" not in line and note not in line
+    clock.now += LOG_INTERVAL_SECONDS
+    await send_heartbeats()
+    assert len(caplog.records) == 2
 
 
 async def test_a_redirect_body_escapes_html_in_the_url() -> None:
