@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, suppress
@@ -18,6 +19,8 @@ from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, WaitedTooL
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 UNSET = [f"--unset={each}" for name in ("http", "https", "no") for each in (f"{name}_proxy", f"{name.upper()}_PROXY")]
+PASSWORD = re.compile(r"^(HTTP \w+ \w+://[^/:]*:)[^/]*@")
+"""The password of the URL in a check's output, which Consul shows and pyconsul hides."""
 
 
 def has_ipv6() -> bool:
@@ -44,7 +47,7 @@ def differences(theirs: tuple[AgentProcess, Servers], ours: tuple[AgentProcess, 
             yield f"{name}: the output lacks {case.cause!r}{both}"
         elif case.differs:
             continue
-        elif expected_output.startswith("HTTP ") and output != expected_output:
+        elif expected_output.startswith("HTTP ") and output != PASSWORD.sub(r"\1***@", expected_output):
             yield f"{name}: another output{both}"
         elif requests(case, their_site.received) != requests(case, site.received):
             yield f"{name}: other requests\n  Consul: {sorted(their_site.received)}\n  ours:   {sorted(site.received)}"

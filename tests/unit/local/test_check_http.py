@@ -46,6 +46,23 @@ async def test_http_check_whose_response_body_never_ends_passes_with_the_partial
     assert (status, output) == (PASSING, f"HTTP GET http://{address}: 200 OK Output: abc")
 
 
+@pytest.mark.parametrize("code", ["200 OK", "500 Broken"])
+async def test_http_check_sends_the_password_of_its_url_but_hides_it_in_the_output(code: str) -> None:
+    async with serving(f"HTTP/1.1 {code}\r\nContent-Length: 2\r\n\r\nhi".encode()) as (address, asked):
+        _, output = await run_http(CheckDefinition(http=f"http://monitor:hunter2@{address}/"), LONG_S)
+    assert output == f"HTTP GET http://monitor:***@{address}/: {code} Output: hi"
+    assert b"Authorization: Basic bW9uaXRvcjpodW50ZXIy" in asked[0]
+
+
+@pytest.mark.parametrize(
+    "start", ["http://monitor:hun/ter2", "http://monitor:hun#ter2", "http://monitor:hun?ter2", "monitor:hunter2"]
+)
+async def test_http_check_with_an_invalid_url_shows_no_part_of_its_password(start: str) -> None:
+    status, output = await run_http(CheckDefinition(http=f"{start}@127.0.0.1/up"), LONG_S)
+    assert status == CRITICAL and "monitor:***@127.0.0.1/up" in output
+    assert "hun" not in output and "ter2" not in output
+
+
 async def test_http_check_url_without_a_host_connects_to_localhost() -> None:
     async with serving(OK + b"Content-Length: 0\r\n\r\n") as (address, asked):
         definition = CheckDefinition(http=f"http://:{address.partition(':')[2]}/up", method="POST", body="hello")
