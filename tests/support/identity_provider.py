@@ -48,6 +48,8 @@ class Provider:
         self.keys = [issuer.jwk]
         self.annotations: dict[str, str] = {}
         self.review_error = ""
+        self.refusals: list[tuple[int, str]] = []
+        """The status and the ``Retry-After`` header, if not empty, with which the next reviews are turned away."""
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
@@ -66,10 +68,20 @@ class Provider:
             def do_POST(self) -> None:
                 asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 provider.reviewed.append((self.path, self.headers["Authorization"]))
+                if provider.refusals:
+                    self.refuse(*provider.refusals.pop(0))
+                    return
                 known = asked["spec"]["token"] == "pod"
                 user = {"username": "system:serviceaccount:shop:web", "uid": "1"}
                 status = {"authenticated": known, "user": user if known else {}, "error": provider.review_error}
                 self.reply({"status": status})
+
+            def refuse(self, status: int, retry_after: str) -> None:
+                self.send_response(status)
+                if retry_after:
+                    self.send_header("Retry-After", retry_after)
+                self.send_header("Content-Length", "0")
+                self.end_headers()
 
             def reply(self, value: object) -> None:
                 body = json.dumps(value).encode()

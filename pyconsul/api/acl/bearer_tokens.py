@@ -90,7 +90,8 @@ async def _by_kubernetes(config: Mapping[str, Any], bearer: str, now: float) -> 
     host = settings.host if "://" in settings.host else f"https://{settings.host}"
 
     async def call_api(path: str, body: object = None) -> dict[str, Any]:
-        return await fetch_json(host.rstrip("/") + path, settings.ca, body, settings.service_account_jwt)
+        url = host.rstrip("/") + path
+        return await fetch_json(url, settings.ca, body, settings.service_account_jwt, obeys_retry_after=True)
 
     facts = service_account(
         await call_api(

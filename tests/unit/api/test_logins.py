@@ -379,6 +379,36 @@ async def test_trailing_newlines_in_kubernetes_tokens_are_ignored(issuer: Issuer
     assert provider.reviewed[-1][1] == "Bearer own"
 
 
+@pytest.mark.parametrize(
+    ("refusals", "error"),
+    [
+        pytest.param([(429, "0"), (503, "0")], "", id="invited to retry"),
+        pytest.param([(429, "")], "status 429", id="without Retry-After"),
+        pytest.param([(429, "60")], "status 429", id="a delay beyond the timeout"),
+        pytest.param([(401, "0")], "status 401", id="a lasting error"),
+    ],
+)
+async def test_a_kubernetes_login_is_retried_only_if_the_api_server_invites_that_in_time(
+    issuer: Issuer, provider: Provider, refusals: list[tuple[int, str]], error: str
+) -> None:
+    config = {"Host": provider.url, "CACert": issuer.certificate, "ServiceAccountJWT": "own"}
+    agent = await trusting(issuer, Type="kubernetes", Config=config)
+    await rule(agent, BindName="web")
+    provider.reviewed, provider.refusals = [], list(refusals)
+    if error:
+        assert (await login(agent, "pod", 500)).endswith(error) and len(provider.reviewed) == 1
+    else:
+        assert (await login(agent, "pod"))["SecretID"] and len(provider.reviewed) == 3
+
+
+async def test_a_failed_login_does_not_show_the_password_in_the_providers_url(
+    issuer: Issuer, provider: Provider
+) -> None:
+    agent = await fetching(issuer, provider.url.replace("://", "://consul:hunter2@") + "/page")
+    error = await login(agent, issuer.token(), 500)
+    assert "consul:***@" in error and "hunter2" not in error
+
+
 async def test_a_login_ignores_the_case_of_the_methods_name(issuer: Issuer) -> None:
     agent = await trusting(issuer)
     await rule(agent)
