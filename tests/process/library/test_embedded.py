@@ -11,6 +11,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
@@ -53,6 +54,27 @@ def test_an_unknown_config_key_raises_a_config_error_that_names_it(tmp_path: Pat
     with pytest.raises(ConfigError) as refused:
         pyconsul.Server(tmp_path, config={"foo": 1})
     assert str(refused.value).strip() == "config: 1 error occurred:\n\t* invalid config key foo"
+
+
+@pytest.mark.parametrize(
+    ("settings", "host"),
+    [
+        ({"bind": "192.0.2.1"}, "127.0.0.1"),
+        ({"bind": "2001:db8::1"}, "127.0.0.1"),
+        ({"bind": "0.0.0.0", "config": {"advertise_addr": "192.0.2.1"}}, "127.0.0.1"),
+        ({"bind": '{{ "192.0.2.1" }}'}, "127.0.0.1"),
+        ({"bind": "127.0.0.2"}, "127.0.0.2"),
+        ({"bind": "::1"}, "::1"),
+        ({"bind": "[::1]"}, "::1"),
+        ({"bind": "192.0.2.1", "client": "192.0.2.1"}, "192.0.2.1"),
+        ({"bind": "192.0.2.1", "config": {"client_addr": "192.0.2.1"}}, "192.0.2.1"),
+    ],
+)
+def test_the_api_and_dns_listen_on_loopback_unless_another_client_address_is_given(
+    tmp_path: Path, settings: dict[str, Any], host: str
+) -> None:
+    addresses = pyconsul.Server(tmp_path, **settings).config.addresses
+    assert {each.host for each in (*addresses.http, *addresses.dns)} == {host}
 
 
 def test_three_servers_in_one_process_form_a_cluster(block: AddressBlock, tmp_path: Path) -> None:
