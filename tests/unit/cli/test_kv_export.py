@@ -69,40 +69,45 @@ def test_export_needs_less_memory_than_twice_the_data_size(monkeypatch: pytest.M
 
 
 @pytest.mark.access_control
-def test_an_export_warns_only_if_acls_may_have_left_out_keys(run: Run) -> None:
+def test_an_export_fails_if_acls_have_left_out_keys_and_warns_if_they_may_have(run: Run) -> None:
     config = agent_config(acl={"enabled": True, "default_policy": "deny"})
     with running_local_server(config, partial(LocalBackend, management_secret="m")) as address:
         environ = {"CONSUL_HTTP_ADDR": address}
         as_operator = partial(run, environ={**environ, "CONSUL_HTTP_TOKEN": "m"})
 
-        def exported(*words: str) -> tuple[list[str], str]:
+        def exported(*words: str) -> tuple[int, list[str], str]:
             code, stdout, stderr = run("kv", "export", *words, environ=environ)
-            assert code == 0
-            return [entry["key"] for entry in json.loads(stdout)], stderr
+            return code, [entry["key"] for entry in json.loads(stdout)], stderr
 
         for key in ("app/a", "vault/b"):
             as_operator("kv", "put", key, "x")
         as_operator("acl", "policy", "create", "-name=app", '-rules=key_prefix "app/" { policy = "read" }')
         token = json.loads(as_operator("acl", "token", "create", "-policy-name=app", "-format=json")[1])["SecretID"]
-        assert exported("-token=m") == (["app/a", "vault/b"], "")
-        assert exported(f"-token={token}", "app/") == (["app/a"], "")
+        assert exported("-token=m") == (0, ["app/a", "vault/b"], "")
+        assert exported("-token=m", "nothing/") == (0, [], "")
+        assert exported(f"-token={token}", "app/") == (0, ["app/a"], "")
         for prefix, visible in (("", ["app/a"]), ("vault/", [])):
-            found, warning = exported(f"-token={token}", prefix)
-            assert found == visible and warning.startswith("Warning: the export lacks keys")
-            assert f'key_prefix "{prefix}" {{ policy = "read" }}' in warning
-        found, warning = exported()
-        assert found == [] and warning.startswith("Warning: the export may lack keys") and "-token" in warning
+            code, found, error = exported(f"-token={token}", prefix)
+            assert (code, found) == (2, visible) and error.startswith("Error: the export lacks keys")
+            assert f'key_prefix "{prefix}" {{ policy = "read" }}' in error and "-allow-partial" in error
+            code, found, warning = exported(f"-token={token}", "-allow-partial", prefix)
+            assert (code, found) == (0, visible) and warning.startswith("Warning: the export lacks keys")
+        code, found, error = exported()
+        assert (code, found) == (2, []) and error.startswith("Error: the export may lack keys") and "-token" in error
+        code, found, warning = exported("-allow-partial")
+        assert (code, found) == (0, []) and warning.startswith("Warning: the export may lack keys")
         anonymous = "-accessor-id=00000000-0000-0000-0000-000000000002"
         assert as_operator("acl", "token", "update", anonymous, "-policy-name=app")[0] == 0
-        assert exported("app/") == (["app/a"], "")
-        assert exported()[1] == exported("-token=anonymous")[1] == warning
+        assert exported("app/") == (0, ["app/a"], "")
+        assert exported("app") == (0, ["app/a"], warning.replace('""', '"app"')), "a mere suspicion is no failure"
+        assert exported() == exported("-token=anonymous") == (0, ["app/a"], warning)
 
 
-@pytest.mark.parametrize(("policy", "warns"), [("deny", True), ("allow", False)])
-def test_an_export_without_a_token_succeeds_if_the_agent_does_not_tell_its_permissions(
-    run: Run, agent: CannedAgent, policy: str, warns: bool
+@pytest.mark.parametrize(("policy", "expected"), [("deny", 2), ("allow", 0)])
+def test_the_default_policy_decides_on_an_empty_export_if_the_agent_does_not_tell_anonymous_permissions(
+    run: Run, agent: CannedAgent, policy: str, expected: int
 ) -> None:
     agent.more_headers = {"X-Consul-Default-Acl-Policy": policy}
     agent.says("POST /v1/internal/acl/authorize", b"", 403)
     code, stdout, stderr = run("kv", "export", environ=agent.environ)
-    assert (code, stdout, "may lack keys" in stderr) == (0, "[]\n", warns)
+    assert (code, stdout, "may lack keys" in stderr) == (expected, "[]\n", bool(expected))
