@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
 LIST = "/v1/acl/binding-rules"
 PATH = "/v1/acl/binding-rule"
+EMPTY_SELECTOR = (
+    "Error: -selector is empty, so nothing was changed. To keep the selector, omit the flag. To let the rule apply to "
+    "all logins, give -no-merge with -bind-type and -bind-name"
+)
 
 
 def create(context: Context) -> int:
@@ -39,6 +43,8 @@ def update(context: Context) -> int:
     id_ = _id(context, client, "Cannot update a binding rule without specifying the -id parameter")
     old = _existing(client, id_)
     base = {name: old[name] for name in ("ID", "AuthMethod")} if context.flags.boolean("no-merge") else old
+    if "selector" in context.flags.given and not context.flags.string("selector") and base.get("Selector"):
+        raise CommandError(EMPTY_SELECTOR)
     with failing(f'Error updating binding rule "{id_}"'):
         body = json_body({**base, **_fields_from_flags(context)})
         BINDING_RULES.show(context, client.put(f"{PATH}/{id_}", (), body).json_object())
