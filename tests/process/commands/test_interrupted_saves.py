@@ -1,4 +1,4 @@
-"""SIGTERM or SIGHUP while a command writes a snapshot to a file."""
+"""SIGTERM or SIGHUP while a command writes a snapshot to a file or a bucket."""
 
 from __future__ import annotations
 
@@ -6,11 +6,15 @@ import os
 import signal
 import subprocess
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
 
 from pyconsul.testing.local_thread import running_in_thread
+from pyconsul.testing.memory_server import server
+from tests.kit.processes import PYCONSUL
 
 TERMINATED_BEFORE_RENAME = """
 import signal, sys
@@ -36,3 +40,40 @@ def test_terminating_signal_leaves_no_temporary_file_and_stays_ignored_if_the_ca
     assert [file.suffix for file in tmp_path.iterdir()] == suffixes
     code = 0 if handler == "SIG_IGN" else 128 + signal.Signals[name]
     assert done.returncode == code and b"Traceback" not in done.stderr
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(("interval", "code"), [("0", 128 + signal.SIGTERM), ("1h", 0)])
+def test_snapshot_agent_ends_soon_after_sigterm_although_its_bucket_does_not_answer(interval: str, code: int) -> None:
+    """boto3 waits for a minute on each attempt of an upload, and Python does not exit before boto3's threads."""
+    pytest.importorskip("boto3")
+    uploading, finished = threading.Event(), threading.Event()
+
+    class SilentBucket(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"<ListBucketResult/>")
+
+        def do_PUT(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))  # While it still sends, boto3 can be interrupted.
+            uploading.set()
+            finished.wait()
+
+    with server() as consul, ThreadingHTTPServer(("127.0.0.1", 0), SilentBucket) as bucket:
+        threading.Thread(target=bucket.serve_forever, daemon=True).start()
+        line = [*PYCONSUL, "snapshot", "agent", f"-http-addr={consul.url}", f"-interval={interval}"]
+        line += ["-aws-s3-bucket=b", "-aws-s3-region=r", f"-aws-s3-endpoint=http://127.0.0.1:{bucket.server_port}"]
+        credentials = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_EC2_METADATA_DISABLED": "true"}
+        with subprocess.Popen(line, env={**os.environ, **credentials}, stderr=subprocess.PIPE) as process:
+            try:
+                assert uploading.wait(60)
+                process.terminate()
+                _, log = process.communicate(timeout=20)
+            finally:
+                process.kill()
+                finished.set()
+                bucket.shutdown()
+        assert process.returncode == code and b"Traceback" not in log
+        assert not consul.client.services.find("consul-snapshot", passing=False)
+        assert not any(entry.session for entry in consul.client.kv.list())
