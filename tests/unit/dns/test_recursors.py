@@ -11,6 +11,7 @@ import dns.rcode
 import dns.rrset
 import pytest
 
+from pyconsul.dns import wire
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.model.catalog import Node, Service
 from pyconsul.state.fsm.commands import Register
@@ -43,6 +44,13 @@ class NameServer(asyncio.DatagramProtocol):
         elif name not in {known for known, _ in KNOWN}:
             made.set_rcode(dns.rcode.NXDOMAIN)
         self.transport.sendto(made.to_wire(), addr)  # type: ignore[attr-defined]
+
+
+class RefusingNameServer(NameServer):
+    """Refuses with a bare header, as unbound does for a client outside its ``access-control``."""
+
+    def datagram_received(self, data: bytes, addr: object) -> None:
+        self.transport.sendto(data[:2] + b"\x81\x05" + bytes(8), addr)  # type: ignore[attr-defined]
 
 
 class ZoneWithRecursor:
@@ -113,3 +121,25 @@ async def test_unknown_ptr_queries_go_to_a_recursor_only_if_recursion_is_desired
     zone.responder.settings = DnsSettings()
     for unknown in (others, "8.b.d.0.1.0.0.2.ip6.arpa", "in-addr.arpa"):
         assert (await zone.ask(unknown, "PTR")).rcode() == dns.rcode.NXDOMAIN
+
+
+async def test_the_next_recursor_is_asked_at_once_after_a_refusal_without_the_question(zone: ZoneWithRecursor) -> None:
+    loop = asyncio.get_running_loop()
+    transport, _ = await loop.create_datagram_endpoint(RefusingNameServer, local_addr=("127.0.0.1", 0))
+    recursors = (f"127.0.0.1:{transport.get_extra_info('sockname')[1]}", *zone.responder.settings.recursors)
+    zone.responder.settings = DnsSettings(recursors=recursors, recursor_timeout=3600)
+    try:
+        async with asyncio.timeout(10):
+            assert await zone.records("both.example.com", "A") == ["A 192.0.2.1"]
+    finally:
+        transport.close()
+
+
+@pytest.mark.parametrize(
+    "start",
+    [b"\0\1\x81\x05", b"\0\0\x81\x00", b"\0\0\x81\x03", b"\0\0\x01\x05"],
+    ids=["another ID", "NOERROR", "NXDOMAIN", "not a response"],
+)
+def test_a_message_without_the_question_is_ignored_unless_it_reports_the_failure_of_this_query(start: bytes) -> None:
+    """Otherwise a forger could supply an answer without knowing which name was asked for."""
+    assert not wire.is_answer(start + bytes(8), wire.write_question("example.com", wire.A))
