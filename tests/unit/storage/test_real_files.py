@@ -109,9 +109,14 @@ def test_a_real_full_disk_is_reported_as_full() -> None:
 
 @pytest.mark.parametrize(
     ("number", "advice"),
-    [(errno.EACCES, "run it as the owner of the folder, or give its files to this user"), (errno.EIO, "disk")],
+    [
+        (errno.EACCES, "Under systemd, give them the owner of the data directory, with chown --reference"),
+        (errno.EOVERFLOW, "give it the owner and group of the data directory, with chown --reference"),
+        (errno.EIO, "disk"),
+    ],
 )
 def test_permission_error_advises_fixing_ownership_and_io_error_blames_the_disk(number: int, advice: str) -> None:
+    """Linux reports EOVERFLOW for a file whose owner an ID-mapped mount does not know."""
     guard, path = Guard(), Path("/var/lib/x")
     with pytest.raises(StorageError) as written, guard.change("write", path):
         raise OSError(number, os.strerror(number))
