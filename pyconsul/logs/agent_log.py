@@ -18,9 +18,9 @@ from typing import BinaryIO
 
 from pyconsul.config.sections import LogConfig
 from pyconsul.errors import ConfigError
-from pyconsul.logs.journal import is_journal, priority, with_priority
+from pyconsul.logs.journal import is_journal, with_priority
 from pyconsul.logs.log_file import LogFile
-from pyconsul.logs.log_lines import LEVELS, json_line, parse_level, text_line
+from pyconsul.logs.log_lines import LEVELS, json_line, level_name, parse_level, text_line
 from pyconsul.logs.log_output import LogOutput, write_all
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.retry import RetryPolicy
@@ -29,6 +29,8 @@ if sys.platform != "win32":
     import syslog
 
 ROOT = "agent"
+SYSLOG_PRIORITIES = {"TRACE": 7, "DEBUG": 6, "INFO": 5, "WARN": 4, "ERROR": 3}
+"""The syslog priority of each log level, as in Consul: ``debug``, ``info``, ``notice``, ``warning`` and ``err``."""
 QUEUED_LINES_MAX = 20_000
 """The maximum number of lines queued for the writer thread. A typical line has about 100 bytes."""
 ERROR_LINES_MAX = 1_000
@@ -248,7 +250,8 @@ class AgentLog:
         self._stdout.write([self._for_stdout(level, line) for level, line in lines])
         if self._facility is not None:
             for level, line in lines:
-                syslog.syslog(priority(level) | self._facility, line.encode("utf-8", "replace").decode())
+                priority = SYSLOG_PRIORITIES[level_name(level)]
+                syslog.syslog(priority | self._facility, line.encode("utf-8", "replace").decode())
 
     def _for_stdout(self, level: int, line: str) -> str:
         return with_priority(level, line) if self._to_journal else line

@@ -11,11 +11,6 @@ _PRIORITIES = ((logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6), (0, 
 """Pairs of a log level and its syslog priority. The numbers are literal because Windows has no ``syslog`` module."""
 
 
-def priority(level: int) -> int:
-    """Returns the syslog priority of a log level."""
-    return next(priority for least, priority in _PRIORITIES if level >= least)
-
-
 def is_journal(stream: IO[Any], environ: Mapping[str, str]) -> bool:
     """Whether systemd has connected this stream to the journal."""
     try:
@@ -27,5 +22,5 @@ def is_journal(stream: IO[Any], environ: Mapping[str, str]) -> bool:
 
 def with_priority(level: int, text: str) -> str:
     """Prefixes each line of ``text`` with the syslog priority of ``level``, such as ``<6>``."""
-    prefix = f"<{priority(level)}>"
+    prefix = next(f"<{priority}>" for least, priority in _PRIORITIES if level >= least)
     return prefix + text.replace("\n", f"\n{prefix}")

@@ -315,14 +315,26 @@ def test_unknown_syslog_facility_is_refused() -> None:
         AgentLog(log_config(syslog=True, syslog_facility="nosuch"), io.BytesIO(), root=ROOT)
 
 
-def test_log_line_is_sent_to_syslog_with_its_priority_and_facility(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("level", "expected"),
+    [
+        ("TRACE", syslog.LOG_DEBUG),
+        ("DEBUG", syslog.LOG_INFO),
+        ("INFO", syslog.LOG_NOTICE),
+        ("WARN", syslog.LOG_WARNING),
+        ("ERROR", syslog.LOG_ERR),
+    ],
+)
+def test_log_line_is_sent_to_syslog_with_consuls_priority_and_the_configured_facility(
+    monkeypatch: pytest.MonkeyPatch, level: str, expected: int
+) -> None:
     sent: list[tuple[int, str]] = []
     monkeypatch.setattr(syslog, "syslog", lambda priority, line: sent.append((priority, line)))
-    one = AgentLog(log_config(syslog=True), io.BytesIO(), root=ROOT)
-    logging.getLogger(ROOT).error("bad")
+    one = AgentLog(log_config(syslog=True, level=level), io.BytesIO(), root=ROOT)
+    logging.getLogger(ROOT).log(logging.getLevelNamesMapping()[level], "bad")
     one.stop()
     ((priority, line),) = sent
-    assert priority == syslog.LOG_ERR | syslog.LOG_LOCAL0
+    assert priority == expected | syslog.LOG_LOCAL0
     assert line.endswith(": bad")
 
 
