@@ -85,7 +85,7 @@ def test_hcl_string_literals_are_parsed(text: str, value: str) -> None:
 
 def test_error_line_number_counts_lines_in_heredocs_comments_and_interpolations() -> None:
     text = 'a = <<EOF\nx\nEOF\n/* \n */ b = "${\n}"\n?'
-    with pytest.raises(ConfigError, match=r"^At 7:1: illegal char$"):
+    with pytest.raises(ConfigError, match=r"^At 7:1: illegal char '\?'$"):
         parse_hcl(text)
 
 
@@ -102,6 +102,7 @@ def test_error_line_number_counts_lines_in_heredocs_comments_and_interpolations(
         ("}", "At 1:1: expected: IDENT | STRING | ASSIGN | LBRACE got: RBRACE"),
         ("a = 1\n\u00a0 b = 2", "At 2:1: illegal char U+00A0, no-break space"),
         ("a = \u201cx\u201d", "At 1:5: illegal char '\u201c' U+201C, left double quotation mark"),
+        ("```json\n{}\n```", "At 1:1: illegal char '`'"),
         ("a = [1 2]", "At 1:8: error parsing list, expected comma or list end, got: NUMBER"),
         ("a = [1", "At 1:7: error parsing list, expected comma or list end, got: EOF"),
         ('a = "x', "At 1:5: literal not terminated"),
