@@ -35,6 +35,15 @@ def test_intention_commands_have_the_expected_output_and_exit_codes(run: Run, en
     assert shown.startswith(f"Source:       *\nDestination:  db\nAction:       deny\nID:           {identity}\n")
 
 
+def test_intention_get_shows_an_intention_of_a_config_entry_which_has_no_creation_time(
+    run: Run, environ: dict[str, str]
+) -> None:
+    entry = b'{"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "allow"}]}'
+    assert run("config", "write", "-", stdin=entry, environ=environ)[0] == 0
+    shown = "Source:       web\nDestination:  db\nAction:       allow\n"
+    assert run("intention", "get", "web", "db", environ=environ) == (0, shown, "")
+
+
 def test_config_commands_have_the_expected_output_and_exit_codes(
     run: Run, environ: dict[str, str], tmp_path: Path
 ) -> None:
