@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
 import pytest
@@ -15,6 +15,7 @@ import pytest
 from pyconsul.testing.local_thread import running_in_thread
 from pyconsul.testing.memory_server import server
 from tests.kit.processes import PYCONSUL
+from tests.support.web_server import WebServer
 
 TERMINATED_BEFORE_RENAME = """
 import signal, sys
@@ -60,7 +61,7 @@ def test_snapshot_agent_ends_soon_after_sigterm_although_its_bucket_does_not_ans
             uploading.set()
             finished.wait()
 
-    with server() as consul, ThreadingHTTPServer(("127.0.0.1", 0), SilentBucket) as bucket:
+    with server() as consul, WebServer(("127.0.0.1", 0), SilentBucket) as bucket:
         threading.Thread(target=bucket.serve_forever, daemon=True).start()
         line = [*PYCONSUL, "snapshot", "agent", f"-http-addr={consul.url}", f"-interval={interval}"]
         line += ["-aws-s3-bucket=b", "-aws-s3-region=r", f"-aws-s3-endpoint=http://127.0.0.1:{bucket.server_port}"]
