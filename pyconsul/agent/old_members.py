@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from pyconsul.formats import FORMAT_1, OLDEST_PEER, RELEASE_TAG, RELEASES, format_of
 from pyconsul.gossip.foreign import is_ours
 from pyconsul.gossip.member import ALIVE, Member
 from pyconsul.system.log import pairs
 
+REMEDY = "Stop all agents and upgrade them together, or first upgrade all agents to 0.8.0"
 TOO_OLD = (
     f"A member's release is too old for this version, which runs in one cluster only with {RELEASES[OLDEST_PEER]} and "
-    "later. Stop all agents and upgrade them together, or first upgrade all agents to 0.8.0"
+    f"later. {REMEDY}"
 )
+
+
+def is_too_old(tags: Mapping[str, str]) -> bool:
+    """Returns whether these gossip tags are those of an agent of pyconsul that this version does not support."""
+    return is_ours(tags) and (format_of(tags) or 0) < OLDEST_PEER
 
 
 class OldMembers:
@@ -25,8 +31,7 @@ class OldMembers:
 
     def check(self, members: Iterable[Member]) -> None:
         for member in members:
-            is_too_old = is_ours(member.tags) and (format_of(member.tags) or 0) < OLDEST_PEER
-            if is_too_old and member.status == ALIVE and member.name not in self._warned_of:
+            if is_too_old(member.tags) and member.status == ALIVE and member.name not in self._warned_of:
                 self._warned_of.add(member.name)
                 version = member.tags.get(RELEASE_TAG, RELEASES[FORMAT_1])
                 self._logger.warning(TOO_OLD, extra=pairs(member=member.name, version=version))

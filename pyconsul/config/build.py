@@ -187,6 +187,8 @@ class _Builder:
             without_effect=ignored,
             unprotected=refused,
         )
+        if config.format_upgrade_delay_seconds < 0:
+            values.errors.append("format_upgrade_delay cannot be negative: remove it, or say how long to wait")
         self._check_others()
         values.raise_errors()
         return self._check(config)

@@ -89,6 +89,13 @@ def test_consul_agents_get_only_a_note_but_an_outdated_pyconsul_agent_is_a_findi
     assert list(agent_notes([agent("a"), consul, old], {})) == ["Agents of Consul: 1 with 1.16.1."]
     (finding,) = find([agent("a"), consul, old], [], [], NOW)
     assert finding.what == "The agents have different versions: a has 0.2.0, o has one before 0.2.0."
+    assert finding.remedy.startswith("The release of o is too old") and "Stop all agents" in finding.remedy
+
+
+def test_doctor_advises_a_rolling_upgrade_for_an_agent_of_the_last_release() -> None:
+    last = agent("o", version="0.8.0", member={"Tags": {"build": "1.16.1:pyconsul", "format": "8", "use_tls": "1"}})
+    (finding,) = find([agent("a"), last], [], [], NOW)
+    assert finding.remedy == "Update the older ones, one after the other."
 
 
 def test_translate_wan_addrs_on_the_servers_only_is_a_finding_once_there_is_another_datacenter() -> None:

@@ -102,6 +102,15 @@ def test_token_file_with_several_lines_gets_a_hint_that_says_so(
     assert "The token in -token-file has several lines" in one_line(shown)
 
 
+@pytest.mark.parametrize(("stray", "named"), [("\x1a", "U+001A"), ("\ufeff", "U+FEFF")])
+def test_token_file_with_an_invisible_character_is_refused_with_the_file_and_the_character(
+    at_terminal: AtTerminal, with_acls: dict[str, str], stray: str, named: str
+) -> None:
+    Path("token").write_text(f"m\n{stray}", "utf-8")
+    shown = one_line(at_terminal("kv", "put", "-token-file=token", "a", environ=with_acls)[1])
+    assert "token file token : remove the invisible character" in shown and named in shown
+
+
 def test_migrate_names_the_flag_for_the_remote_token(at_terminal: AtTerminal, with_acls: dict[str, str]) -> None:
     shown = at_terminal("migrate", f"-from=http://{with_acls['CONSUL_HTTP_ADDR']}", "-print-config")[1]
     assert one_line(shown).endswith(TWO_TOKENS)
