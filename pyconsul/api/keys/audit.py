@@ -7,9 +7,6 @@ import msgspec
 from pyconsul.api.call import Call
 from pyconsul.model.history import Author
 
-BY_KEY, BY_TXN, BY_SESSION, BY_UNDO = "kv", "txn", "session", "undo"
-"""The endpoints through which a key can change."""
-
 CACHE_SIZE = 1024
 """The maximum number of cached audit headers. Encoded headers are cached because most clients write repeatedly."""
 

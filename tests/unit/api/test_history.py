@@ -99,7 +99,7 @@ async def test_a_point_in_time_list_omits_a_key_that_changed_too_often_and_warns
     agent = await edited()
     for number in range(30):
         await agent.ask("PUT", "/v1/kv/app/heartbeat", number)
-    index = (await agent.ask("GET", "/v1/history/app/heartbeat"))["Changes"][0]["Index"] - 1
+    index = (await agent.ask("GET", "/v1/history/app/heartbeat"))["Changes"][1]["Index"] - 1
     answer = await agent.respond("GET", f"/v1/history/app/?recurse&at={index}")
     assert b"heartbeat" not in answer.body and b"app/dsn" in answer.body
     assert headers_of(answer)["X-Pyconsul-Warnings"].startswith('["\\"app/heartbeat\\": it changed too often')

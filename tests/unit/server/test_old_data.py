@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import logging
 import shutil
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
 
+from pyconsul.model.history import FOREVER
 from pyconsul.raft.messages import NORMAL, HardState
 from pyconsul.server.replication.apply import apply_entry
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.since import PARTS
+from pyconsul.state.history.reader import HistoryReader, KeyVersion
 from pyconsul.state.store import INDEX_TABLE, Store
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.releases import logs
@@ -52,7 +55,22 @@ def compare(now: Store, then: Store) -> None:
     # These logs also drop the history up to future indexes, as no leader does. Only loading removes such values.
     now.history.load([row for row in now.history.freeze() if row is not None])
     for kind in PARTS.keys() - {INDEX_TABLE}:  # later versions have more of those
-        assert list(now.parts[kind].freeze()) == list(then.parts[kind].freeze()), f"rows of kind {kind}"
+        if now.parts[kind] is not now.history:
+            assert list(now.parts[kind].freeze()) == list(then.parts[kind].freeze()), f"rows of kind {kind}"
+    compare_histories(now, then)
+
+
+def compare_histories(now: Store, then: Store) -> None:
+    """The history may have more items than a release made of the same log, but it has each of its former values."""
+    extent = attrgetter("on", "since", "since_at", "now", "gaps", "excluded")
+    assert extent(now.history) == extent(then.history)
+    assert former_values(now) >= former_values(then)
+
+
+def former_values(store: Store) -> set[tuple[bytes, int, KeyVersion | None]]:
+    """Returns the key of each item, the index of its first write, and the version that this write has replaced."""
+    found, _ = HistoryReader(store, b"", True).changes(FOREVER)
+    return {(each.change.key, each.change.first_index, each.before) for each in found}
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)

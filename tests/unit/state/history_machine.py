@@ -35,12 +35,12 @@ class HistoryMachine:
     def store(self) -> Store:
         return self.machine.store
 
-    def do(self, command: Any, after_ms: int = 0, by: str = "") -> int:
+    def do(self, command: Any, after_ms: int = 0, by: str = "", way: str = "") -> int:
         """Returns the index."""
         self.now += after_ms
         data = c.encode(command)
         if command.signed:
-            data = with_header(data, msgspec.msgpack.encode(Author(name=by)), self.now)
+            data = with_header(data, msgspec.msgpack.encode(Author(name=by, way=way)), self.now)
         self.machine.apply_bytes(self.machine.applied_index + 1, data)
         return self.machine.applied_index
 

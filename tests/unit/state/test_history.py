@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import zlib
 from collections.abc import Iterator
 from typing import Any
@@ -12,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyconsul.model.catalog import Check, Node
-from pyconsul.model.history import FOREVER, Author
+from pyconsul.model.history import BY_KEY, BY_UNDO, FOREVER, Author, Change
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.session import Session
 from pyconsul.state.fsm import commands as c
@@ -30,6 +31,7 @@ from pyconsul.state.history.reader import (
     NotRetainedError,
     PageCursor,
 )
+from pyconsul.state.history.rows import OPEN, change_rows, head_row
 from pyconsul.state.store import KEYS
 from tests.unit.state.history_machine import BEGUN, HOUR, HistoryMachine, holds
 
@@ -115,8 +117,9 @@ def test_former_values_are_correct_even_for_locked_or_frequently_rewritten_keys(
         server.do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
         server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
         for index, content in states_of(server, steps).items():
-            certain = {key: value for key, value in known(server, index).items() if value != TOO_OFTEN}
-            assert certain.items() <= content.items()
+            found = known(server, index)
+            certain = {key: value for key, value in found.items() if value != TOO_OFTEN}
+            assert certain.items() <= content.items() and content.keys() <= found.keys()
 
 
 removals = st.one_of(
@@ -234,12 +237,14 @@ def test_lock_churn_and_frequently_rewritten_keys_barely_grow_the_history(server
     edited = server.do(c.KVSet(b"config", b"by a person"), HOUR)
     for number in range(20_000):
         server.do(c.KVSet(b"heartbeat", b"%d" % number), 5000)
-        name = b"lock/%d" % number
-        server.do(c.KVLock(name, b"held", 0, SESSION))
-        server.do(c.KVDelete(name) if number % 2 else c.KVDeleteTree(name))
+        server.do(c.KVLock(b"lock", b"held", 0, SESSION), by=f"host {number % 3}")
+        server.do(c.KVDelete(b"lock") if number % 2 else c.KVDeleteTree(b"lock"))
     found, _ = server.past(b"heartbeat", False).changes(1000)
-    assert len(found) == key_history.PACE_MAX + 1  # a day and a bit
+    assert len(found) == key_history.PACE_MAX + 3  # Two series, one of a whole day, and the last write of each.
     assert sum(each.change.count for each in found) == 20_000
+    found, _ = server.past(b"lock", False).changes(1000)
+    assert len(found) == 2 * (key_history.SERIES_ITEMS_MAX + 1)
+    assert sum(each.change.count for each in found) == 40_000
     assert server.store.history.size == 0 and len(server.store.history.closed) < 100
     assert known(server, edited)[b"config"] == (b"by a person", 0)
     assert known(server, edited + 30_000)[b"heartbeat"] == TOO_OFTEN
@@ -278,17 +283,100 @@ def undone(server: HistoryMachine, key: bytes) -> dict[bytes, bytes | None]:
 
 
 @pytest.mark.parametrize("asked", [b"app/state", b"app/"])
-def test_undo_reverts_a_coalesced_series_of_writes_and_nothing_earlier(server: HistoryMachine, asked: bytes) -> None:
+def test_undo_reverts_only_the_last_write_of_a_series(server: HistoryMachine, asked: bytes) -> None:
     server.do(c.Register(NODE))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
     server.do(c.KVSet(b"app/state", b"good"))
     server.do(c.KVSet(b"app/other", b""))
     server.do(c.KVLock(b"app/state", b"being edited", 0, SESSION))
     server.do(c.KVUnlock(b"app/state", b"bad", 0, SESSION))
-    assert undone(server, asked) == {b"app/state": b"good"}
+    assert undone(server, asked) == {b"app/state": b"being edited"}
     for number in range(1, 13):
         server.do(c.KVSet(b"app/quick", b"%d" % number))
-    assert undone(server, asked.replace(b"state", b"quick")) == {b"app/quick": b"9"}
+    assert undone(server, asked.replace(b"state", b"quick")) == {b"app/quick": b"11"}
+
+
+def test_undo_of_a_folder_reverts_only_the_last_of_a_series_of_transactions(server: HistoryMachine) -> None:
+    for number in range(1, 15):
+        server.do(c.Txn([c.KVOp("set", key, b"%d" % number) for key in (b"app/a", b"app/b")]))
+    assert undone(server, b"app/") == {b"app/a": b"13", b"app/b": b"13"}
+
+
+def test_undo_restores_a_deleted_folder_although_its_lock_was_taken_again(server: HistoryMachine) -> None:
+    server.do(c.Register(NODE))
+    server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
+    server.do(c.KVSet(b"app/dsn", b"kept"))
+    server.do(c.KVLock(b"app/leader", b"a", 0, SESSION))
+    server.do(c.KVDeleteTree(b"app/"))
+    assert undone(server, b"app/") == {b"app/dsn": b"kept", b"app/leader": b"a"}
+    server.do(c.KVLock(b"app/leader", b"a", 0, SESSION))
+    assert undone(server, b"app/") == {b"app/dsn": b"kept"}
+
+
+def test_an_undo_is_not_coalesced_even_in_a_series_of_many_authors(server: HistoryMachine) -> None:
+    for number in range(50):
+        server.do(c.KVSet(b"counter", b"%d" % number), by=f"host {number}")
+    undo = server.do(c.KVSet(b"counter", b"48"), by="operator", way=BY_UNDO)
+    for number in range(50):
+        server.do(c.KVSet(b"counter", b"%d" % number), by=f"host {number}")
+    assert known(server, undo - 1) == {b"counter": (b"49", 0)}
+
+
+def test_edits_of_a_key_are_all_kept_although_a_lock_has_just_had_its_name(server: HistoryMachine) -> None:
+    server.do(c.Register(NODE))
+    server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
+    server.do(c.KVLock(b"a", b"held", 0, SESSION))
+    server.do(c.KVDelete(b"a"))
+    edits = {server.do(c.KVSet(b"a", value)): {b"a": (value, 0)} for value in (b"1", b"2", b"3", b"4")}
+    assert {index: known(server, index) for index in edits} == edits
+
+
+@pytest.mark.parametrize("way", [BY_KEY, BY_UNDO])
+def test_another_author_does_not_move_the_daily_value_of_a_heartbeat(server: HistoryMachine, way: str) -> None:
+    """If it did, replaying a log would coalesce a value that the release which wrote the log has kept."""
+    server.do(c.Register(NODE))
+    server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
+    beats = [
+        server.do(c.KVLock(b"a", b"%d" % hour, 0, SESSION), HOUR, *(("bob", way) if hour == 5 else ("robot", BY_KEY)))
+        for hour in range(40)
+    ]
+    assert known(server, beats[23]) == {b"a": (b"23", 0)}
+
+
+def test_undo_refuses_if_a_stored_item_has_coalesced_the_last_write(server: HistoryMachine) -> None:
+    """Snapshots of earlier releases have such items, whose old value is not the one that the last write replaced."""
+    first = server.do(c.KVSet(b"a", b"1"))
+    last = server.do(c.KVSet(b"a", b"3"))
+    merged = Change(b"a", last, BEGUN, b"", b"0", 1, 0, 1, 1, 2, first, BEGUN, key_history.PACE_MAX, False)
+    server.store.history.load([head_row(0, BEGUN, BEGUN), *change_rows(OPEN, [merged])])
+    past = server.past(b"a", False)
+    assert past.undo(past.last_change()) == (last - 1, [], [(b"a", TOO_OFTEN)])
+
+
+def test_a_reader_is_not_affected_by_later_writes_to_a_series(server: HistoryMachine) -> None:
+    for count in range(1, 15):
+        server.do(c.KVSet(b"a", b"%d" % count))
+        past = server.past()
+        before = copy.deepcopy(past.changes(100))
+        for value in (b"x", b"y", b"z")[: 3 * (count >= key_history.PACE_MAX)]:
+            server.do(c.KVSet(b"a", value))
+        assert past.changes(100) == before
+
+
+@pytest.mark.parametrize("how", ["keep", "trim", "forget"])
+def test_a_value_dropped_from_an_unfinished_series_is_absent_from_later_snapshots(
+    server: HistoryMachine, how: str
+) -> None:
+    for number in range(12):
+        server.do(c.KVSet(b"db/password", b"%d" % number), by="robot")
+    server.do(c.KVSet(b"db/password", b"hunter2"), by="bob")
+    replaced = server.do(c.KVSet(b"db/password", b"new"), by="robot")
+    server.do(c.KVSet(b"db/password", b"newer"), by="carol")
+    assert holds(server, b"hunter2")
+    commands = {"keep": c.HistoryKeep(True, replaced, BEGUN), "trim": c.HistoryTrim(b"db/", replaced, BEGUN)}
+    server.do(commands.get(how, c.HistoryForget(b"db/password", False)))
+    assert not holds(server, b"hunter2")
+    assert len(server.past().changes(10)[0]) == (how != "forget")
 
 
 def test_undo_of_a_folder_skips_a_frequently_rewritten_key_and_reverts_the_last_edit(server: HistoryMachine) -> None:
