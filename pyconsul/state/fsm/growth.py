@@ -12,6 +12,7 @@ from typing import Any
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import CONSUL_SERVICE, Service
+from pyconsul.model.kv import SEMAPHORE_FLAGS
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.kv import ENTRY_BYTES, KVTable, entry_size
 from pyconsul.state.last_backup import KEY as LAST_BACKUP
@@ -19,8 +20,6 @@ from pyconsul.state.store import Store
 
 LOCK_VALUE_BYTES = 16 << 10
 """The largest value with which a lock is exempt from the quota. A larger lock counts like any other key."""
-SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
-"""The KV flags that Consul's clients set on the key that lists a semaphore's holders."""
 
 _KEY_VERBS: dict[type, str] = {c.KVSet: "set", c.KVCas: "cas", c.KVLock: "lock", c.KVUnlock: "unlock"}
 

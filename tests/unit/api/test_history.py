@@ -12,7 +12,9 @@ import pytest
 
 from pyconsul.api import history_queue
 from pyconsul.errors import CallerError
-from pyconsul.state.fsm.commands import HistoryExclude
+from pyconsul.model.catalog import Node
+from pyconsul.model.kv import LOCK_FLAGS, SEMAPHORE_FLAGS
+from pyconsul.state.fsm.commands import HistoryExclude, Register, SessionDestroy
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent, headers_of
 from tests.unit.api.guarded_agent import guarded_agent
@@ -276,3 +278,61 @@ async def test_long_history_and_undo_responses_are_streamed_with_all_changes() -
         changes = json.loads(b"".join([piece async for piece in response.pieces]))["Changes"]
         assert sorted(each["Key"] for each in changes) == [f"app/{number:02}" for number in range(40)]
         assert all(len(each[side]["Value"]) == 80_000 for each in changes for side in ("Before", "After"))
+
+
+async def test_an_undo_of_a_busy_key_reverts_one_write_and_can_be_undone() -> None:
+    agent = MemoryAgent()
+    for number in range(1, 15):
+        await agent.ask("PUT", "/v1/kv/app/release", number)
+    for target, expected in (
+        ("app/release", "13"),
+        ("app/release", "14"),
+        ("app/?recurse", "13"),
+        ("app/?recurse", "14"),
+    ):
+        await agent.ask("PUT", f"/v1/undo/{target}")
+        assert await agent.ask("GET", "/v1/kv/app/release?raw") == expected
+
+
+async def test_a_write_in_the_middle_of_another_authors_series_is_credited_to_its_own_author() -> None:
+    agent = MemoryAgent()
+    for number, peer in enumerate([*["10.0.0.1"] * 12, "10.0.0.2", *["10.0.0.1"] * 3]):
+        await agent.fetch("PUT", "/v1/kv/workers", number, peer=peer)
+    found = (await agent.ask("GET", "/v1/history/workers?limit=4"))["Changes"]
+    assert [(each["By"]["Address"][-1], each["Count"]) for each in found] == [("1", 1), ("1", 2), ("2", 1), ("1", 3)]
+
+
+async def lock(agent: MemoryAgent, key: str) -> str:
+    """Creates a key by locking it, and returns the ID of the session, whose end deletes the key."""
+    agent.apply(Register(Node("", "n", "10.0.0.1", "dc1")))
+    body = {"Node": "n", "NodeChecks": [], "Behavior": "delete", "LockDelay": "0s"}
+    session = (await agent.ask("PUT", "/v1/session/create", body))["ID"]
+    assert await agent.ask("PUT", f"/v1/kv/{key}?acquire={session}", b"held")
+    return str(session)
+
+
+async def test_a_key_that_a_lock_created_is_known_after_its_deletion_and_can_be_restored() -> None:
+    agent = MemoryAgent()
+    await lock(agent, "job/progress")
+    index = agent.store.state_index
+    await agent.ask("DELETE", "/v1/kv/job/?recurse")
+    assert await agent.ask("GET", f"/v1/history/job/progress?raw&at={index}") == "held"
+    await agent.ask("PUT", "/v1/undo/job/?recurse")
+    assert await agent.ask("GET", "/v1/kv/job/progress?raw") == "held"
+
+
+async def test_the_list_of_deleted_keys_leaves_out_ended_locks_before_it_applies_the_limit() -> None:
+    agent = MemoryAgent()
+    await lock(agent, "by-hand")
+    await agent.ask("DELETE", "/v1/kv/by-hand")
+    for key, flags in (("expired", 0), ("lock", LOCK_FLAGS), ("semaphore", SEMAPHORE_FLAGS)):
+        await agent.ask("PUT", f"/v1/kv/{key}?flags={flags}", 1)
+        await agent.ask("DELETE", f"/v1/kv/{key}")
+    await agent.ask("PUT", f"/v1/session/destroy/{await lock(agent, 'destroyed')}")
+    await agent.backend.consensus.write(SessionDestroy(await lock(agent, "expired")))
+    await lock(agent, "node-gone")
+    await agent.ask("PUT", "/v1/catalog/deregister", {"Node": "n"})
+    found = (await agent.ask("GET", "/v1/history/?recurse&latest&deleted&limit=1"))["Changes"]
+    assert [each["Key"] for each in found] == ["by-hand"]
+    found = (await agent.ask("GET", "/v1/history/?recurse&latest"))["Changes"]
+    assert [each["Key"] for each in found if each["Way"] == "session"] == ["node-gone", "expired", "destroyed"]

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 
 import pytest
 
 import pyconsul
 from pyconsul.state.history.pages import VALUE_MAX
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_backend import LocalBackend
+from pyconsul.testing.local_thread import running_local_server
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 
@@ -169,3 +173,31 @@ def test_a_key_is_deleted_and_its_history_forgotten_in_one_step(
     code, shown = at_terminal("kv", "delete", "-forget", "a", environ=environ)
     assert code == 0 and "Forgotten" in shown and "snapshots" in shown
     assert known() == {"d"} and run("kv", "get", "-recurse", environ=environ)[1] == ""
+
+
+@pytest.mark.access_control
+def test_the_commands_and_the_python_client_say_that_a_value_is_withheld_and_which_token_gets_it(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    config = agent_config(acl={"enabled": True, "default_policy": "deny"})
+    with running_local_server(config, partial(LocalBackend, management_secret="m")) as address:
+        managing = {"CONSUL_HTTP_ADDR": address, "CONSUL_HTTP_TOKEN": "m"}
+        run("kv", "put", "db", "hunter2", environ=managing)
+        at = json.loads(run("kv", "get", "-format=json", "db", environ=managing)[1])["ModifyIndex"]
+        run("kv", "delete", "db", environ=managing)
+        run("acl", "policy", "create", "-name=p", '-rules=key "db" { policy = "write" }', environ=managing)
+        token = json.loads(run("acl", "token", "create", "-policy-name=p", "-format=json", environ=managing)[1])
+        later, remedy = {**managing, "CONSUL_HTTP_TOKEN": token["SecretID"]}, 'or one with acl = "write"'
+
+        for line in (f"get -at={at}", "undo -yes"):
+            code, shown, said = run("kv", *line.split(), "db", environ=later)
+            assert (code, shown) == (1, "") and '"db" is withheld' in said and remedy in said
+        code, shown, said = run("kv", "history", "-diff", "db", environ=later)
+        assert code == 0 and shown.count("(the value is withheld)") == 2 and remedy in said
+
+        with pyconsul.Client(address, token=token["SecretID"]) as client:
+            assert [(each.before, each.after) for each in client.kv.history("db")] == [(None, None)] * 2
+            assert remedy in caplog.text
+            for call in (partial(client.kv.get, at=at), client.kv.plan_undo, client.kv.undo):
+                with pytest.raises(pyconsul.StatusError, match=remedy):
+                    call("db")

@@ -275,6 +275,37 @@ async def test_a_stream_resumes_with_a_primary_datacenter_token_and_ends_on_its_
 
 
 @pytest.mark.access_control
+@pytest.mark.parametrize("rules", ["", 'acl = "write"'])
+async def test_a_token_that_the_datacenter_does_not_store_gets_missed_former_values_only_with_acl_write(
+    follow: Follow, rules: str
+) -> None:
+    primary = guarded(f'key_prefix "" {{ policy = "read" }} {rules}')
+    server = FeedServer(lambda own, _: through_primary(own, primary.publisher.api.resolver))
+    server.apply(KVSet(b"b", b""))
+    before = server.consensus.store.state_index
+    for each in (KVSet(b"a/1", b"secret"), KVDelete(b"a/1"), KVSet(b"a/2", b"")):
+        server.apply(each)
+    reader = await follow(server, f"kv=a/&index={before}", "t")
+    await until(lambda: ("a/2",) in reader.view)
+    assert reader.names.count("change") == (3 if rules else 0)
+    assert rules or 'only a token with acl = "write"' in (await reader.got("reset")).data["Reason"]
+
+
+@pytest.mark.access_control
+async def test_a_stream_that_resumes_before_the_time_of_its_token_says_which_token_gets_the_values(
+    follow: Follow,
+) -> None:
+    server = guarded('key_prefix "" { policy = "read" }')
+    before = server.consensus.store.state_index
+    for each in (KVSet(b"a/1", b"secret"), KVDelete(b"a/1"), AclSet(Token("later", "later", policies=["p"]))):
+        server.apply(each)
+    reader = await follow(server, f"kv=a/&index={before}", "later")
+    await reader.got("end-of-snapshot")
+    assert reader.names == ["reset", "end-of-snapshot"]
+    assert (await reader.got("reset")).data == {"Reason": subscription.TOKEN_CHANGED}
+
+
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     ("query", "token", "status", "text"),
     [
