@@ -318,3 +318,23 @@ def test_a_double_click_makes_one_token(site: BrowserTab, guarded: AgentProcess)
     page.get_by_role("button", name="Create", exact=True).dblclick()
     expect(page.locator("h1")).to_have_text("only one")
     assert [each["Description"] for each in ask(guarded, "GET", "/v1/acl/tokens")].count("only one") == 1
+
+
+def test_a_value_from_before_the_tokens_time_is_called_withheld_and_is_not_restored(
+    site: BrowserTab, guarded: AgentProcess
+) -> None:
+    ask(guarded, "PUT", "/v1/kv/docker/old/password", b"hunter2")
+    ask(guarded, "DELETE", "/v1/kv/docker/old/password")
+    token = ask(guarded, "PUT", "/v1/acl/token", {"Policies": [{"Name": "docker"}]})
+    use(site, token["SecretID"])
+    page = site.open("dc1/kv/docker/old/password/edit?view=history")
+    expect(page.get_by_text("This value of 7 B is withheld.")).to_be_visible()
+    expect(page.get_by_text('or one with acl = "write"')).to_be_visible()
+    expect(page.get_by_role("button", name="Restore this value")).to_have_count(0)
+    assert violations(page) == []
+    site.open("dc1/kv/docker/old/?deleted=1")
+    page.get_by_role("button", name="Restore", exact=True).click()
+    expect(page.get_by_text("1 key could not be restored: former values are withheld")).to_contain_text('acl = "write"')
+    expect(page.get_by_text("not kept")).to_have_count(0)
+    assert site.writes == []
+    ask(guarded, "DELETE", f"/v1/acl/token/{token['AccessorID']}")

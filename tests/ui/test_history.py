@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 from urllib.parse import quote
 
 import pytest
 
+from pyconsul.model.kv import LOCK_FLAGS, SEMAPHORE_FLAGS
 from tests.kit.processes import AgentProcess, Cluster, call_api
 from tests.ui.accessibility import violations
 from tests.ui.seeding import get, put, put_many
@@ -68,6 +70,47 @@ def test_deleted_keys_of_a_folder_can_be_restored_singly_or_all_at_once(site: Br
     expect(page.get_by_text("Restored 3 keys")).to_be_visible()
     assert sorted(call_api(agent, "GET", "/v1/kv/lost/?keys")) == ["lost/deep/gone", "lost/gone", "lost/kept"]
     call_api(agent, "DELETE", "/v1/kv/lost/?recurse")
+
+
+def test_restore_all_brings_back_the_last_value_of_a_busy_key_and_no_ended_lock(
+    site: BrowserTab, seeded: Cluster
+) -> None:
+    agent = seeded.agents[0]
+    for number in range(8):
+        put(agent, "ended/busy", b"%d" % number)
+        call_api(agent, "DELETE", "/v1/kv/ended/busy")
+    session = call_api(agent, "PUT", "/v1/session/create", {"Behavior": "delete"})["ID"]
+    put(agent, "ended/member", b"", f"?acquire={session}")
+    call_api(agent, "PUT", f"/v1/session/destroy/{session}")
+    for key, flags in (("lock", LOCK_FLAGS), ("semaphore", SEMAPHORE_FLAGS), ("plain", 0)):
+        put(agent, f"ended/{key}", b"x", f"?flags={flags}")
+    call_api(agent, "DELETE", "/v1/kv/ended/?recurse")
+    page = site.open("dc1/kv/ended/?deleted=1")
+    expect(page.get_by_role("table", name="Deleted keys").locator("[data-row]")).to_have_text(["plain", "busy"])
+    page.get_by_role("button", name="Restore all").click()
+    expect(page.get_by_text("Restored 2 keys")).to_be_visible()
+    assert call_api(agent, "GET", "/v1/kv/ended/?keys") == ["ended/busy", "ended/plain"]
+    assert get(agent, "ended/busy")["Value"] == b"7"  # type: ignore[index]
+    call_api(agent, "DELETE", "/v1/kv/ended/?recurse")
+
+
+def test_a_change_that_joined_a_series_since_it_was_listed_opens_that_series(site: BrowserTab, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    for number in range(12):
+        put(agent, "series", b"value %d" % number)
+    page = site.page
+
+    def write_first(route: Any) -> None:
+        for number in range(12, 15):
+            put(agent, "series", b"value %d" % number)
+        route.continue_()
+
+    page.route(re.compile(r"/v1/history/series\?.*before="), write_first, times=1)
+    page.route(re.compile(r"/v1/kv/series\?.*index="), lambda route: None)  # The page learns of no later write.
+    site.open("dc1/kv/series/edit?view=history")
+    expect(page.get_by_label("Before the change")).to_contain_text("value 8")
+    expect(page.get_by_label("After the change")).to_contain_text("value 13")
+    call_api(agent, "DELETE", "/v1/kv/series")
 
 
 def test_over_1000_deleted_keys_can_be_restored_in_batches(site: BrowserTab, seeded: Cluster) -> None:

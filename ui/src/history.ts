@@ -6,8 +6,10 @@ import { formatWhen, shorten } from "./format";
 import { type Query, type RawEntry, addressablePart, isAddressable, keyUrl } from "./kv";
 
 interface Version {
-  /** null, though it has a size: it was not kept, or not asked for. */
+  /** null, though it has a size: it was not kept, is withheld, or was not asked for. */
   Value: string | null;
+  /** The value was replaced before the token got its permissions. The first warning says which token gets it. */
+  Withheld?: true;
   Size: number;
   Flags: string;
 }
@@ -48,6 +50,8 @@ const BUSY_TRIES = 5;
 const BUSY_PAUSE_MS = 1000;
 const BUSY_PAUSE_MAX_MS = 30_000;
 export const CHANGES_MAX = 1000;
+/** So many of a key's newest changes cover the row that it is in the middle of, with one for each author. */
+const ROW_ITEMS_MAX = 25;
 
 /** False once the servers have said that they keep none. */
 export const historyKept = signal(true);
@@ -153,20 +157,25 @@ export function useLatest(entries: RawEntry[]): (key: string) => Change | undefi
 }
 
 /** One change with its values. Of a key that is written all the time, it may have become part of a longer row. */
-export async function readChange({ Key, Index }: Change): Promise<Change | undefined> {
-  const past = await readPast(Key, { before: Index + 1, limit: 1 });
-  const found = past?.changes.find((each) => each.Index === Index);
-  return found ?? (await readPast(Key, { limit: 1 }))?.changes.find(({ First }) => First.Index <= Index);
+export async function readChange({ Key, Index }: Change): Promise<Past | undefined> {
+  for (const query of [{ before: Index + 1, limit: 1 }, { limit: ROW_ITEMS_MAX }] as Query[]) {
+    const past = await readPast(Key, query);
+    const found = past?.changes.find((each) => each.First.Index <= Index && Index <= each.Index);
+    if (past && found) return { ...past, changes: [found] };
+  }
+  return undefined;
 }
 
-/** What deletions below a prefix took away; less than that, if values were not kept. */
-export async function readDeleted(prefix: string, deletions: Change[]): Promise<RawEntry[]> {
-  const past = await (deletions.length === 1 ? readPast(deletions[0].Key, { limit: 1 }) : readPast(prefix, { recurse: "", latest: "", deleted: "" }));
+/** The last values of deleted keys below a prefix. Of the other keys, `withheld` are withheld as `why` says, and the rest were not kept. */
+export async function readDeleted(prefix: string, deletions: Change[]): Promise<{ entries: RawEntry[]; withheld: number; why?: string }> {
+  const [{ Key: only, Index: index }] = deletions;
+  const past = await (deletions.length === 1 ? readPast(only, { before: index + 1, limit: 1 }) : readPast(prefix, { recurse: "", latest: "", deleted: "" }));
   const wanted = new Set(deletions.map(({ Key, Index }) => `${Index} ${Key}`));
-  return (past?.changes ?? []).flatMap(({ Key, Index, Before }): RawEntry[] =>
-    Before && isKept(Before) && wanted.has(`${Index} ${Key}`)
-      ? [{ Key, Value: Before.Value, Flags: Before.Flags, LockIndex: 0, CreateIndex: 0, ModifyIndex: 0 }]
-      : []);
+  // What stood before a row of several changes is not the value that the last of them deleted.
+  const found = (past?.changes ?? []).filter(({ Key, Index, Count }) => Count === 1 && wanted.has(`${Index} ${Key}`));
+  const entries = found.flatMap(({ Key, Before }): RawEntry[] =>
+    Before && isKept(Before) ? [{ Key, Value: Before.Value, Flags: Before.Flags, LockIndex: 0, CreateIndex: 0, ModifyIndex: 0 }] : []);
+  return { entries, withheld: found.filter(({ Before }) => Before?.Withheld).length, why: past?.warnings[0] };
 }
 
 export const isKept = ({ Value, Size }: Version): boolean => Value !== null || Size === 0;

@@ -30,8 +30,8 @@ export function historyPath(dc: string, key: string, index?: number): string {
 }
 
 function what({ Before, After }: Change): string {
-  if (!Before) return `created, ${formatBytes(After?.Size ?? 0)}`;
   if (!After) return "deleted";
+  if (!Before) return `created, ${formatBytes(After.Size)}`;
   const sizes = Before.Size === After.Size ? formatBytes(After.Size) : `${formatBytes(Before.Size)} → ${formatBytes(After.Size)}`;
   return Before.Flags === After.Flags ? sizes : `${sizes}, flags ${Before.Flags} → ${After.Flags}`;
 }
@@ -91,21 +91,23 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
 
 /** One change: the values before and after it, each with a way back. */
 function ChangeView({ facts, current }: { facts: Change; current: RawEntry | undefined }): JSX.Element {
-  const [change, setChange] = useState<Change>();
+  const [read, setRead] = useState<Past>();
   const [error, setError] = useState("");
   useEffect(() => {
     readChange(facts).then(
-      (found) => (found ? setChange(found) : setError("The servers have forgotten this change")),
+      (found) => (found ? setRead(found) : setError("The servers have forgotten this change")),
       (problem) => setError(errorText(problem)),
     );
   }, []);
   if (error) return <Notice level="warn" title={error} />;
-  if (!change) return <Loading what="the values" />;
+  if (!read) return <Loading what="the values" />;
+  const [change] = read.changes;
   const { Before, After } = change;
   const texts = inLines([Before, After].map((each) => (each && isKept(each) ? readable(fromBase64(each.Value)) : "")));
   return (
     <section class="panel" aria-label="Values of this change">
       <h2>{change.After ? (change.Before ? "Changed" : "Created") : "Deleted"} {whenByWhom(change)}</h2>
+      {(Before?.Withheld || After?.Withheld) && <Refusal text={read.warnings[0]} />}
       <div class="sides">
         <Side title="Before" version={Before} without="new" texts={texts} of={change} current={current} />
         <Side title="After" version={After} without="gone" texts={texts} of={change} current={current} />
@@ -131,12 +133,12 @@ interface SideProps {
 }
 
 function Side({ title, version, without, texts: [before, after], of, current }: SideProps): JSX.Element {
-  const isNow = version ? current !== undefined && (current.Value ?? "") === (version.Value ?? "") && current.Flags === version.Flags : !current;
+  const isNow = version ? current !== undefined && isKept(version) && (current.Value ?? "") === (version.Value ?? "") && current.Flags === version.Flags : !current;
   return (
     <div class="side">
       <h3>{title}</h3>
       {!version ? <p class="hint">There was no such key.</p>
-        : !isKept(version) ? <p class="hint">This value of {formatBytes(version.Size)} was not kept.</p>
+        : !isKept(version) ? <p class="hint">This value of {formatBytes(version.Size)} {version.Withheld ? "is withheld" : "was not kept"}.</p>
           : <DiffText label={`${title} the change`} before={before} after={after} without={without} />}
       {isNow ? <p class="hint">This is how it is.</p>
         : version && isKept(version) && <Button icon="up" writes onClick={() => void bringBack(of.Key, version, current)}>Restore this value</Button>}
@@ -197,9 +199,10 @@ export function NoHistory({ dc, asked }: { dc: string; asked: boolean }): JSX.El
 
 async function bringBackAll(prefix: string, deletions: Change[]): Promise<void> {
   try {
-    const entries = await readDeleted(prefix, deletions);
+    const { entries, withheld, why } = await readDeleted(prefix, deletions);
     if (entries.length > 0) await restore(entries);
-    const lost = deletions.length - entries.length;
+    if (withheld > 0) toast(`${plural(withheld, "key")} could not be restored: ${why}`, "bad");
+    const lost = deletions.length - entries.length - withheld;
     if (lost > 0) toast(`The ${lost === 1 ? "value of 1 key was" : `values of ${plural(lost, "key")} were`} not kept`, "warn");
   } catch (error) {
     toast(`Could not restore: ${errorText(error)}`, "bad");
@@ -221,7 +224,7 @@ interface DeletedProps {
   quiet?: boolean;
 }
 
-/** What was deleted in a folder and the folders in it, the newest first. */
+/** What was deleted in a folder and the folders in it, the newest first. The servers leave out ended locks. */
 export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.Element | null {
   const past = usePast(prefix, { recurse: "", latest: "", deleted: "", facts: "" }, version);
   if (!past) return quiet ? null : <Loading what="deleted keys" />;
