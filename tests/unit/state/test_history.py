@@ -313,6 +313,15 @@ def test_undo_restores_a_deleted_folder_although_its_lock_was_taken_again(server
     assert undone(server, b"app/") == {b"app/dsn": b"kept"}
 
 
+def test_undo_of_a_folder_does_not_pass_over_an_undo_in_a_series(server: HistoryMachine) -> None:
+    for number in range(20):
+        server.do(c.KVSet(b"app/beat", b"%d" % number))
+        if number == 15:
+            server.do(c.KVSet(b"app/dsn", b"edited"))
+    server.do(c.KVSet(b"app/beat", b"18"), way=BY_UNDO)
+    assert undone(server, b"app/") == {b"app/beat": b"19"}
+
+
 def test_an_undo_is_not_coalesced_even_in_a_series_of_many_authors(server: HistoryMachine) -> None:
     for number in range(50):
         server.do(c.KVSet(b"counter", b"%d" % number), by=f"host {number}")
