@@ -23,11 +23,16 @@ SETTINGS = (
 def former_values(agent: AgentProcess) -> set[tuple[str, bytes]]:
     """Returns the former values of the keys in ``app/`` that this server has itself."""
     page = json_or_none(agent, "/v1/history/app/?recurse&stale&limit=1000") or {"Changes": []}
+    assert all(each["Count"] for each in page["Changes"])
     return {(each["Key"], b64decode(each["Before"]["Value"])) for each in page["Changes"] if each["Before"]}
 
 
 def write(agent: AgentProcess, stage: str) -> None:
-    """Edits one key once, and another so often that its writes are coalesced, and are an unfinished series."""
+    """Edits one key once, and leaves unfinished series of a busy key and of a lock that is created several times."""
+    session = call_api(agent, "PUT", "/v1/session/create", {"NodeChecks": []})["ID"]
+    for number in range(3):
+        assert call_api(agent, "PUT", f"/v1/kv/app/lock-{stage}?acquire={session}", b"%d" % number)
+        call_api(agent, "DELETE", f"/v1/kv/app/lock-{stage}")
     for number in range(15):
         agent.kv_put(f"app/busy-{stage}", b"%d" % number)
     agent.kv_put("app/edited", stage.encode())

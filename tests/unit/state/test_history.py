@@ -352,6 +352,20 @@ def test_another_author_does_not_move_the_daily_value_of_a_heartbeat(server: His
     assert known(server, beats[23]) == {b"a": (b"23", 0)}
 
 
+def test_a_lock_that_is_created_again_keeps_the_value_of_a_day_after_that_creation(server: HistoryMachine) -> None:
+    """Otherwise, replaying a log would coalesce a value that the release which wrote the log has kept."""
+    server.do(c.Register(NODE))
+    server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
+    for _ in range(2):
+        server.do(c.KVLock(b"a", b"earlier", 0, SESSION))
+        server.do(c.KVDelete(b"a"), 3 * HOUR)
+    beats = [server.do(c.KVLock(b"a", b"0", 0, SESSION))]
+    server.restart()
+    beats += [server.do(c.KVLock(b"a", b"%d" % hour, 0, SESSION), HOUR) for hour in range(1, 40)]
+    assert known(server, beats[23]) == {b"a": (b"23", 0)}
+    assert sum(each.change.count for each in server.past().changes(100)[0]) == 44
+
+
 def test_undo_refuses_if_a_stored_item_has_coalesced_the_last_write(server: HistoryMachine) -> None:
     """Snapshots of earlier releases have such items, whose old value is not the one that the last write replaced."""
     first = server.do(c.KVSet(b"a", b"1"))
