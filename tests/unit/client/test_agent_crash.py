@@ -43,6 +43,19 @@ async def test_holder_learns_of_its_loss_before_the_next_holder_gets_in(link, ki
     await second.release()
 
 
+async def test_semaphore_of_the_lock_command_admits_no_next_holder_while_the_holders_agent_hangs(link):
+    """The command gives up after a few errors, but an agent that hangs returns none until the requests time out."""
+    clients = link.client, MemoryTransport(link.agent).client
+    first, second = (pyconsul.AsyncSemaphore(client._requests, "a", 1, errors_max=3) for client in clients)
+    await first.acquire()
+    link.delay_seconds = 3600
+    await set_health(link.agent, "critical")
+    await set_health(link.agent, "passing")
+    assert await second.acquire(50)
+    assert not first.held
+    await second.release()
+
+
 @pytest.mark.parametrize(
     "make",
     [
@@ -51,7 +64,7 @@ async def test_holder_learns_of_its_loss_before_the_next_holder_gets_in(link, ki
         lambda client: client.semaphore("a", 1, ttl_s=0),
         lambda client: client.ephemeral_key("a", ttl_s=60),
         lambda client: client.session(ttl_s=60),
-        lambda client: pyconsul.AsyncSemaphore(client._requests, "a", 1, errors_max=3),
+        lambda client: pyconsul.AsyncLock(client._requests, "a", errors_max=3),
     ],
     ids=["default-lock", "lock-without-ttl", "semaphore-without-ttl", "ephemeral-key", "session", "lock-command"],
 )
