@@ -59,9 +59,9 @@ class ArchiveWriter:
     Call ``begin``, then ``write`` for each chunk of ``state.bin``, then ``end``. Each returns the archive's next bytes.
     """
 
-    def __init__(self, mtime: int, level: int = _LEVEL) -> None:
+    def __init__(self, mtime: int) -> None:
         self._mtime = mtime
-        self._gzip = zlib.compressobj(level, zlib.DEFLATED, _GZIP)
+        self._gzip = zlib.compressobj(_LEVEL, zlib.DEFLATED, _GZIP)
         self._hashes = {META: hashlib.sha256(), STATE: hashlib.sha256()}
         self._size = 0
 
@@ -258,8 +258,13 @@ class ArchiveReader:
         for name in missing:
             raise DecodeError(f'{_READ}{_HASH}file missing for "{name}"')
 
+    @property
+    def has_meta(self) -> bool:
+        """Whether ``meta.json`` has been reached."""
+        return bool(self._small[META])
+
     def read_meta(self) -> Meta:
-        """Parses ``meta.json``, which precedes ``state.bin`` in the archive. Only ``end`` verifies its checksum."""
+        """Parses ``meta.json``, which usually precedes ``state.bin``. Only ``end`` verifies its checksum."""
         try:
             return msgspec.json.decode(bytes(self._small[META]), type=Meta)
         except msgspec.MsgspecError as error:

@@ -105,7 +105,7 @@ def test_a_restore_into_a_new_cluster_brings_back_keys_and_tokens(cluster: Clust
         page.environment["CONSUL_HTTP_TOKEN"] = MANAGEMENT
         page.run("save", at=server)
         assert client.kv_get("app/a") == b"saved"
-        assert modify_index(client, "bystander/key") > 1_000_000_000
+        assert modify_index(client, "bystander/key") > 1_000_000
         cluster.wait_until_whole()
 
 

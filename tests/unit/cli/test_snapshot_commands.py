@@ -5,12 +5,14 @@ from __future__ import annotations
 import gzip
 import json
 import os
+import tarfile
 import urllib.request
 from pathlib import Path
 
 import pytest
 
 from pyconsul.client.http.client import Client
+from pyconsul.state.archive.bump import BUMP_MIN, default_bump
 from pyconsul.testing.local_thread import running_in_thread
 from pyconsul_cli.main import main
 from tests.support.paths import ROOT
@@ -121,8 +123,7 @@ def test_restore_of_a_saved_snapshot_brings_back_a_deleted_key(
         assert file.stat().st_mode & 0o777 == 0o600 and list(tmp_path.iterdir()) == [file]
         assert run("restore", address, __file__) == 1
         assert capfdbinary.readouterr().err.decode() == (
-            "Error restoring snapshot: Unexpected response code: 500 "
-            "(failed to decompress snapshot: gzip: invalid header)\n"
+            "Error restoring snapshot: failed to decompress snapshot: gzip: invalid header\n"
         )
 
 
@@ -142,10 +143,53 @@ def index_of_a_write(address: str) -> int:
         return int(json.load(response)[0]["ModifyIndex"])
 
 
-def test_bump_index_raises_the_indexes_of_later_writes() -> None:
+@pytest.mark.parametrize("bump", [0, 5000])
+def test_bump_index_sets_by_how_much_the_indexes_of_later_writes_rise(bump: int) -> None:
     with running_in_thread() as site:
-        assert run("restore", f"-http-addr={site.address}", "-bump-index=1000000", str(FULL)) == 0
-        assert 1_000_030 < index_of_a_write(site.address) < 1_000_100
+        assert run("restore", f"-http-addr={site.address}", f"-bump-index={bump}", str(FULL)) == 0
+        assert bump + 30 < index_of_a_write(site.address) < bump + 100
+
+
+def test_a_new_cluster_continues_above_the_indexes_that_the_lost_one_used_after_its_snapshot(tmp_path: Path) -> None:
+    """Otherwise the next holder of a lock would get a lower fencing token than the last one."""
+    file = tmp_path / "a.snap"
+    with running_in_thread() as lost:
+        assert run("save", f"-http-addr={lost.address}", str(file)) == 0
+        used = max(index_of_a_write(lost.address) for _ in range(30))
+    with running_in_thread() as new:
+        assert run("restore", f"-http-addr={new.address}", str(file)) == 0
+        assert used < index_of_a_write(new.address) < 2 * BUMP_MIN
+
+
+@pytest.mark.parametrize(
+    ("snapshot_id", "amount"),
+    [
+        pytest.param("2-31-1700000000000", 1_000_000, id="just saved"),
+        pytest.param("2-31-1699996400000", 4_600_000, id="an hour old"),
+        pytest.param("2-31-1600000000000", 1_001_000_000, id="years old"),
+        pytest.param("2-31-1800000000000", 1_000_000, id="dated in the future"),
+        pytest.param("by hand", 1_001_000_000, id="without a time"),
+    ],
+)
+def test_the_default_bump_grows_with_the_snapshots_age(snapshot_id: str, amount: int) -> None:
+    assert default_bump(snapshot_id, 1_700_000_000) == amount
+
+
+def test_an_archive_with_its_metadata_last_is_restored_from_a_file_but_not_from_a_pipe(
+    tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
+    file = tmp_path / "repacked.snap"
+    with tarfile.open(FULL) as old, tarfile.open(file, "w:gz", format=tarfile.USTAR_FORMAT) as new:
+        for member in reversed(old.getmembers()):
+            new.addfile(member, old.extractfile(member))
+    reading, writing = os.pipe()
+    with os.fdopen(reading, "rb"), running_in_thread() as site:
+        with os.fdopen(writing, "wb") as pipe:
+            pipe.write(file.read_bytes())
+        assert run("restore", f"-http-addr={site.address}", f"/dev/fd/{reading}") == 1
+        assert b"restore it from a file instead of a pipe" in capfdbinary.readouterr().err
+        assert run("restore", f"-http-addr={site.address}", str(file)) == 0
+        assert index_of_a_write(site.address) > BUMP_MIN
 
 
 def test_bump_index_restores_nothing_after_an_error(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> None:
