@@ -249,6 +249,10 @@ class DiskFullError(StorageError):
     """The disk is full, or the limit on open files is reached. Nothing was lost, and the write can be retried."""
 
 
+class NoRoomForCopyError(DiskFullError):
+    """A server has no room for the copy of its data that it must make before it joins a recovered cluster."""
+
+
 class LockedError(StorageError):
     """Another process uses the data directory."""
 

@@ -18,6 +18,10 @@ TOP_SECONDS_MAX = 15.0
 SEE = 'More: "A server runs out of room" in docs/reference/repair.md.'
 MAKE_ROOM = f"Delete data, or give the server more room. {SEE}"
 """The fallback remedy, for a kind of warning that a newer server sends and this version does not know."""
+DELETE_COPY = (
+    "That data may have writes which the cluster lacks, and it contains all secrets. Delete it when you are sure not "
+    'to need it. More: "If the lost servers return" in docs/reference/recovery.md.'
+)
 REMEDIES = {
     REFUSAL: "Delete data, or raise limits.quota_bytes or free disk space. Deletes and checks go on, and so do new "
     f"instances and tokens unless they leak. {SEE}",
@@ -33,8 +37,8 @@ REMEDIES = {
 def examine(client: Client, servers: Sequence[Mapping[str, Any]]) -> tuple[list[Finding], list[str]]:
     """Returns a finding for each capacity warning of a server, and notes on which data takes the most space.
 
-    ``servers`` is the list of servers in autopilot's health report. There is a note only if a server has a warning of
-    another kind than ``DATA_DIR``, and the note describes the first such server.
+    ``servers`` is the list of servers in autopilot's health report. A note names the copies that a server keeps from
+    before a recovery. Another describes the data of the first server with a warning of another kind than ``DATA_DIR``.
     """
     warned = [(server["Name"], each) for server in servers for each in server.get("Warnings") or ()]
     findings = [
@@ -42,7 +46,12 @@ def examine(client: Client, servers: Sequence[Mapping[str, Any]]) -> tuple[list[
         for name, each in warned
     ]
     short = [name for name, each in warned if each["Kind"] != DATA_DIR]
-    return findings, [_largest(client, short[0])] if short else []
+    notes = [
+        f"At the server {server['Name']}, {copies}. {DELETE_COPY}"
+        for server in servers
+        if (copies := server.get("LeftOutCopies"))
+    ]
+    return findings, [*notes, _largest(client, short[0])] if short else notes
 
 
 def _largest(client: Client, server: str) -> str:

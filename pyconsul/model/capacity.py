@@ -14,6 +14,7 @@ class Capacity(msgspec.Struct, frozen=True):
     - ``refusal`` is the error for writes that would grow the state. It is empty unless the state is at its limit.
     - ``snapshot_error`` and ``measurement_error`` say why the last snapshot or the last measurement of the disk failed.
       They are empty after a success.
+    - ``left_out_copies`` names the copies of the server's data from before a recovery, and is empty if there is none.
     """
 
     state_bytes: int
@@ -23,6 +24,7 @@ class Capacity(msgspec.Struct, frozen=True):
     refusal: str
     snapshot_error: str
     measurement_error: str
+    left_out_copies: str = ""
 
 
 class DiskLimit(msgspec.Struct, array_like=True, frozen=True):

@@ -17,6 +17,9 @@ WARNING_KINDS = "refusal", "disk", "memory", "quota", "snapshot", "data-dir"
 """The kinds of capacity warnings. Unlike a problem, a warning leaves the server healthy."""
 REFUSAL, DISK, MEMORY, QUOTA, SNAPSHOT, DATA_DIR = WARNING_KINDS
 
+LEFT_OUT_COPIES = "left-out-copies"
+"""The key under which a server's capacity warnings name its copies from before a recovery. It is no warning."""
+
 
 class Problem(msgspec.Struct, array_like=True, frozen=True):
     """A problem that makes a server unhealthy.

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from pyconsul.model.capacity import Capacity
-from pyconsul.model.server_health import DATA_DIR, DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
+from pyconsul.model.server_health import DATA_DIR, DISK, LEFT_OUT_COPIES, MEMORY, QUOTA, REFUSAL, SNAPSHOT
 from pyconsul.server.disk_limits import SMALL_BYTES
 from pyconsul.system.memory import memory_bytes, memory_limit
 
@@ -31,6 +31,8 @@ def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_
         found[REFUSAL] = capacity.refusal
     if free is not None and free < DISK_FACTOR * needed and state >= NEAR_SHARE * SMALL_BYTES:
         found[DISK] = f"its disk has {_mib(free)} free, and must keep {_mib(needed)} for the next snapshot"
+        if capacity.left_out_copies:
+            found[DISK] += f"; {capacity.left_out_copies}"
     if 0 < NEAR_SHARE * limit_bytes <= resident_bytes:
         found[MEMORY] = f"it uses {_mib(resident_bytes)} of its {_mib(limit_bytes)} of memory"
     if is_leader and 0 < NEAR_SHARE * quota <= state:
@@ -39,6 +41,8 @@ def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_
         found[SNAPSHOT] = f"its last Raft snapshot has failed: {capacity.snapshot_error}"
     if capacity.measurement_error:
         found[DATA_DIR] = f"it cannot measure its disk, so its data directory may be gone: {capacity.measurement_error}"
+    if capacity.left_out_copies:
+        found[LEFT_OUT_COPIES] = capacity.left_out_copies
     return found
 
 

@@ -81,6 +81,7 @@ REASONS = {
 }
 NO_STATE = "this server has not received the cluster's state yet"
 NO_DESCRIPTORS = "this server has no file descriptor left for its log"
+NO_ROOM_FOR_COPY = "this server has no room to copy its former data, which it must do to join the recovered cluster"
 WARNINGS = {
     BEHIND: "this server is behind the leader, and forwards requests to it",
     DISK_STALLED: "the disk is stalled: this server does not count as a copy of new writes",
@@ -279,7 +280,11 @@ class ServerHealth:
             self._logger.info(RECOVERIES[before.kind], extra=pairs(after=f"{seconds:.0f}s"))
         if not kind:
             return None
-        reason = NO_DESCRIPTORS if kind == DISK_FULL and self._raft.writer.lacks_descriptors else REASONS.get(kind)
+        reason, writer = REASONS.get(kind), self._raft.writer
+        if kind == DISK_FULL and writer.lacks_descriptors:
+            reason = NO_DESCRIPTORS
+        elif kind == DISK_FULL and writer.lacks_room_for_copy:
+            reason = NO_ROOM_FOR_COPY
         return Problem(kind, reason or self._raft.out_of_service, int(self._clock.wall() * SECOND))
 
     def _count_missed_ticks(self) -> int:

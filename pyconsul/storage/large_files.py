@@ -5,6 +5,7 @@ An fsync of the log waits for all of the disk's pending IO, and 100 MB at once w
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import IO
 
 from pyconsul.storage.files import Files
@@ -37,3 +38,12 @@ def free(files: Files, handle: int) -> None:
     for size in range(files.size(handle) - FREED_BYTES, 0, -FREED_BYTES):
         files.truncate(handle, size)
         files.sync(handle)
+
+
+def file_size(files: Files, path: Path) -> int:
+    """Returns the size of a file in bytes. Raises ``OSError``."""
+    handle = files.open_read(path)
+    try:
+        return files.size(handle)
+    finally:
+        files.close(handle)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from pyconsul.errors import CorruptionError, DecodeError, DiskFullError, RetryError
@@ -167,6 +168,13 @@ class SnapshotStore:
                 return None
             path, info = self._retained[-1]
         return info.meta, info.size, path
+
+    @contextmanager
+    def frozen(self) -> Iterator[Path | None]:
+        """Yields the newest snapshot's path, or None. No snapshot is added or deleted inside the ``with`` block."""
+        with self._directory_lock:
+            newest = self.newest()
+            yield None if newest is None else newest[2]
 
     def info(self, index: int) -> tuple[SnapshotMeta, int, Path] | None:
         """Returns the metadata, file size and path of the snapshot at ``index``, or None if it is not retained."""

@@ -78,6 +78,11 @@ class Wal:
         else:
             self._new_segment()
 
+    @property
+    def end(self) -> int:
+        """The number of bytes that are in use in the last segment."""
+        return self._end
+
     def _continue_last(self, torn_bytes: int) -> None:
         # The replayed data may be in the page cache only (the process was killed, not the machine), and callers assume
         # that it is durable. So it is synced even if nothing was truncated.

@@ -181,7 +181,12 @@ class MemoryFiles(Files):
             file.locked = False
 
     def rename(self, old: Path, new: Path) -> None:
-        self._rename_later(old, new, self._find(old))
+        if old not in self._names and self.names(old):  # Like its creation, a folder's renaming is durable at once.
+            for names in (self._names, self._synced_names):
+                for path in [path for path in names if old in path.parents]:
+                    names[new / path.relative_to(old)] = names.pop(path)
+        else:
+            self._rename_later(old, new, self._find(old))
 
     def remove(self, path: Path) -> None:
         self._rename_later(path, None, self._find(path))

@@ -16,6 +16,7 @@ from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError, CallerError, DecodeError, detached
 from pyconsul.model.autopilot import AUTOPILOT_REQUEST, DEFAULTS, AutopilotServer, AutopilotState
+from pyconsul.model.server_health import LEFT_OUT_COPIES
 from pyconsul.model.verification import Verification
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.net.http.response_info import NO_INFO, with_warnings
@@ -157,7 +158,10 @@ async def autopilot_health(call: Call) -> Response:
 
 
 async def _add_warnings(call: Call, server: dict[str, Any]) -> None:
-    if found := await call.api.backend.operators.capacity_warnings(server["ID"], server["Address"]):
+    found = await call.api.backend.operators.capacity_warnings(server["ID"], server["Address"])
+    if copies := found.pop(LEFT_OUT_COPIES, ""):
+        server["LeftOutCopies"] = copies
+    if found:
         server["Warnings"] = [{"Kind": kind, "Reason": reason} for kind, reason in found.items()]
 
 

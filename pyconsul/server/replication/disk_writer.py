@@ -13,10 +13,11 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from pyconsul.errors import DecodeError, DiskFullError, StorageError
+from pyconsul.errors import DecodeError, DiskFullError, NoRoomForCopyError, StorageError
 from pyconsul.raft.log import data_bytes
 from pyconsul.raft.messages import Entry, HardState
 from pyconsul.storage.files import TOO_MANY_OPEN
+from pyconsul.storage.left_out import describe_copies
 from pyconsul.storage.raft_storage import RaftStorage
 
 PAUSE_SECONDS = 0.01
@@ -89,8 +90,8 @@ class DiskWriter:
         self.pause_at: int | None = None
         self.failure: Exception | None = None
         self.full_error = ""
-        self.lacks_descriptors = False
-        """Whether the error in ``full_error``, which last made the disk count as full, was a lack of descriptors."""
+        self.lacks_descriptors = self.lacks_room_for_copy = False
+        """Whether the error in ``full_error``, which last made the disk count as full, had one of these causes."""
         self.on_failure = on_failure
         self._on_large = on_large
         self._on_full = on_full
@@ -205,7 +206,9 @@ class DiskWriter:
                 large = self._storage.save(hard_state, entries)
             except DiskFullError as error:
                 if not self._full:
-                    self._full, self.full_error = True, str(error)
+                    copies = describe_copies(self._storage.left_out.sizes)
+                    self._full, self.full_error = True, f"{error}; {copies}" if copies else str(error)
+                    self.lacks_room_for_copy = isinstance(error, NoRoomForCopyError)
                     self.lacks_descriptors = getattr(error.__cause__, "errno", 0) in TOO_MANY_OPEN
                     self.report(self._on_full, True)
                 return False

@@ -106,6 +106,11 @@ def test_doctor_fails_for_a_capacity_warning_and_names_the_largest_data(
     assert code == 2 and stdout.startswith("1. The server b warns that it is short.\n   Delete data") and note in stdout
 
 
+def test_doctor_has_a_note_but_no_finding_for_a_copy_from_before_a_recovery(run: Run, agent: CannedAgent) -> None:
+    code, stdout = doctor(run, agent, server(healthy=True) | {"LeftOutCopies": "a copy is kept"})
+    assert code == 0 and "Note: At the server b, a copy is kept. That data may have writes" in stdout
+
+
 def test_doctor_advises_a_backup_before_any_restart_if_a_data_directory_may_be_gone(
     run: Run, agent: CannedAgent
 ) -> None:

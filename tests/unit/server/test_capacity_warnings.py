@@ -36,6 +36,11 @@ def test_leader_and_follower_warn_of_disk_and_quota_only_when_room_is_short(
     assert found == [at_leader, at_follower]
 
 
+def test_the_disk_warning_names_the_copy_from_before_a_recovery() -> None:
+    short = replace(ROOMY, free_bytes=60 * MIB, left_out_copies="a copy is kept")
+    assert warnings_of(short, False, 0, 0)["disk"].endswith("for the next snapshot; a copy is kept")
+
+
 def test_a_server_warns_above_four_fifths_of_a_known_memory_limit() -> None:
     assert not warnings_of(ROOMY, False, 79 * MIB, 100 * MIB) and not warnings_of(ROOMY, False, 79 * MIB, 0)
     assert warnings_of(ROOMY, False, 81 * MIB, 100 * MIB) == {"memory": "it uses 81.0 MiB of its 100.0 MiB of memory"}

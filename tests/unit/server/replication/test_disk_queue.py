@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -21,6 +22,7 @@ class Recorder:
     def __init__(self) -> None:
         self.events: list[Any] = []
         self.is_full = False
+        self.left_out = SimpleNamespace(sizes={})
         note = self.events.append
         self.writer = DiskWriter(self, self, note, note, lambda full: note("full" if full else "space"))
 
@@ -110,3 +112,9 @@ async def test_a_stop_on_a_full_disk_fails_the_writer_and_reports_no_batch_as_sa
     error = disk.writer.failure
     assert disk.events == ["full", error]
     assert (type(error), str(error)) == (StorageError, "stopped while the disk was full")
+
+
+def test_the_error_of_a_full_disk_names_the_copy_from_before_a_recovery(disk: Recorder) -> None:
+    disk.is_full, disk.left_out.sizes = True, {Path("left-out-2-9"): 3 << 20}
+    disk.writer.work([disk.batch(1)])
+    assert disk.writer.full_error == "full; its data from before a recovery is kept in left-out-2-9 (3.0 MiB)"

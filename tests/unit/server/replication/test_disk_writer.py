@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Sequence
+from types import SimpleNamespace
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -44,6 +45,7 @@ class Disk:
     def __init__(self) -> None:
         self.saves: list[list[int]] = []
         self.fail: list[Exception] = []
+        self.left_out = SimpleNamespace(sizes={})
         self.gate = threading.Event()
         self.gate.set()
         self.entered = threading.Event()

@@ -276,3 +276,16 @@ def test_a_slow_start_logs_how_much_of_the_log_it_has_read(
     monkeypatch.setattr(server.files, "read", lambda *arguments: cluster.block(1.0) or read(*arguments))
     server.restart()
     assert logged(caplog, "reading the log")
+
+
+def test_a_left_out_server_takes_no_snapshot_until_it_has_copied_its_log(cluster: ReplicaSet) -> None:
+    """It applies the recovered cluster's entries before it has stored them, and their snapshot would be copied."""
+    _, follower, _ = cluster.start()
+    cluster.isolate(follower)
+    core, term = follower.core, 2 * TERM_GAP
+    entry = messages.Entry(term, core.last_index + 1, messages.NOOP, b"")
+    follower.disk.hold()
+    follower.receive(messages.AppendRequest("a", "b", term, core.last_index, core.last_term, entry.index, [entry]))
+    assert follower.take_snapshot() == entry.index and follower.snapshot_files() == []
+    follower.disk.release()
+    cluster.until(follower.snapshot_files)
