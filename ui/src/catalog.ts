@@ -83,13 +83,11 @@ export function useCatalog(): { catalog: Catalog | undefined; error: Error | nul
   const changes = useLive<Copy>(dumps.value ? null : "internal/ui/catalog-changes", { merge: applyChanges, cursorOf: ({ cursor }) => cursor });
   const dump = useLive<{ catalog: Catalog }>(dumps.value ? "internal/ui/nodes" : null, { merge: fromDump, restMs: restAfterDump });
   const unknown = [404, 501].includes(changes.status.value);
-  const { data, error, status } = dumps.value ? dump : changes;
+  const { data, error } = dumps.value ? dump : changes;
   const catalog = data.value?.catalog;
   useEffect(() => {
     if (unknown) dumps.value = true;
     if (data.peek()?.catalog.partial) partly.value = true; // `catalog` may be that of the token before
   });
-  // The earliest build of 0.1.0 has neither endpoint.
-  if (dumps.value && status.value === 404) return { catalog, error: new Error("The servers are too old for this page: upgrade them") };
   return { catalog, error: unknown ? null : error.value };
 }
