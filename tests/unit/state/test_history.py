@@ -24,6 +24,7 @@ from pyconsul.state.history import pages as history_pages
 from pyconsul.state.history.limits import excess, expired
 from pyconsul.state.history.reader import (
     LOCKED,
+    ROUTINE,
     TOO_LARGE,
     TOO_OFTEN,
     HistoryReader,
@@ -311,6 +312,34 @@ def test_undo_restores_a_deleted_folder_although_its_lock_was_taken_again(server
     assert undone(server, b"app/") == {b"app/dsn": b"kept", b"app/leader": b"a"}
     server.do(c.KVLock(b"app/leader", b"a", 0, SESSION))
     assert undone(server, b"app/") == {b"app/dsn": b"kept"}
+
+
+@pytest.mark.parametrize(
+    "afterwards",
+    [c.SessionDestroy(SESSION), c.KVUnlock(b"app/held", b"", 0, SESSION), c.KVDelete(b"app/held")],
+    ids=["session ends", "released", "deleted"],
+)
+def test_undo_of_an_edit_in_a_folder_leaves_and_names_a_lock_that_has_ended_since(
+    server: HistoryMachine, afterwards: c.Command[Any]
+) -> None:
+    server.do(c.Register(NODE))
+    server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
+    server.do(c.KVSet(b"app/dsn", b"good"))
+    server.do(c.KVLock(b"app/held", b"host", 0, SESSION))
+    edit = server.do(c.KVSet(b"app/dsn", b"bad"))
+    server.do(afterwards)
+    assert undone(server, b"app/") == {b"app/dsn": b"good"}
+    assert server.past(b"app/").undo(edit - 1).left == [(b"app/held", ROUTINE)]
+    assert undone(server, b"app/held") == {b"app/held": b"host"}
+
+
+def test_undo_of_an_edit_in_a_folder_does_not_rewind_a_heartbeat(server: HistoryMachine) -> None:
+    for number in range(15):
+        server.do(c.KVSet(b"app/beat", b"%d" % number))
+    for value in (b"good", b"bad"):
+        server.do(c.KVSet(b"app/dsn", value))
+    server.do(c.KVSet(b"app/beat", b"15"))
+    assert undone(server, b"app/") == {b"app/dsn": b"good"}
 
 
 def test_undo_of_a_folder_does_not_pass_over_an_undo_in_a_series(server: HistoryMachine) -> None:
