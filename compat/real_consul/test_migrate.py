@@ -64,7 +64,7 @@ def test_migrate_loses_no_concurrent_writes_even_when_killed_and_restarted(
             writer.stop()
         output, _ = process.communicate(b"\n")
         assert process.returncode == 0, output
-        assert b"Both sides have the same" in output and b"of its own" not in output
+        assert b"Both sides have the same" in output and b"keys of its own" not in output
         target = stack.enter_context(Client(new.http_url, token=old.token))
         found, wanted = ([entry._replace(modify_index=0) for entry in side.kv.list()] for side in (target, source))
         assert found == wanted

@@ -33,6 +33,7 @@ KNOWN = {
     "PUT /v1/acl/(policy|role)/.*-[pr]'": "names of policies and roles may change to other letters only in case",
     "/event/list": "an event may arrive a moment after the request has its answer",
     "does not have associated TTL": "in Consul, a check that had a TTL before can still be set",
+    "want 301, got 400 \\(Nothing was done": "a write to a path with a doubled slash is refused, not redirected",
 }
 """Differences that remain, with the reason."""
 NOT_AS_IN_1_12 = ("access", "agent", "catalog", "limited", "queries", "transactions")

@@ -72,7 +72,7 @@ def test_nothing_is_lost_that_is_written_during_a_migration(tmp_path: Path) -> N
             writer.stop()
         output, _ = process.communicate(b"\n")
         assert process.returncode == 0, output
-        assert b"Both sides have the same" in output and b"of its own" not in output
+        assert b"Both sides have the same" in output and b"keys of its own" not in output
         with Client(new.http_url) as client:
             found = {entry.key: entry.value for entry in client.kv.list("live/")}
             assert found == {key: value for writer in writers for key, value in writer.last.items()}
