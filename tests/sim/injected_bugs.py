@@ -139,7 +139,10 @@ def without_incidental_exceptions(seed: int) -> Iterator[None]:
 
     def observe(error: BaseException | None) -> None:
         while error is not None:
-            if isinstance(error, Exception) and not isinstance(error, MODELLED_ERRORS):
+            if isinstance(error, ExceptionGroup):
+                for each in error.exceptions:
+                    observe(each)
+            elif isinstance(error, Exception) and not isinstance(error, MODELLED_ERRORS):
                 incidental.append(error)
             error = error.__cause__ or error.__context__
 

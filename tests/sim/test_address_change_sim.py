@@ -213,10 +213,8 @@ def test_a_servers_new_address_is_not_accepted_if_the_server_stops_right_after_i
     assert not events_about(cluster, moved)
 
 
-@pytest.mark.parametrize(
-    ("own_tags", "client_format"), [({"id": "other"}, "5"), ({"role": "node"}, "5"), ({}, "4"), ({}, "")]
-)
-def test_a_new_address_is_accepted_only_after_a_delay_if_node_id_or_role_changed_or_any_agent_runs_an_old_release(
+@pytest.mark.parametrize(("own_tags", "client_format"), [({"id": "other"}, "8"), ({"role": "node"}, "8"), ({}, "")])
+def test_a_new_address_is_accepted_only_after_a_delay_if_node_id_or_role_changed_or_any_agent_runs_consul(
     seed: int, own_tags: dict[str, str], client_format: str
 ) -> None:
     cluster = formed(seed, more=[client_tags("client", "dc1", 0) | {"format": client_format}])

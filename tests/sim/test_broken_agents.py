@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from pyconsul.api.feed.subscription_health import SubscriptionHealth
-from pyconsul.formats import FORMAT
 from pyconsul.raft import on_read
 from pyconsul.rpc.forwarding import client_side, to_leader
 from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
@@ -64,14 +63,18 @@ def streams_stay_at_a_stalled_follower(patch: Patch) -> None:
     patch.setattr(SubscriptionHealth, "refusal", lambda self, mode, began: None)
 
 
-def _leader_is_too_old_for_forwarding(patch: Patch) -> None:
+def _followers_answer_all_reads_themselves(patch: Patch) -> None:
     """No bug, but then a follower depends on ReadIndex."""
-    patch.setattr(to_leader, "LEADER_FORMAT_MIN", FORMAT + 1)
+
+    def stay_inactive(self: to_leader.LeaderForwarder) -> None:
+        self.is_active = False
+
+    patch.setattr(to_leader.LeaderForwarder, "_health_changed", stay_inactive)
 
 
 @bug("late:follower", r"no read at s\d")
 def a_late_reply_to_read_index_is_ignored(patch: Patch) -> None:
-    _leader_is_too_old_for_forwarding(patch)
+    _followers_answer_all_reads_themselves(patch)
     patch.setattr(on_read, "ATTEMPTS", 1)
 
 
@@ -122,8 +125,8 @@ def test_the_agent_simulator_detects_a_deliberate_bug_in_the_handling_of_a_fault
     find(planted, partial(run_seed, faults=[fault]), 0, LONG_SEEDS_MAX)
 
 
-def test_no_read_fails_at_a_follower_with_delayed_messages_whose_leader_is_too_old_for_forwarding(
+def test_no_read_fails_at_a_follower_with_delayed_messages_even_if_it_forwards_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    _leader_is_too_old_for_forwarding(Patch(monkeypatch))
+    _followers_answer_all_reads_themselves(Patch(monkeypatch))
     assert run_seed(0, ["late:follower"]).counts["failed: read"] == 0
