@@ -10,7 +10,7 @@ export class HttpError extends Error {
 }
 
 /** The agent did not answer. */
-class UnreachableError extends Error {}
+export class UnreachableError extends Error {}
 
 export interface Answer<T> {
   data: T;

@@ -5,7 +5,7 @@ import { forgottenAt } from "./history";
 import { type Progress, type RawEntry, isAddressable, isInexact, keyUrl } from "./kv";
 import { collect } from "./listing";
 import { discardValues } from "./live";
-import { withdrawActions } from "./ui";
+import { withdrawActions } from "./toasts";
 
 /** Only a path can say what is to be forgotten: a transaction cannot. */
 export const isErasable = (path: string): boolean => isAddressable(path) && !isInexact(path);

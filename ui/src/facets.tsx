@@ -3,7 +3,9 @@
 import type { ComponentChildren, JSX } from "preact";
 import { Icon } from "./icons";
 import { location_, setQueries, setQuery } from "./router";
-import { Button, Empty, FilterBox, Popup } from "./ui";
+import { FilterBox } from "./filter-box";
+import { Button, Popup } from "./ui";
+import { Empty } from "./waiting";
 
 export interface Facet {
   /** Of the address. */

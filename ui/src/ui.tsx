@@ -1,16 +1,13 @@
 // Small building blocks that all pages share.
-import { signal } from "@preact/signals";
 import { Fragment } from "preact";
 import type { AnchorHTMLAttributes, ComponentChildren, JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import { HttpError, errorText, unreachableSince } from "./api";
+import { useEffect, useRef } from "preact/hooks";
 import { withoutControls } from "./bidi";
-import { loginOpen, token } from "./settings";
+import { readOnlyReason } from "./cluster";
 import { Icon, type IconName } from "./icons";
-import { type Action, feed, tell, withdraw } from "./feed";
-import { href, location_, setQuery } from "./router";
-import { leaderlessSince, readOnlyReason } from "./cluster";
-import { type Permission, access, may, mayWrite } from "./permissions";
+import { type Permission, may, mayWrite } from "./permissions";
+import { href } from "./router";
+import { toast } from "./toasts";
 
 interface LinkProps extends Omit<AnchorHTMLAttributes, "href"> {
   /** Below the content path. */
@@ -42,7 +39,7 @@ export function PageHead(props: { title: string; above?: ComponentChildren; head
   );
 }
 
-interface ButtonProps {
+export interface ButtonProps {
   icon?: IconName;
   children: ComponentChildren;
   onClick: () => void;
@@ -125,47 +122,6 @@ export function Notice({ level = "none", title, children }: { level?: Level; tit
   );
 }
 
-export function Empty({ title, children }: { title: string; children?: ComponentChildren }): JSX.Element {
-  return (
-    <div class="empty">
-      <p class="empty-title">{title}</p>
-      {children}
-    </div>
-  );
-}
-
-export function Loading({ what }: { what: string }): JSX.Element {
-  return <p class="loading" role="status">Loading {what} …</p>;
-}
-
-/** What a page shows while it has no data: that it loads, or why it cannot. */
-export function Waiting({ what, error }: { what: string; error: Error | null }): JSX.Element {
-  // A banner says what is wrong.
-  const until = unreachableSince.value !== null ? "it answers" : leaderlessSince.value === 0 ? "there is a leader" : "";
-  if (until) return <p class="loading" role="status">This agent shows {what} once {until}.</p>;
-  if (error === null) return <Loading what={what} />;
-  if (error instanceof HttpError && error.status === 403) return <Refused what={what} text={error.message} />;
-  return (
-    <Notice level="bad" title={`Cannot show ${what}`}>
-      <p>{errorText(error)}</p>
-    </Notice>
-  );
-}
-
-/** The address stays, so that the page appears once a token allows it. */
-function Refused({ what, text }: { what: string; text: string }): JSX.Element {
-  return (
-    <Notice level="warn" title={`You may not see ${what}`}>
-      <p>{text.replace(/\.$/, "")}.</p>
-      {access.value !== "off" && <p class="actions"><LoginButton /><Link class="button plain" to="">Go to what you may see</Link></p>}
-    </Notice>
-  );
-}
-
-export function LoginButton(): JSX.Element {
-  return <Button icon="user" onClick={() => { loginOpen.value = true; }}>Log in with {token.value ? "another" : "a"} token</Button>;
-}
-
 /** A long path breaks behind its slashes first. */
 export function PathText({ path }: { path: string }): JSX.Element {
   return <>{path.split(/(?<=\/)/).map((part, at) => <Fragment key={at}>{at > 0 && <wbr />}{part}</Fragment>)}</>;
@@ -206,150 +162,6 @@ export async function copy(text: string, what: string): Promise<void> {
   toast(done ? `Copied ${what}` : `Could not copy ${what}`, done ? "ok" : "bad");
 }
 
-// Toasts
-
-export interface Toast {
-  id: number;
-  text: string;
-  level: Level;
-  action?: Action;
-}
-
-const toasts = signal<Toast[]>([]);
-let toastId = 0;
-const TOAST_MS = 6000;
-const TOAST_ACTION_MS = 30_000;
-
-/** An action is offered as long as this is seen, and then in the list of what happened in this tab. */
-export function toast(text: string, level: Level = "ok", action?: Action): void {
-  const id = ++toastId;
-  if (action) tell(text, action);
-  toasts.value = [...toasts.value.slice(-3), { id, text, level, action }];
-  setTimeout(() => dismiss(id), action ? TOAST_ACTION_MS : TOAST_MS);
-}
-
-function dismiss(id: number): void {
-  toasts.value = toasts.value.filter((each) => each.id !== id);
-}
-
-export function perform(action: Action): void {
-  toasts.value = toasts.value.filter((each) => each.action !== action);
-  withdraw(action);
-  action.run();
-}
-
-/** Ends every offer to bring back a value of these keys. */
-export function withdrawActions(concerns: (key: string) => boolean): void {
-  toasts.value = toasts.value.filter(({ action }) => !action?.keys.some(concerns));
-  for (const { action } of feed.peek()) if (action?.keys.some(concerns)) withdraw(action);
-}
-
-export function Toasts(): JSX.Element {
-  return (
-    <div class="toasts" role="status" aria-live="polite">
-      {toasts.value.map(({ id, text, level, action }) => (
-        <div key={id} class={`toast ${level}`}>
-          <Icon name={level} />
-          <span>{text}</span>
-          {action && (
-            <button type="button" class="button small" onClick={() => perform(action)}>{action.label}</button>
-          )}
-          <button type="button" class="button small icon-only" onClick={() => dismiss(id)}>
-            <Icon name="bad" />
-            <span class="sr-only">Dismiss</span>
-          </button>
-        </div>
-      ))}
-    </div>
-  );
-}
-
-// Dialogs
-
-/** Where typing goes first; else the button that does nothing, which stands before those that do something. */
-const FIRST = ["input:not(:disabled, [type=checkbox]), textarea:not(:disabled), select:not(:disabled)", ".dialog-actions button:not(:disabled)"];
-
-/** The focus is in the first field, also in one that appears later, unless the person has moved it. */
-export function Dialog({ title, onClose, children, wide }: { title: string; onClose: () => void; children: ComponentChildren; wide?: boolean }): JSX.Element {
-  const ref = useRef<HTMLDialogElement>(null);
-  const opener = useRef(document.activeElement as HTMLElement | null);
-  const given = useRef<Element | null>(null);
-  useEffect(() => {
-    const dialog = ref.current;
-    dialog?.showModal();
-    given.current = document.activeElement;
-    return () => {
-      dialog?.close();
-      const back = opener.current;
-      if (back?.isConnected) back.focus();
-      else document.querySelector<HTMLElement>("main")?.focus();
-    };
-  }, []);
-  useEffect(() => {
-    if (document.activeElement !== given.current && document.activeElement !== document.body) return;
-    const first = FIRST.map((each) => ref.current?.querySelector<HTMLElement>(each)).find(Boolean);
-    first?.focus();
-    given.current = document.activeElement;
-  });
-  return (
-    <dialog ref={ref} class={wide ? "wide" : ""} aria-labelledby="dialog-title" onCancel={(event) => { event.preventDefault(); onClose(); }}>
-      <div class="dialog-head">
-        <h2 id="dialog-title">{title}</h2>
-        <Button icon="bad" iconOnly kind="small" onClick={onClose}>Close</Button>
-      </div>
-      {children}
-    </dialog>
-  );
-}
-
-export interface ConfirmProps {
-  title: string;
-  children: ComponentChildren;
-  confirm: string;
-  /** The button that leaves everything as it is. */
-  cancel?: string;
-  danger?: boolean;
-  wide?: boolean;
-  writes?: ButtonProps["writes"];
-  onConfirm: () => void | Promise<void>;
-  onClose: () => void;
-}
-
-export function Confirm({ title, children, confirm, cancel = "Cancel", danger, wide, writes, onConfirm, onClose }: ConfirmProps): JSX.Element {
-  const [error, setError] = useState("");
-  const [busy, setBusy] = useState(false);
-  const run = async () => {
-    setBusy(true);
-    setError("");
-    try {
-      await onConfirm();
-      onClose();
-    } catch (problem) {
-      setError(errorText(problem));
-      setBusy(false);
-    }
-  };
-  const confirmByEnter = (event: KeyboardEvent) => {
-    if (event.key !== "Enter" || event.isComposing || (event.target as HTMLInputElement).type !== "text") return;
-    event.preventDefault();
-    if (!busy && !(writes && readOnlyReason.peek())) void run();
-  };
-  return (
-    <Dialog title={title} onClose={onClose} wide={wide}>
-      <div class="dialog-body" onKeyDown={confirmByEnter}>
-        {children}
-        <div role="alert">{error && <Notice level="bad" title={error} />}</div>
-      </div>
-      <div class="dialog-actions">
-        <Button onClick={onClose}>{cancel}</Button>
-        <Button kind={danger ? "danger" : "primary"} onClick={() => void run()} disabled={busy} writes={writes}>
-          {confirm}
-        </Button>
-      </div>
-    </Dialog>
-  );
-}
-
 // What a button opens below itself, until something else is used
 
 export function Popup({ title, children }: { title: ComponentChildren; children: ComponentChildren }): JSX.Element {
@@ -375,27 +187,6 @@ export function Popup({ title, children }: { title: ComponentChildren; children:
       <summary class="button">{title} <span aria-hidden="true">▾</span></summary>
       {children}
     </details>
-  );
-}
-
-// Search within a list
-
-export function FilterBox({ label, shown, total }: { label: string; shown: number; total: number }): JSX.Element {
-  const value = location_.value.query.get("filter") ?? "";
-  return (
-    <div class="filter">
-      <Icon name="search" />
-      <input
-        type="search"
-        class="filter-input"
-        aria-label={label}
-        placeholder={label}
-        value={value}
-        spellcheck={false}
-        onInput={(event) => setQuery("filter", event.currentTarget.value)}
-      />
-      {value && <span class="filter-count" role="status">{shown} of {total}</span>}
-    </div>
   );
 }
 

@@ -5,7 +5,8 @@ import { formatDuration, formatNanos } from "../format";
 import { useLive } from "../live";
 import { paths } from "../paths";
 import { type Column, DataTable, compareText } from "../table";
-import { Empty, Facts, Link, Notice, PageHead, Waiting } from "../ui";
+import { Facts, Link, Notice, PageHead } from "../ui";
+import { Empty, Waiting } from "../waiting";
 
 /** The settings that are known to hold no secret. Any other is hidden, so a new kind of secret is, too. */
 const PUBLIC = new RegExp(

@@ -6,7 +6,9 @@ import { errorText } from "../api";
 import { type AclKind, NEW, paths } from "../paths";
 import { mayWrite } from "../permissions";
 import { go, setGuard } from "../router";
-import { Button, Confirm, Notice, toast } from "../ui";
+import { Confirm } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Notice } from "../ui";
 
 export interface FormProps<T> {
   dc: string;

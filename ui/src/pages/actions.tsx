@@ -10,7 +10,9 @@ import { type Member, isServer, statusWord } from "../members";
 import { paths } from "../paths";
 import { type Permission, access, may } from "../permissions";
 import { datacenter, go, isElsewhere } from "../router";
-import { Button, Command, Confirm, Dialog, Notice, toast } from "../ui";
+import { Confirm, Dialog } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Command, Notice } from "../ui";
 
 interface DialogProps<T extends Target = Target> {
   /** As it was when the dialog was opened: that is what the user confirms. */

@@ -6,7 +6,9 @@ import { type Change, type Damage, cure, idOf } from "../damages";
 import { plural } from "../format";
 import { formatJson } from "../json";
 import type { Live } from "../live";
-import { Button, Confirm, Notice, PathText, toast } from "../ui";
+import { Confirm } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Notice, PathText } from "../ui";
 import { DiffText, readable } from "./kv-diff";
 
 export function Damages({ live, network }: { live: Live<Damage[]>; network?: string }): JSX.Element | null {

@@ -2,7 +2,8 @@
 import type { JSX } from "preact";
 import type { Shared, SharedEndpoint, SharedHost, SharedNetwork } from "../shared-networks";
 import { Address, type Column, DataTable, compareText } from "../table";
-import { Empty, Status } from "../ui";
+import { Status } from "../ui";
+import { Empty } from "../waiting";
 
 const HOSTS: Column<SharedHost>[] = [
   { id: "name", title: "Host", main: true, sort: (a, b) => compareText(a.name, b.name), render: ({ name }) => name },

@@ -7,7 +7,10 @@ import { feed } from "../feed";
 import { plural } from "../format";
 import { useLive } from "../live";
 import { type Column, DataTable } from "../table";
-import { Button, Dialog, Empty, Notice, PageHead, Waiting, toast } from "../ui";
+import { Dialog } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Notice, PageHead } from "../ui";
+import { Empty, Waiting } from "../waiting";
 import { FeedList } from "./feed-list";
 
 interface UserEvent {

@@ -2,7 +2,8 @@
 import type { JSX } from "preact";
 import { feed } from "../feed";
 import { formatTime } from "../format";
-import { Button, perform } from "../ui";
+import { perform } from "../toasts";
+import { Button } from "../ui";
 
 export function FeedList({ max = Infinity }: { max?: number }): JSX.Element {
   if (feed.value.length === 0)

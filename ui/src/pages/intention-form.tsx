@@ -11,7 +11,9 @@ import { useSelf } from "../members";
 import { NEW, intentionId, parseIntentionId, paths } from "../paths";
 import { may, mayWrite } from "../permissions";
 import { go, isElsewhere, setGuard } from "../router";
-import { Button, Command, Confirm, Facts, Link, Notice, PageHead, toast } from "../ui";
+import { Confirm } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Command, Facts, Link, Notice, PageHead } from "../ui";
 import { TextField } from "./acl-form";
 import { ActionOf, Permissions, ServiceField, WaitingForIntentions, endsLabel, jwtText, serviceLabel, sourceLabel } from "./intention-parts";
 

@@ -4,7 +4,8 @@ import { useId, useMemo, useState } from "preact/hooks";
 import { type HeaderMatch, type Intention, type JwtRequirement, type Permission, WILDCARD, isConnectDisabled } from "../intentions";
 import { useLive } from "../live";
 import type { Ends } from "../paths";
-import { Notice, Status, Waiting } from "../ui";
+import { Notice, Status } from "../ui";
+import { Waiting } from "../waiting";
 
 const SUGGESTIONS_MAX = 50;
 const NAMES_POLL_MS = 30_000;

@@ -11,7 +11,8 @@ import { NEW, intentionId, paths } from "../paths";
 import { may } from "../permissions";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
-import { Badge, Button, Empty, Link, Notice, PageHead } from "../ui";
+import { Badge, Button, Link, Notice, PageHead } from "../ui";
+import { Empty } from "../waiting";
 import { ConnectionCheck } from "./intention-check";
 import { ActionOf, WaitingForIntentions, serviceLabel, sourceLabel } from "./intention-parts";
 

@@ -10,7 +10,10 @@ import { type Progress, type RawEntry, type Write, PAGE_SIZE, copying, deletion,
 import { TooManyKeys, collect } from "../listing";
 import { folderPath, keyPath } from "../paths";
 import { go, isElsewhere, location_ } from "../router";
-import { Button, Command, Dialog, Loading, Notice, toast } from "../ui";
+import { Dialog } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Command, Notice } from "../ui";
+import { Loading } from "../waiting";
 import { Gaps } from "./kv-gaps";
 
 export interface Job {

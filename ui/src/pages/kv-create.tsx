@@ -6,7 +6,8 @@ import { EMPTY } from "../bytes";
 import { putKey, readKey } from "../kv";
 import { folderPath, keyPath } from "../paths";
 import { go, location_, setGuard } from "../router";
-import { Button, Link, Notice, PageHead, toast } from "../ui";
+import { toast } from "../toasts";
+import { Button, Link, Notice, PageHead } from "../ui";
 import { Crumbs } from "./kv-crumbs";
 import { type Draft, ValueField } from "./kv-editor";
 

@@ -6,7 +6,9 @@ import { plural } from "../format";
 import { fromBase64, textOf, toBase64 } from "../bytes";
 import { type Difference, type Imported, type Progress, type RawEntry, compare, looksPlain, readExport, writeAll } from "../kv";
 import { pagesOfKeys } from "../listing";
-import { Button, Dialog, Notice, toast } from "../ui";
+import { Dialog } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Notice } from "../ui";
 import { DiffText, readable } from "./kv-diff";
 
 const NEW_SHOWN = 12;

@@ -11,7 +11,8 @@ import { readPage } from "../listing";
 import { keyPath } from "../paths";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
-import { Button, Empty, Link, Loading, Notice } from "../ui";
+import { Button, Link, Notice } from "../ui";
+import { Empty, Loading } from "../waiting";
 
 /** What is searched without being asked for more. */
 const FIRST_KEYS = 10_000;

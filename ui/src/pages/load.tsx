@@ -11,7 +11,8 @@ import { may } from "../permissions";
 import { datacenter as dc, location_, queryWith, setQuery } from "../router";
 import { Address, type Column, DataTable } from "../table";
 import { type Load, type LoadRow, type PrefixRow, type ServerLoad, type SizeRow, type TopReport, measured, useTop } from "../top";
-import { Badge, Empty, Link, Notice, PageHead, PathText, Segmented, Tabs, Waiting } from "../ui";
+import { Badge, Link, Notice, PageHead, PathText, Segmented, Tabs } from "../ui";
+import { Empty, Waiting } from "../waiting";
 import { Crumbs } from "./kv-crumbs";
 
 const DURATIONS = ["2s", "10s", "30s"];

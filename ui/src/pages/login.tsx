@@ -8,7 +8,10 @@ import { formatDate } from "../format";
 import { useLive } from "../live";
 import { access, tokenUnknown } from "../permissions";
 import { loginOpen, setToken, token, tokenKept } from "../settings";
-import { Button, Dialog, Facts, Loading, Notice, toast } from "../ui";
+import { Dialog } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Facts, Notice } from "../ui";
+import { Loading } from "../waiting";
 
 export function logOut(): void {
   setToken("", false);

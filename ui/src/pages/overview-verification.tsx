@@ -5,7 +5,8 @@ import { call, errorText } from "../api";
 import { now } from "../cluster";
 import { formatSpan, joinWords } from "../format";
 import { type Live, useLive } from "../live";
-import { Button, Status, toast } from "../ui";
+import { toast } from "../toasts";
+import { Button, Status } from "../ui";
 
 interface ServerVerdict {
   ID: string;

@@ -5,7 +5,9 @@ import { call } from "../api";
 import { formatDuration, formatNanos, joinWords, plural } from "../format";
 import { folderPath, keyPath, paths } from "../paths";
 import { type Session, timeLeft, useSessions } from "../sessions";
-import { Button, Confirm, Facts, Link, Notice, Status, toast } from "../ui";
+import { Confirm } from "../dialog";
+import { toast } from "../toasts";
+import { Button, Facts, Link, Notice, Status } from "../ui";
 
 export function SessionBox({ dc, id, heldKey }: { dc: string; id: string; heldKey: string }): JSX.Element {
   const sessions = useSessions();

@@ -9,7 +9,8 @@ import { folderPath, keyPath, paths } from "../paths";
 import { location_ } from "../router";
 import { type Session, sessionName, tells, timeLeft, useSessions } from "../sessions";
 import { type Column, DataTable, compareText } from "../table";
-import { Button, CopyButton, Empty, PathText, Link, PageHead, Status, Waiting } from "../ui";
+import { Button, CopyButton, PathText, Link, PageHead, Status } from "../ui";
+import { Empty, Waiting } from "../waiting";
 import { EndSession } from "./session-box";
 
 export function SessionsPage({ dc }: { dc: string }): JSX.Element {

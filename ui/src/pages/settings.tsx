@@ -7,7 +7,8 @@ import { paths } from "../paths";
 import { forgetPlaces } from "../places";
 import { ownDatacenter } from "../router";
 import { checklist, codeSize, dockerPrefix, expectedEngines, liveDefault, loginOpen, shortcuts, startPage, theme, token, tokenKept, wrap } from "../settings";
-import { Button, Link, PageHead, toast } from "../ui";
+import { toast } from "../toasts";
+import { Button, Link, PageHead } from "../ui";
 import { logOut } from "./login";
 
 export function SettingsPage(): JSX.Element {

@@ -6,7 +6,8 @@ import { findFirstPage, openFirstPage } from "../first-page";
 import { access, tokenUnknown } from "../permissions";
 import { datacenter } from "../router";
 import { token } from "../settings";
-import { Empty, LoginButton, PageHead, Waiting } from "../ui";
+import { PageHead } from "../ui";
+import { Empty, LoginButton, Waiting } from "../waiting";
 
 export function StartPage(): JSX.Element {
   const dc = datacenter || datacenters.value[0];

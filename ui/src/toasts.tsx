@@ -1,0 +1,62 @@
+// Short messages about what was just done, some with an offer to undo it.
+import { signal } from "@preact/signals";
+import type { JSX } from "preact";
+import { type Action, feed, tell, withdraw } from "./feed";
+import { Icon } from "./icons";
+import type { Level } from "./ui";
+
+export interface Toast {
+  id: number;
+  text: string;
+  level: Level;
+  action?: Action;
+}
+
+const toasts = signal<Toast[]>([]);
+let toastId = 0;
+const TOAST_MS = 6000;
+const TOAST_ACTION_MS = 30_000;
+
+/** An action is offered as long as this is seen, and then in the list of what happened in this tab. */
+export function toast(text: string, level: Level = "ok", action?: Action): void {
+  const id = ++toastId;
+  if (action) tell(text, action);
+  toasts.value = [...toasts.value.slice(-3), { id, text, level, action }];
+  setTimeout(() => dismiss(id), action ? TOAST_ACTION_MS : TOAST_MS);
+}
+
+function dismiss(id: number): void {
+  toasts.value = toasts.value.filter((each) => each.id !== id);
+}
+
+export function perform(action: Action): void {
+  toasts.value = toasts.value.filter((each) => each.action !== action);
+  withdraw(action);
+  action.run();
+}
+
+/** Ends every offer to bring back a value of these keys. */
+export function withdrawActions(concerns: (key: string) => boolean): void {
+  toasts.value = toasts.value.filter(({ action }) => !action?.keys.some(concerns));
+  for (const { action } of feed.peek()) if (action?.keys.some(concerns)) withdraw(action);
+}
+
+export function Toasts(): JSX.Element {
+  return (
+    <div class="toasts" role="status" aria-live="polite">
+      {toasts.value.map(({ id, text, level, action }) => (
+        <div key={id} class={`toast ${level}`}>
+          <Icon name={level} />
+          <span>{text}</span>
+          {action && (
+            <button type="button" class="button small" onClick={() => perform(action)}>{action.label}</button>
+          )}
+          <button type="button" class="button small icon-only" onClick={() => dismiss(id)}>
+            <Icon name="bad" />
+            <span class="sr-only">Dismiss</span>
+          </button>
+        </div>
+      ))}
+    </div>
+  );
+}
