@@ -28,6 +28,7 @@ Priority: optional
 CONTROL_OF_PYCONSUL = """\
 Depends: libc6 (>= 2.17)
 Recommends: ca-certificates
+Suggests: wireguard-tools, wireguard-go
 Description: Consul-compatible server for service discovery and key-value storage
  Servers that hold a replicated key-value store with sessions and locks, know
  which hosts are alive, and tell where services are.

@@ -23,6 +23,7 @@ Summary: Consul-compatible server for service discovery and key-value storage
 License: MIT, and those in /usr/lib/pyconsul/licenses
 AutoReqProv: no
 Requires: glibc >= 2.17
+Suggests: wireguard-tools
 
 %description
 Servers that hold a replicated key-value store with sessions and locks, know

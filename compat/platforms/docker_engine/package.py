@@ -20,6 +20,8 @@ PROGRAMS = {
     "iptables": "iptables",
     "busybox": "busybox-static",
     "dnsmasq": "dnsmasq-base",
+    "wg": "wireguard-tools",
+    "wireguard-go": "wireguard-go",
 }
 """What the tests need beside an engine, and Debian's packages with it."""
 

@@ -12,7 +12,7 @@ import pytest
 from compat import downloads
 from compat.platforms.docker_engine import package
 from compat.platforms.docker_engine.plugin import plugin_hosts
-from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, HOW_TO_KEEP
 from tests.kit.processes import wait_for, wait_for_log
 from tests.support.seeds import first_seed
 
@@ -32,7 +32,7 @@ SHARED = {
 }
 CHANGES = [
     {"internal": True},
-    {"driver_opts": {"encrypted": "true"}},
+    {"driver_opts": {"encrypted": "false"}},
     {"driver_opts": {"com.docker.network.driver.mtu": "1400"}},
     {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.8.0.0/24"}]}},
     {"labels": {"team": "shop"}},
@@ -122,9 +122,12 @@ class Project:
         self.deploy(chance.choice(self.hosts[1:]), f"stop; docker network prune --force {shared}")
 
     def declare_another_setting(self, chance):
-        """The deployment succeeds, the service keeps its name, and the network its settings."""
+        """With the former file, the service then runs under its name, and the network has kept its settings."""
         host, before = chance.choice(self.hosts[1:]), settings_of(self.hosts[0], "shop_front")
-        self.deploy(host, *chance.choice(([], ["down"])), networks=SHARED | {"front": DRIVERS | chance.choice(CHANGES)})
+        changed = SHARED | {"front": DRIVERS | chance.choice(CHANGES)}
+        done = self.compose(host, *chance.choice(([], ["down"])), "up -d", networks=changed)
+        assert done.returncode == 0 or COMPOSE_RULE in done.stderr, done.stderr
+        self.deploy(host)
         self.check_name(self.hosts[0], host, "front")
         assert settings_of(host, "shop_front") == before
 
@@ -161,17 +164,17 @@ def test_project_can_be_redeployed_while_another_host_uses_its_networks(hosts, i
 
 def test_changed_network_settings_apply_only_after_containers_on_all_hosts_stop(hosts):
     project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
-    changed = DRIVERS | {"internal": True, "driver_opts": {"encrypted": "true"}}
+    plain, changed = DRIVERS | {"driver_opts": {"encrypted": "false"}}, DRIVERS | {"internal": True}
 
     def compose(host, *commands, front=changed):
         done = project.compose(host, *commands, networks={"front": front})
         assert done.returncode == 0, done.stderr
 
-    compose(creator, "up -d", front=DRIVERS)
+    compose(creator, "up -d", front=plain)
     wait_for("the network is shared", partial(other.has_network, "shop_front"))
-    compose(other, "up -d", front=DRIVERS)
-    for host, *commands in ((other, "up -d"), (other, "down", "up -d"), (creator, "down", "up -d"), (creator, "up -d")):
-        compose(host, *commands)
+    compose(other, "up -d", front=plain)
+    for host in (other, creator):
+        compose(host, "down", "up -d")  # After `down`, the plugin cannot tell the change from a prune.
         project.check_name(creator, other, "front")
         project.check_name(other, creator, "front")
         assert settings_of(host, "shop_front")[1:] == ["no", "no", "auto"]
@@ -189,16 +192,16 @@ def test_changed_network_settings_apply_only_after_containers_on_all_hosts_stop(
 
 
 @each_compose
-def test_plain_up_with_a_changed_network_keeps_the_names_and_fixed_address_of_a_service(hosts, program):
-    """The change is ignored while two hosts use the network, and takes effect when only a copy is in use."""
+def test_up_with_a_changed_network_fails_or_applies_it_and_keeps_the_addresses_of_a_service(hosts, program):
+    """`up` fails while two hosts use the network, and applies the change when only a copy is in use."""
     project, (creator, other, third) = Project(hosts, program()), hosts
     changed = SHARED["data"] | {"driver_opts": {"com.docker.network.driver.mtu": "1400"}}
     addresses = {creator: "10.9.0.201", other: "10.9.0.202"}
 
-    def compose(host, *commands, data=changed):
+    def compose(host, *commands, data=changed, error=""):
         endpoints = {"data": {"aliases": [f"alias-{host.host.name}"], "ipv4_address": addresses[host]}}
         done = project.compose(host, *commands, networks={"data": data}, endpoints=endpoints)
-        assert done.returncode == 0, done.stderr
+        assert done.returncode == bool(error) and error in done.stderr, done.stderr
 
     def check(host, mtu):
         wait_for("the settings are stored", lambda: "(being made)" not in host.status())
@@ -212,23 +215,26 @@ def test_plain_up_with_a_changed_network_keeps_the_names_and_fixed_address_of_a_
     wait_for("the network is shared", partial(other.has_network, "shop_data"))
     compose(other, "up -d", data=SHARED["data"])
     for host in (creator, other):
-        compose(host, "up -d")
+        for _ in range(2):
+            compose(host, "up -d", error=f"{COMPOSE_RULE}. {HOW_TO_KEEP}")
+        compose(host, "up -d", data=SHARED["data"])
         check(host, "auto")
     compose(creator, "down")
     compose(other, "up -d")
     check(other, "1400")
 
 
-def test_service_stays_in_the_network_of_another_project_that_declares_it_differently(hosts):
-    """Compose 2 tries to replace the network at each ``up``, although it belongs to the other project."""
+def test_service_returns_to_the_network_of_another_project_once_it_is_marked_as_external(hosts):
+    """Compose 2 tries to replace a network that is declared differently, although it belongs to the other project."""
     shop, blog = (Project(hosts, downloads.older_compose(), name) for name in ("shop", "blog"))
     (creator, other, _), declared = hosts, DRIVERS | {"name": "shared"}
     assert shop.compose(creator, "up -d", networks={"net": declared | {"labels": {"team": "shop"}}}).returncode == 0
     wait_for("the network is shared", partial(other.has_network, "shared"))
-    for _ in range(2):
-        done = blog.compose(other, "up -d", networks={"net": declared})
-        assert done.returncode == 0, done.stderr
-        wait_for("the service is reached", partial(creator.reaches, "shop-docker1-1", "docker2.shared"))
+    assert blog.compose(other, "up -d", networks={"net": declared}).returncode == 0
+    assert COMPOSE_RULE in blog.compose(other, "up -d", networks={"net": declared}).stderr
+    done = blog.compose(other, "up -d", networks={"net": {"name": "shared", "external": True}})
+    assert done.returncode == 0, done.stderr
+    wait_for("the service is reached", partial(creator.reaches, "shop-docker1-1", "docker2.shared"))
 
 
 def test_deployments_with_one_project_name_and_two_network_names_start_side_by_side(hosts):

@@ -1,4 +1,4 @@
-"""Hosts with the plugin get through ordinary maintenance."""
+"""Hosts with the plugin, whose networks are in plain text, get through ordinary maintenance."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from tests.support import tutorial
 pytestmark = pytest.mark.slow
 
 KILL = "--stop-signal=KILL"
+PLAIN = "--opt=encrypted=false"
 FIXED = "10.9.0.200"
 MAC = "02:11:22:33:44:55"
 FIRST_LOOKUPS = "nslookup -type=a on-docker2 & nslookup -type=a db; wait"
@@ -22,8 +23,8 @@ FIRST_LOOKUPS = "nslookup -type=a on-docker2 & nslookup -type=a db; wait"
 
 def share_networks(hosts: list[PluginHost]) -> None:
     one, other, third = hosts
-    one.create_network("front", "--subnet=10.9.0.0/24", "--ip-range=10.9.0.0/25")
-    one.create_network("back", "--opt=com.docker.network.driver.mtu=1300")
+    one.create_network("front", PLAIN, "--subnet=10.9.0.0/24", "--ip-range=10.9.0.0/25")
+    one.create_network("back", PLAIN, "--opt=com.docker.network.driver.mtu=1300")
     for host in hosts:
         wait_for("the networks are there", lambda host=host: host.engine.networks() == {"front", "back"})
         host.run_container("front")

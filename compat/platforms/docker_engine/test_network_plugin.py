@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import signal
 from collections.abc import Iterator
 from functools import partial
@@ -191,26 +190,13 @@ def uninstall(hosts: list[PluginHost]) -> None:
 
 
 def encrypt(hosts: list[PluginHost]) -> None:
-    """Packets arrive, although no plain ones can leave."""
-    if not shutil.which("wg") or not shutil.which("wireguard-go"):
-        refused = hosts[0].engine.try_docker("network", "create", *hosts[0].DRIVER, "-o", "encrypted", "secret")
-        assert "this host cannot encrypt" in refused.stderr
-        return
-    hosts[0].flags = ("-encrypt",)
-    hosts[0].restart("helper")
-    hosts[0].create_network("secret")
-    wait_for_networks(hosts, {"prod_net", "equal", "secret"})
+    """Packets of a network with the default options arrive, although no plain ones can leave."""
     asker, *others = hosts
-    for host in hosts:
-        host.docker("network", "connect", "secret", host.container)
     with asker.without_plain_packets():
         for other in others:
-            asker.ping(other.address("secret"))
+            asker.ping(other.address("prod_net"))
             other.renew_key()
-            wait_for("the new key is used", partial(asker.reaches, asker.container, other.address("secret")))
-    for host in hosts:
-        host.docker("network", "disconnect", "secret", host.container)
-    asker.docker("network", "rm", "secret")
+            wait_for("the new key is used", partial(asker.reaches, asker.container, other.address("prod_net")))
 
 
 def lose_the_majority(hosts: list[PluginHost]) -> None:

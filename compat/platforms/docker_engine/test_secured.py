@@ -97,7 +97,8 @@ def test_docker_engines_share_cluster_store_and_plugin_networks_through_a_tls_se
             authority = configuration(host.host, tmp_path / "secured") / "tls/ca.pem"
             host.flags = ("-http-addr=https://127.0.0.1:8501", f"-ca-file={authority}", f"-token-file={token}")
             host.start_helper()
-        hosts[0].create_network("by_plugin")
+        # wireguard-go answers through the device at which a packet has arrived, and the simulated links only receive.
+        hosts[0].create_network("by_plugin", "--opt=encrypted=false")
         for number, host in enumerate(hosts):
             host.container = f"secured-{number}"
             wait_for("the network is there", partial(host.has_network, "by_plugin"))

@@ -1,4 +1,4 @@
-"""Encryption between hosts: the first handshake, and traffic that outlasts a dead agent or wireguard-go."""
+"""Encryption between hosts: the first handshake, a dead agent or wireguard-go, and a host that is shut out."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def hosts(tmp_path):
     path = package.fetched_engine("current")
     package.write_image(tmp_path / "image.tar")
     with plugin_hosts(tmp_path, path, tmp_path / "image.tar") as made:
-        made[0].create_network("secret", "--opt=encrypted")
+        made[0].create_network("secret")
         for host in made[:2]:
             wait_for("the network is shared", partial(host.has_network, "secret"))
             host.run_container("secret")
@@ -95,6 +95,25 @@ def test_key_is_not_rotated_until_a_host_with_a_dead_agent_is_back(hosts):
     wait_for("the host has a session", lambda: "All is well" in one.status())
     one.renew_key()
     wait_for("the new key is used", partial(one.reaches, one.container, other.address("secret")))
+
+
+def test_forget_shuts_out_a_running_host_without_a_session_until_its_agent_is_back(hosts):
+    one, other, _ = hosts
+    address = other.address("secret")
+    forget = partial(one.engine.run, *tutorial.console_script(), "docker-network", "forget", "docker2")
+    assert "docker2 is alive" in forget().stderr
+    other.host.agent.kill9()
+    wait_for("the session has ended", lambda: "has no contact with the servers" in one.status())
+    one.ping(address)
+
+    done = forget()
+    assert (done.returncode, "It is now shut out of encrypted networks" in done.stderr) == (1, True)
+    wait_for("no packet passes", lambda: not other.reaches(other.container, one.address("secret")))
+    assert "its containers are shut out of encrypted networks" in one.status()
+    assert address in one.host.succeed("kv", "get", "-recurse", "docker-network/endpoints/")
+
+    tutorial.start(other.host)
+    wait_for("packets pass again", partial(one.reaches, one.container, address))
 
 
 def test_encrypted_traffic_returns_after_the_wireguard_device_has_gone(hosts):

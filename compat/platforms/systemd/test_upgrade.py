@@ -102,7 +102,7 @@ def test_package_update_restarts_a_running_network_plugin_and_a_purge_keeps_the_
     with booted_hosts("bookworm") as [host]:
         serve_with_a_dynamic_user(host)
         host.write("/etc/docker/daemon.json", '{"dns": ["192.0.2.1"]}')
-        host.run("ln -s true /usr/bin/dockerd; pyconsul docker-network install -yes")
+        host.run("ln -s true /usr/bin/dockerd; pyconsul docker-network install -yes -encrypt=false")
         process = host.property("MainPID", SERVICE)
         host.install(built("deb"))
         assert host.property("MainPID", SERVICE) not in ("0", process)

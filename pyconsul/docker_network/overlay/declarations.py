@@ -20,6 +20,7 @@ COMPOSE_RULE = (
     f"A Compose network {_KEEPS}, even if the Compose file declares other ones. To change them, stop its containers on "
     "all hosts, then run docker compose down and up on a host whose file declares it"
 )
+HOW_TO_KEEP = "To keep them, restore the file or mark the network as external, and run up again"
 
 Declared = dict[str, str]
 """The values that a user has given for a network, by setting.

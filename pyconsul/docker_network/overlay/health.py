@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
-from pyconsul.docker_network.overlay.options import MTU
+from pyconsul.docker_network.overlay.options import MTU, is_encrypted
 from pyconsul.docker_network.overlay.view import NO_HOSTS, View
 
 
@@ -24,9 +24,11 @@ def find_problems(view: View) -> list[str]:
         elif view.sessions[name]:
             problems += [*view.hosts[name].conflicts, *_of_paths(view, name)]
         elif view.is_alive(name):
+            is_shut_out = not view.hosts[name].key and any(map(is_encrypted, view.all.networks))
+            effect = "are shut out of encrypted networks, and" if is_shut_out else "run on and keep their names, but"
             problems.append(
-                f"The plugin on {name} has no contact with the servers: its containers run on and keep their names, "
-                f"but no other can start in a shared network. Start the agent on {name}, or see the plugin's log there"
+                f"The plugin on {name} has no contact with the servers: its containers {effect} no other can start in "
+                f"a shared network. Start the agent on {name}, or see the plugin's log there"
             )
         else:
             problems.append(
@@ -49,11 +51,11 @@ def _of_paths(view: View, name: str) -> Iterator[str]:
         targets.setdefault((path.is_encrypted, path.size), []).extend(
             other for other in others if view.hosts[other].address == path.address
         )
-    for (is_encrypted, size), names in targets.items():
+    for (uses_wireguard, size), names in targets.items():
         way = f"from {name} to {', '.join(names)} and back"
         if names and size:
             yield (
-                f"{'Encrypted packets' if is_encrypted else 'Packets'} of {size} bytes do not get {way}, but small "
+                f"{'Encrypted packets' if uses_wireguard else 'Packets'} of {size} bytes do not get {way}, but small "
                 f"ones do: create the networks with -o {MTU}=BYTES, or lower the MTU of the hosts' interfaces"
             )
         elif names:

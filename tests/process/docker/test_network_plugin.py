@@ -38,8 +38,9 @@ from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.options import MTU
 from pyconsul.docker_network.overlay.records import HOSTS_VNI, Network
 from pyconsul.docker_network.ping import Pinger
-from pyconsul.docker_network.report import ask_plugin
+from pyconsul.docker_network.report import Report, ask_plugin
 from pyconsul.docker_network.segments import NO_NSID, NO_SUPPRESSION, Segments, mac_of
+from pyconsul.docker_network.wireguard import NEEDED_FOR_NEW_NETWORKS
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.testing.memory_server import server
 from tests.kit.processes import wait_for
@@ -266,6 +267,41 @@ async def without_tools_nothing_is_encrypted() -> None:
     assert await paths.segments.present() == {HOSTS_VNI}
 
 
+async def wireguard_in_the_kernel_is_found_without_leaving_a_device() -> None:
+    """A bridge stands in for the WireGuard device, so that the result does not depend on this machine's kernel."""
+    link = AsyncIPRoute.link
+    os.environ["PATH"] = tempfile.mkdtemp(dir="/run")
+    Path(os.environ["PATH"], "wg").touch(0o755)
+    for kind, is_found in (("bridge", True), ("unknown", False)):
+
+        async def link_of_kind(self, command, stand_in=kind, **settings):
+            return await link(self, command, **settings | ({"kind": stand_in} if command == "add" else {}))
+
+        before = socket.if_nameindex()
+        with patch.object(AsyncIPRoute, "link", link_of_kind):
+            assert await Segments(HERE, ADDRESS).can_encrypt() == is_found
+        assert socket.if_nameindex() == before
+
+
+async def a_plugin_that_encrypts_new_networks_notes_a_lack_of_wireguard_until_it_is_installed() -> None:
+    folder = Path(tempfile.mkdtemp(dir="/run"))
+    os.environ["PATH"] = str(folder)
+
+    def report() -> Report:
+        return asyncio.run(ask_plugin(str(folder / "plugin.sock")))
+
+    with server() as consul, patch.object(daemon, "REGISTER_SECONDS", 0.1):
+        pool = IPv4Network("10.77.0.0/16")
+        options = Options(Settings(consul.address), "none.sock", folder / "plugin.sock", folder, pool, encrypts=True)
+        plugin = asyncio.create_task(Daemon(options).run())
+        await asyncio.to_thread(wait_for, "the host is registered", (folder / "view.json").exists)
+        assert await asyncio.to_thread(report) == Report(notes=[NEEDED_FOR_NEW_NETWORKS])
+        for name in ("wg", "wireguard-go"):
+            (folder / name).touch(0o755)
+        await asyncio.to_thread(wait_for, "the note is gone", lambda: report() == Report())
+        plugin.cancel()
+
+
 async def a_plain_tunnel_is_replaced() -> None:
     paths = new_paths()
     shown = []
@@ -394,6 +430,8 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
         a_name_server_of_the_host_works_beside_ours,
         pytest.param(containers_of_all_networks_ask_the_resolver_of_the_host, marks=needs_iptables),
         without_tools_nothing_is_encrypted,
+        wireguard_in_the_kernel_is_found_without_leaving_a_device,
+        a_plugin_that_encrypts_new_networks_notes_a_lack_of_wireguard_until_it_is_installed,
         pytest.param(a_plain_tunnel_is_replaced, marks=needs_wireguard),
         pytest.param(encryption_comes_back, marks=needs_wireguard),
         pytest.param(encrypted_paths_outlive_a_restart_without_the_store, marks=needs_wireguard),

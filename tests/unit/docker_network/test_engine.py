@@ -128,9 +128,9 @@ async def test_disconnected_service_gets_its_settings_back_when_its_network_is_r
     await engine.networks(View(()))
     docker.set_state("exited", is_connected=False)
     await engine.networks(View(()))
-    await engine.restore_services(PROD.vni + 1)
+    assert not await engine.restore_services(PROD.vni + 1)
     assert not docker.posted
-    await engine.restore_services(PROD.vni)
+    assert await engine.restore_services(PROD.vni)
     ((path, body),) = docker.posted
     assert (path, body["Container"]) == ("/networks/prod/connect", "c1")
     assert {field: body["EndpointConfig"][field] for field in SETTINGS} == SETTINGS
@@ -149,7 +149,7 @@ async def test_removal_of_a_network_connects_no_other_container(docker, engine, 
     docker.container["Labels"] = labels
     await engine.networks(View(()))
     docker.set_state(state, is_connected)
-    await engine.restore_services(PROD.vni)
+    assert not await engine.restore_services(PROD.vni)
     assert not docker.posted
 
 
@@ -157,7 +157,7 @@ async def test_removal_of_a_network_that_compose_has_not_created_connects_no_ser
     docker.container["Labels"] = SERVICE
     await engine.networks(View(()))
     docker.set_state("exited", is_connected=False)
-    await engine.restore_services(PROD.vni)
+    assert not await engine.restore_services(PROD.vni)
     assert not docker.posted
 
 
@@ -172,5 +172,5 @@ async def test_settings_of_a_service_are_forgotten_when_it_no_longer_needs_them(
         await engine.networks(View(()))
     docker.has_container = True
     docker.set_state("exited", is_connected=False)
-    await engine.restore_services(PROD.vni)
+    assert not await engine.restore_services(PROD.vni)
     assert not docker.posted

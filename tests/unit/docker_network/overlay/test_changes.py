@@ -236,6 +236,18 @@ def test_forgetting_a_reachable_host_is_refused_unless_a_new_host_has_taken_its_
     assert set(stored.view.hosts) == {"docker1", "renamed"}
 
 
+def test_forgetting_a_reachable_host_without_a_session_removes_its_key_but_keeps_its_addresses(stored: Stored) -> None:
+    vni = stored.network().vni
+    address = stored.endpoint(vni, "docker2")
+    stored.host("docker1", Host("192.0.2.1", "key 1", reaches=["docker2"]), "session")
+    stored.host("docker2", Host("192.0.2.2", "key 2"))
+    stored.apply(changes.forget_host(stored.view, "docker2"))
+    assert stored.view.peers("192.0.2.1") == {"192.0.2.2": ""}
+    assert stored.view.addresses(vni)[address].host == "docker2"
+    with pytest.raises(Refused, match="docker1 is alive"):
+        changes.forget_host(stored.view, "docker1")
+
+
 def test_subnet_kept_by_a_host_for_stopped_containers_is_allocated_last(stored: Stored) -> None:
     stored.host("docker2", Host("192.0.2.2", kept_subnets=["10.77.0.0/24"]))
     assert stored.network().subnet == "10.77.1.0/24"

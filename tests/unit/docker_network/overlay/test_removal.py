@@ -2,8 +2,9 @@
 
 import pytest
 
+from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT
-from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, RULE
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, HOW_TO_KEEP, RULE
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from tests.sim.overlay_cluster import Host, Runtime
 
@@ -49,6 +50,25 @@ async def test_removing_a_network_used_on_another_host_recreates_it_at_once_with
     await host.remove(removed)
     assert host.named("db").id != removed.id and host.named("db").shared == removed.shared
     assert host.warnings == [f"the network db stays: it has containers on docker2. {rule}"]
+
+
+async def test_an_undone_replacement_by_compose_fails_only_the_next_start_in_that_network():
+    host = await host_with_network(labels={COMPOSE_PROJECT: "shop"})
+    await host.create("other", "")
+    host.has_disconnected_services = True
+    await host.remove(host.named("db"))
+    assert await host.start(host.named("other"), "bystander")
+    with pytest.raises(Refused) as refused:
+        await host.start(host.named("db"), "service")
+    assert str(refused.value) == f"the network db stays: it has containers on docker2. {COMPOSE_RULE}. {HOW_TO_KEEP}"
+    assert await host.start(host.named("db"), "service")
+
+
+async def test_a_prune_after_an_undone_replacement_lets_the_next_container_start():
+    host = await host_with_network(labels={COMPOSE_PROJECT: "shop"})
+    for host.has_disconnected_services in (True, False):
+        await host.remove(host.named("db"))
+    assert await host.start(host.named("db"), "service")
 
 
 async def test_a_network_removed_while_the_store_does_not_answer_is_back_after_the_next_reconciliation():
