@@ -1,12 +1,11 @@
 // Modal dialogs, and the one that asks before it acts.
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import { errorText } from "./api";
-import { readOnlyReason } from "./cluster";
-import { Button, type ButtonProps, Notice } from "./ui";
+import { useEffect, useRef } from "preact/hooks";
+import { ActionForm, type ActionProps } from "./action";
+import { Button } from "./ui";
 
 /** Where typing goes first; else the button that does nothing, which stands before those that do something. */
-const FIRST = ["input:not(:disabled, [type=checkbox]), textarea:not(:disabled), select:not(:disabled)", ".dialog-actions button:not(:disabled)"];
+const FIRST = ["input:not(:disabled, [type=checkbox], [hidden]), textarea:not(:disabled), select:not(:disabled)", ".dialog-actions button:not(:disabled)"];
 
 /** The focus is in the first field, also in one that appears later, unless the person has moved it. */
 export function Dialog({ title, onClose, children, wide }: { title: string; onClose: () => void; children: ComponentChildren; wide?: boolean }): JSX.Element {
@@ -41,7 +40,7 @@ export function Dialog({ title, onClose, children, wide }: { title: string; onCl
   );
 }
 
-export interface ConfirmProps {
+export interface ConfirmProps extends Omit<ActionProps, "run"> {
   title: string;
   children: ComponentChildren;
   confirm: string;
@@ -49,42 +48,19 @@ export interface ConfirmProps {
   cancel?: string;
   danger?: boolean;
   wide?: boolean;
-  writes?: ButtonProps["writes"];
-  onConfirm: () => void | Promise<void>;
+  /** The dialog closes after it, unless it throws. */
+  onConfirm: () => unknown;
   onClose: () => void;
 }
 
-export function Confirm({ title, children, confirm, cancel = "Cancel", danger, wide, writes, onConfirm, onClose }: ConfirmProps): JSX.Element {
-  const [error, setError] = useState("");
-  const [busy, setBusy] = useState(false);
+export function Confirm({ title, confirm, cancel = "Cancel", wide, onConfirm, onClose, ...form }: ConfirmProps): JSX.Element {
   const run = async () => {
-    setBusy(true);
-    setError("");
-    try {
-      await onConfirm();
-      onClose();
-    } catch (problem) {
-      setError(errorText(problem));
-      setBusy(false);
-    }
-  };
-  const confirmByEnter = (event: KeyboardEvent) => {
-    if (event.key !== "Enter" || event.isComposing || (event.target as HTMLInputElement).type !== "text") return;
-    event.preventDefault();
-    if (!busy && !(writes && readOnlyReason.peek())) void run();
+    await onConfirm();
+    onClose();
   };
   return (
     <Dialog title={title} onClose={onClose} wide={wide}>
-      <div class="dialog-body" onKeyDown={confirmByEnter}>
-        {children}
-        <div role="alert">{error && <Notice level="bad" title={error} />}</div>
-      </div>
-      <div class="dialog-actions">
-        <Button onClick={onClose}>{cancel}</Button>
-        <Button kind={danger ? "danger" : "primary"} onClick={() => void run()} disabled={busy} writes={writes}>
-          {confirm}
-        </Button>
-      </div>
+      <ActionForm {...form} inDialog submit={confirm} run={run} buttons={<Button onClick={onClose}>{cancel}</Button>} />
     </Dialog>
   );
 }

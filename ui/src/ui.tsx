@@ -42,7 +42,7 @@ export function PageHead(props: { title: string; above?: ComponentChildren; head
 export interface ButtonProps {
   icon?: IconName;
   children: ComponentChildren;
-  onClick: () => void;
+  onClick: (event: MouseEvent) => void;
   kind?: "primary" | "danger" | "plain" | "small";
   /** Only the icon is shown, the text is its name. */
   iconOnly?: boolean;
@@ -52,13 +52,17 @@ export interface ButtonProps {
    */
   writes?: boolean | Permission;
   disabled?: boolean;
+  /** Whether its action runs. A button that has this keeps the focus while it is off, and its action ignores the clicks. */
+  busy?: boolean;
   title?: string;
   pressed?: boolean;
   id?: string;
 }
 
-export function Button({ icon, children, onClick, kind = "plain", iconOnly, writes, disabled, title, pressed, id }: ButtonProps): JSX.Element | null {
-  if (writes && (writes === true ? mayWrite.value : may(...writes)) !== true) return null;
+export const isPermitted = (writes: true | Permission): boolean => (writes === true ? mayWrite.value : may(...writes)) === true;
+
+export function Button({ icon, children, onClick, kind = "plain", iconOnly, writes, disabled, busy, title, pressed, id }: ButtonProps): JSX.Element | null {
+  if (writes && !isPermitted(writes)) return null;
   const reason = writes ? readOnlyReason.value : "";
   return (
     <button
@@ -66,7 +70,9 @@ export function Button({ icon, children, onClick, kind = "plain", iconOnly, writ
       id={id}
       class={`button ${kind} ${iconOnly ? "icon-only" : ""}`}
       onClick={onClick}
-      disabled={disabled || reason !== ""}
+      disabled={(disabled && busy === undefined) || reason !== ""}
+      aria-disabled={disabled || busy || undefined}
+      aria-busy={busy || undefined}
       title={reason || title}
       aria-pressed={pressed}
     >

@@ -1,0 +1,32 @@
+// Why something failed, in the user's words instead of the server's.
+import { HttpError, UnreachableError, errorText } from "./api";
+
+/** For the check of an action: what the user confirmed is not so any more. */
+export const outdated = (what: string): Error => new Error(`Nothing was done: ${what} while this was open.`);
+
+/** A server's message, and what stands for the whole of it. */
+const WORDINGS: [RegExp, string][] = [
+  [/No cluster leader/, "The servers have no leader. Try again when they have elected one."],
+  [/ACL not found/, "The agent does not know the token that this page uses. Log in again."],
+  [/Description exceeds maximum length (\d+)/, "The description is too long: it may have $1 bytes."],
+];
+
+export function failureText(error: unknown): string {
+  const text = errorText(error);
+  if (error instanceof UnreachableError) return `This page ${text}.`;
+  for (const [pattern, wording] of error instanceof HttpError ? WORDINGS : []) {
+    const found = text.match(pattern);
+    if (found) return found[0].replace(pattern, wording);
+  }
+  return text;
+}
+
+/** Whether a write that failed in this way may have happened: its answer was lost, in a proxy too, or the leader was. */
+export const isUncertain = (error: unknown): boolean =>
+  error instanceof UnreachableError || (error instanceof HttpError && ([502, 504].includes(error.status) || /leadership lost/i.test(error.message)));
+
+export function writeFailureText(error: unknown): string {
+  return isUncertain(error)
+    ? `No confirmation came (${errorText(error)}). The change may have been made all the same: check that before you try again.`
+    : failureText(error);
+}
