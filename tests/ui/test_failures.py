@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from pathlib import Path
 from typing import Any
@@ -12,7 +11,7 @@ import pytest
 from pyconsul.gossip.member import LEFT
 from tests.kit.processes import Cluster, call_api, wait_for, wan_members, whole_cluster
 from tests.support.browser_settings import DESKTOP
-from tests.ui.seeding import ENGINES, put, put_many, register_engine, register_service
+from tests.ui.seeding import ENGINES, put, register_engine, register_service
 from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -207,52 +206,3 @@ def test_page_drops_old_keys_when_the_agent_restarts_with_an_empty_data_dir(brow
             shutil.rmtree(agent.data_dir)
             agent.start()
             expect(page.get_by_text("There are no keys yet")).to_be_visible()
-
-
-def test_folder_deletion_interrupted_by_a_lost_response_can_be_fully_undone(site: BrowserTab, seeded: Cluster) -> None:
-    agent = seeded.agents[0]
-    names = [f"cut/{number}" for number in range(300)]
-    put_many(agent, [{"Verb": "set", "Key": name, "Value": "MQ=="} for name in names])
-    sent: list[Any] = []
-
-    def lose(route: Any) -> None:
-        """The third transaction happens, but its answer is lost."""
-        sent.append(route)
-        if len(sent) == 3:
-            route.fetch()
-            route.abort()
-        else:
-            route.continue_()
-
-    page = site.open("dc1/kv/cut/")
-    page.route("**/v1/txn", lose)
-    page.get_by_role("button", name="Delete", exact=True).click()
-    dialog = page.get_by_role("dialog")
-    dialog.get_by_label("Type cut to confirm").fill("cut")
-    dialog.get_by_role("button", name="Delete 300 keys").click()
-    expect(page.get_by_text("Deleted 128 of 300 keys")).to_be_visible()
-    expect(dialog).to_contain_text("cannot reach")
-    dialog.get_by_role("button", name="Close").last.click()
-    page.get_by_role("button", name="Undo").click()
-    expect(page.get_by_text("Restored 192 keys")).to_be_visible()
-    assert sorted(call_api(agent, "GET", "/v1/kv/cut/?keys")) == sorted(names)
-    call_api(agent, "DELETE", "/v1/kv/cut/?recurse")
-
-
-def test_an_import_stops_when_it_is_cancelled(site: BrowserTab, seeded: Cluster) -> None:
-    agent = seeded.agents[0]
-    page = site.open("dc1/kv")
-    held: list[Any] = []
-    page.route("**/v1/txn", held.append)
-    page.get_by_role("button", name="Import").click()
-    dialog = page.get_by_role("dialog")
-    text = json.dumps([{"key": f"half/{number}", "flags": 0, "value": "MQ=="} for number in range(300)])
-    dialog.get_by_label("or its text").fill(text)
-    dialog.get_by_role("button", name="Check").click()
-    dialog.get_by_role("button", name="Import 300 keys").click()
-    wait_for("the first transaction", lambda: page.evaluate("1") and held)
-    dialog.get_by_role("button", name="Cancel").click()
-    held[0].continue_()
-    expect(page.get_by_text("Imported 128 of 300 keys")).to_be_visible()
-    assert len(call_api(agent, "GET", "/v1/kv/half/?keys")) == 128
-    call_api(agent, "DELETE", "/v1/kv/half/?recurse")

@@ -12,12 +12,21 @@ export class HttpError extends Error {
 /** The agent did not answer. */
 export class UnreachableError extends Error {}
 
+/** The agent answers other requests, but not this one: it waits for the servers. */
+export class ServersSilentError extends HttpError {
+  constructor() {
+    super(504, "The servers did not answer in time");
+  }
+}
+
 export interface Answer<T> {
   data: T;
   status: number;
   index: number;
   knownLeader: boolean;
   lastContact: number;
+  /** Things may be missing, because the token, or nobody without one, may see them. */
+  partial: boolean;
   /** What was carried out, but has no effect. */
   warnings: string[];
   /** Of a page of keys: the `after` of the next page, one character for each byte; "" on the last. */
@@ -40,8 +49,12 @@ export interface CallOptions {
   local?: boolean;
 }
 
-/** An agent that does not begin to answer a read for so long is stuck. Writes are not given up: they may still happen. */
+/** A read whose answer does not begin for so long is given up. Writes are not: they may still happen. */
 const ANSWER_MS = 10_000;
+/** When a read is so late, the agent is probed, to tell whether it hangs itself or waits for the servers. */
+const LATE_MS = 2000;
+/** An agent answers this by itself, whatever the token. */
+const PROBE = "agent/version";
 
 /** What no other datacenter is asked for. */
 const OF_HERE = /^(agent\/|catalog\/datacenters)/;
@@ -54,7 +67,9 @@ export const unreachableSince = signal<number | null>(null);
 export const lastAnswerAt = signal(0);
 /** When this tab changed something last. */
 export const lastWriteAt = signal(1);
-/** Things may be missing on this page, because the token, or nobody without one, may see them. */
+/** When the agent last answered a request of this tab with status 403. */
+export const lastRefusalAt = signal(0);
+/** Some answer on this page was `partial`. */
 export const partly = signal(false);
 /** The agent's default ACL policy, which also decides connections without an intention; "allow" without ACLs. */
 export const defaultPolicy = signal<"allow" | "deny" | undefined>(undefined);
@@ -67,20 +82,33 @@ export function parse(text: string): unknown {
 }
 
 export async function call<T>(method: string, path: string, options: CallOptions = {}): Promise<Answer<T>> {
-  const { text, response } = await send(method, path, options);
+  const { text, response, partial } = await send(method, path, options);
   const status = text.includes(TOO_OLD) && response.status === 500 ? 501 : response.status;
   if (response.type === "opaqueredirect") {
     throw new HttpError(301, "Nothing was done: the agent redirects this request to another name. Use a name without // and without . or .. between slashes");
   }
+  if (status === 403 && !isQuestion(method, path)) lastRefusalAt.value = Date.now();
   if (!response.ok && !options.accept?.includes(status)) throw new HttpError(status, text);
-  if (method !== "GET" && response.ok && !path.startsWith("internal/")) lastWriteAt.value = Date.now();
+  if (response.ok && !isRead(method, path)) lastWriteAt.value = Date.now();
   let data: unknown;
   try {
     data = parse(text);
   } catch {
     data = text;
   }
-  return answer(response, status, data as T);
+  return answer(response, status, data as T, partial);
+}
+
+/** The question what the token may do is a POST, but changes nothing. */
+const isQuestion = (method: string, path: string) => method === "POST" && path.startsWith("internal/");
+const isRead = (method: string, path: string) => method === "GET" || isQuestion(method, path);
+
+let probing: Promise<boolean> | null = null;
+
+/** Whether the agent itself answers. The probe outlasts earlier reads, which may hold all of the browser's connections. */
+function probe(): Promise<boolean> {
+  probing ??= send("GET", PROBE, { token: "", takesSeconds: 1 }).then(() => true, () => false).finally(() => (probing = null));
+  return probing;
 }
 
 /** A position among keys need not be UTF-8. */
@@ -90,7 +118,7 @@ async function send(
   method: string,
   path: string,
   options: CallOptions,
-): Promise<{ text: string; response: Response }> {
+): Promise<{ text: string; response: Response; partial: boolean }> {
   const headers: Record<string, string> = {};
   const secret = options.token ?? token.value;
   if (secret) headers["X-Consul-Token"] = secret;
@@ -101,7 +129,10 @@ async function send(
     .join("&");
   const abort = new AbortController();
   const stop = () => abort.abort();
-  const timer = method === "GET" ? setTimeout(stop, ANSWER_MS + 1000 * (options.wait ?? options.takesSeconds ?? 0)) : 0;
+  const dueMs = 1000 * (options.wait ?? options.takesSeconds ?? 0);
+  let agentAnswers: Promise<boolean> | undefined;
+  const timers = isRead(method, path) ? [setTimeout(stop, dueMs + ANSWER_MS)] : [];
+  if (isRead(method, path) && path !== PROBE) timers.push(setTimeout(() => (agentAnswers = probe()), dueMs + LATE_MS));
   options.signal?.addEventListener("abort", stop);
   try {
     options.signal?.throwIfAborted();
@@ -115,26 +146,29 @@ async function send(
       redirect: method === "GET" ? "follow" : "manual",
       credentials: "same-origin",
     });
-    clearTimeout(timer);
+    timers.forEach(clearTimeout);
     const text = await response.text();
     const filtered = response.headers.get("X-Consul-Results-Filtered-By-ACLs") === "true";
     const policy = response.headers.get("X-Consul-Default-ACL-Policy");
     if (policy === "allow" || policy === "deny") defaultPolicy.value = policy;
-    if (filtered || (!secret && policy === "deny")) partly.value = true;
+    const partial = path !== PROBE && (filtered || (!secret && policy === "deny"));
+    if (partial) partly.value = true;
     unreachableSince.value = null;
     lastAnswerAt.value = Date.now();
-    return { text, response };
+    return { text, response, partial };
   } catch (error) {
     if (options.signal?.aborted) throw error;
-    unreachableSince.value ??= Date.now();
+    if (abort.signal.aborted && agentAnswers) {
+      if (await agentAnswers) throw new ServersSilentError();
+    } else unreachableSince.value ??= Date.now();
     throw new UnreachableError(`cannot reach ${source}`);
   } finally {
-    clearTimeout(timer);
+    timers.forEach(clearTimeout);
     options.signal?.removeEventListener("abort", stop);
   }
 }
 
-function answer<T>(response: Response, status: number, data: T): Answer<T> {
+function answer<T>(response: Response, status: number, data: T, partial: boolean): Answer<T> {
   const number = (name: string) => Number(response.headers.get(name) ?? 0) || 0;
   return {
     data,
@@ -142,6 +176,7 @@ function answer<T>(response: Response, status: number, data: T): Answer<T> {
     index: number("X-Consul-Index"),
     knownLeader: response.headers.get("X-Consul-Knownleader") !== "false",
     lastContact: number("X-Consul-Lastcontact"),
+    partial,
     warnings: JSON.parse(response.headers.get("X-Pyconsul-Warnings") ?? "[]") as string[],
     next: unescape(response.headers.get("X-Consul-Next-After") ?? ""),
   };

@@ -2,11 +2,11 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { lastAnswerAt, partly, unreachableSince } from "./api";
-import { datacenters, leaderlessSince, noLeader, now, retryAt, retryNow, whyLeaderless } from "./cluster";
+import { datacenters, isOutdated, leaderlessSince, noLeader, now, retryAt, retryNow, whyLeaderless } from "./cluster";
 import { dockerThere } from "./docker";
 import { formatSpan, formatTime } from "./format";
 import { Icon, type IconName } from "./icons";
-import { paused, pausedSince, setPaused } from "./live";
+import { failedUpdates, paused, pausedSince, setPaused } from "./live";
 import { access, refusal, tokenUnknown } from "./permissions";
 import { type Route, folderPath, paths, placeIn } from "./paths";
 import { datacenter, go, href, isElsewhere, leaving, location_, ownDatacenter, source } from "./router";
@@ -61,45 +61,52 @@ export function App(): JSX.Element {
   const dc = known.length === 0 || known.includes(datacenter) ? datacenter : (known[0] ?? ownDatacenter);
   const [open, setOpen] = useState(false);
   useEffect(() => setOpen(false), [route]);
+  const closeOnEscape = (event: KeyboardEvent) => {
+    if (event.key !== "Escape" || !open) return;
+    setOpen(false);
+    document.getElementById("menu-button")?.focus();
+  };
   return (
     <>
       <a class="skip" href="#main" onClick={(event) => { event.preventDefault(); document.getElementById("main")?.focus(); }}>Skip to the content</a>
-      <header class="top">
-        <button type="button" class="button icon-only menu-button" aria-expanded={open} aria-controls="menu" onClick={() => setOpen(!open)}>
-          <Icon name="menu" />
-          <span class="sr-only">Menu</span>
-        </button>
-        <Link to={paths.overview(dc)} class="brand">
-          <Logo />
-          <span>pyconsul</span>
-        </Link>
-        <DatacenterChoice dc={dc} />
-        <span class="spacer" />
-        <button type="button" class="button icon-only" onClick={() => go(paths.search(dc, ""))}>
-          <Icon name="search" />
-          <span class="sr-only">Search everything</span>
-        </button>
-        <AccountButton />
-        <LiveButton />
-        <ThemeButton />
-        <button type="button" class="button icon-only wide-only" onClick={() => { helpOpen.value = true; }}>
-          <Icon name="help" />
-          <span class="sr-only">Keyboard shortcuts</span>
-        </button>
-      </header>
-      <nav id="menu" class={`menu ${open ? "open" : ""}`} aria-label="Pages">
-        <ul>
-          {MENU.filter(([, , , pages]) => pages.includes(route.page) || isOffered(pages[0])).map(([title, icon, to, pages]) => (
-            <li key={title}>
-              <Link to={to(dc)} aria-current={pages.includes(route.page) ? "page" : undefined}>
-                <Icon name={icon} />
-                <span>{title}</span>
-              </Link>
-            </li>
-          ))}
-        </ul>
-      </nav>
-      <main id="main" tabIndex={-1}>
+      <div class="frame" onKeyDown={closeOnEscape}>
+        <header class="top">
+          <button type="button" id="menu-button" class="button icon-only menu-button" aria-expanded={open} aria-controls="menu" onClick={() => setOpen(!open)}>
+            <Icon name="menu" />
+            <span class="sr-only">Menu</span>
+          </button>
+          <Link to={paths.overview(dc)} class="brand">
+            <Logo />
+            <span>pyconsul</span>
+          </Link>
+          <DatacenterChoice dc={dc} />
+          <span class="spacer" />
+          <button type="button" class="button icon-only" onClick={() => go(paths.search(dc, ""))}>
+            <Icon name="search" />
+            <span class="sr-only">Search everything</span>
+          </button>
+          <AccountButton />
+          <LiveButton />
+          <ThemeButton />
+          <button type="button" class="button icon-only wide-only" onClick={() => { helpOpen.value = true; }}>
+            <Icon name="help" />
+            <span class="sr-only">Keyboard shortcuts</span>
+          </button>
+        </header>
+        <nav id="menu" class={`menu ${open ? "open" : ""}`} aria-label="Pages">
+          <ul>
+            {MENU.filter(([, , , pages]) => pages.includes(route.page) || isOffered(pages[0])).map(([title, icon, to, pages]) => (
+              <li key={title}>
+                <Link to={to(dc)} aria-current={pages.includes(route.page) ? "page" : undefined}>
+                  <Icon name={icon} />
+                  <span>{title}</span>
+                </Link>
+              </li>
+            ))}
+          </ul>
+        </nav>
+      </div>
+      <main id="main" tabIndex={-1} onFocusIn={() => setOpen(false)}>
         <Banners />
         <Page key={token.value} route={route} />
       </main>
@@ -191,7 +198,8 @@ function Banners(): JSX.Element {
             {lastAnswerAt.value > 0 && ` The data below is ${formatSpan(now.value - lastAnswerAt.value)} old.`} Trying again in {Math.max(1, Math.ceil((retryAt.value - now.value) / 1000))} s.
           </span> <Button kind="small" onClick={retryNow}>Try now</Button>
         </Banner>
-      ) : noLeader.value ? <LeaderlessBanner since={leaderlessSince.value ?? 0} /> : <AccessBanner />}
+      ) : noLeader.value ? <LeaderlessBanner since={leaderlessSince.value ?? 0} /> : <OutdatedBanner />}
+      {(tokenUnknown.value || !isOutdated.value) && <AccessBanner />}
       {paused.value && (
         <Banner level="none">Paused since {formatTime(pausedSince.value)}: the page does not follow changes. <Button kind="small" onClick={() => setPaused(false)}>Follow again</Button></Banner>
       )}
@@ -206,9 +214,17 @@ function LeaderlessBanner({ since }: { since: number }): JSX.Element {
     <Banner level="bad">
       <strong>{isElsewhere && `${datacenter}: `}No leader{since > 0 && ` since ${formatTime(since)}`}.</strong> {why && `${why.Cause} ${why.Remedy}`}{why?.Command && ":"}
       {why?.Command && <Command text={why.Command} />}
-      <span class="line hint">Until a server leads, nothing can be written{since > 0 && ", and the data below is what this server has"}.</span>
+      <span class="line hint">Until a server leads, nothing can be written{since > 0 && ", and the data below may be outdated"}.</span>
     </Banner>
   );
+}
+
+/** The cluster works, but something on this page cannot be read again. */
+function OutdatedBanner(): JSX.Element | null {
+  const [first] = failedUpdates.value;
+  if (!first) return null;
+  const [live, error] = first;
+  return <Banner level="bad">Some of the data below is from {formatTime(live.at.value)}, and cannot be updated: {error.message}</Banner>;
 }
 
 function AccessBanner(): JSX.Element | null {
@@ -230,10 +246,11 @@ function Banner({ level, children }: { level: "bad" | "none"; children: Componen
 function LiveButton(): JSX.Element {
   const off = paused.value;
   const lost = unreachableSince.value !== null;
+  const behind = isOutdated.value || failedUpdates.value.size > 0;
   return (
-    <button type="button" class={`button live ${lost ? "lost" : off ? "off" : "on"}`} aria-pressed={!off} onClick={() => setPaused(!off)} title={off ? "Follow changes again" : "Stop following changes"}>
+    <button type="button" class={`button live ${behind ? "lost" : off ? "off" : "on"}`} aria-pressed={!off} onClick={() => setPaused(!off)} title={off ? "Follow changes again" : "Stop following changes"}>
       {off ? <Icon name="play" /> : <span class="dot" aria-hidden="true" />}
-      <span>{lost ? "Offline" : off ? "Paused" : "Live"}</span>
+      <span>{lost ? "Offline" : off ? "Paused" : behind ? "Outdated" : "Live"}</span>
     </button>
   );
 }

@@ -1,7 +1,8 @@
 // What every page needs to know about the cluster: who leads, which datacenters there are, how old the data is.
 import { computed, effect, signal } from "@preact/signals";
-import { HttpError, call, unreachableSince } from "./api";
+import { HttpError, ServersSilentError, call, unreachableSince } from "./api";
 import { visible } from "./live";
+import { askAgain } from "./permissions";
 import { datacenter, isElsewhere } from "./router";
 
 const PACE_MS = 3000;
@@ -37,6 +38,9 @@ export const noLeader = computed(
   () => leaderlessSince.value !== null && (!changing || now.value - leaderlessSince.value >= CHANGE_MS),
 );
 
+/** What the pages show may no longer be true, and nothing brings it up to date. A banner says why. */
+export const isOutdated = computed(() => unreachableSince.value !== null || noLeader.value);
+
 /** Why writing is impossible at the moment; "" when it is possible. */
 export const readOnlyReason = computed(() => {
   if (unreachableSince.value !== null) return "The agent cannot be reached";
@@ -52,12 +56,18 @@ const NO_SERVER: Leaderless = {
   Command: "pyconsul join ADDRESS",
 };
 
-/** Of an answer that only servers give: `instead` from an agent that is none and reaches none. */
-async function ofServers<T>(path: string, instead: (text: string) => T): Promise<T> {
+const SILENT_SERVERS: Leaderless = {
+  Cause: "This agent works, but the servers do not answer it.",
+  Remedy: "Look whether they hang, and whether the network to them is cut.",
+  Command: "",
+};
+
+/** Of an answer that only servers give: `instead` from an agent that is none and gets no answer from one. */
+async function ofServers<T>(path: string, instead: (error: HttpError) => T): Promise<T> {
   try {
     return (await call<T>("GET", path)).data;
   } catch (error) {
-    if (error instanceof HttpError && error.status === 500) return instead(error.message);
+    if (error instanceof ServersSilentError || (error instanceof HttpError && error.status === 500)) return instead(error);
     throw error;
   }
 }
@@ -69,9 +79,9 @@ function silence(text: string): Leaderless {
 }
 
 async function askForLeader(): Promise<void> {
-  let refusal = "";
-  const found = await ofServers("status/leader", (text) => {
-    refusal = text;
+  let failure: HttpError | undefined;
+  const found = await ofServers("status/leader", (error) => {
+    failure = error;
     return "";
   });
   if (found) leaderlessSince.value = null;
@@ -81,8 +91,10 @@ async function askForLeader(): Promise<void> {
     if (!changing) void askLastLeaderSeen();
   }
   leader.value = found;
-  const unknown = isElsewhere ? silence(refusal) : NO_SERVER;
-  whyLeaderless.value = found ? null : refusal ? unknown : await ofServers("status/leaderless", () => unknown);
+  // An agent whose servers hang goes back and forth between waiting for them and giving them up.
+  const isSilent = failure instanceof ServersSilentError || whyLeaderless.value === SILENT_SERVERS;
+  const unknown = isElsewhere ? silence(failure?.message ?? "") : isSilent ? SILENT_SERVERS : NO_SERVER;
+  whyLeaderless.value = found ? null : failure ? unknown : await ofServers("status/leaderless", () => unknown);
 }
 
 /** Asks when this server last heard of a leader, for a page that was opened later. One that never did takes seconds. */
@@ -110,8 +122,10 @@ export function startMonitor(): void {
     running = true;
     clearTimeout(timer);
     try {
-      if (looks++ % LOOKS_PER_LIST === 0 || datacenters.value.length === 0) await listDatacenters();
-      if (!isElsewhere || datacenters.value.includes(datacenter)) await askForLeader();
+      const listing = (looks++ % LOOKS_PER_LIST === 0 || datacenters.value.length === 0) && listDatacenters();
+      if (isElsewhere) await listing;
+      await Promise.all([listing, (!isElsewhere || datacenters.value.includes(datacenter)) && askForLeader()]);
+      askAgain();
       failures = 0;
     } catch {
       failures++; // shown through unreachableSince

@@ -1,6 +1,6 @@
 // What is wrong with the networks that Docker keeps here. The agent judges and knows the cures (docs/design/docker.md).
 import { fromBase64 } from "./bytes";
-import { prefixInUse } from "./docker";
+import { prefixInUse } from "./docker-prefix";
 import { TransactionError, transaction } from "./kv";
 import { type Live, useLive } from "./live";
 

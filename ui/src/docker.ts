@@ -7,6 +7,7 @@ import { useEffect } from "preact/hooks";
 import { call } from "./api";
 import { leader } from "./cluster";
 import { asText, fromBase64 } from "./bytes";
+import { USUAL, foundPrefix, prefixInUse } from "./docker-prefix";
 import { formatNumber } from "./format";
 import type { RawEntry } from "./kv";
 import { justBefore, keyUrl, positionOf } from "./kv";
@@ -233,12 +234,6 @@ function endpointOf(entry: RawEntry, networkId: string, id: string, value: unkno
 
 // Where the keys are
 
-const USUAL = "docker/";
-const found = signal(USUAL);
-export const prefixInUse = computed(() => {
-  const chosen = dockerPrefix.value.replace(/^\/+|\/+$/g, "");
-  return chosen ? `${chosen}/` : found.value;
-});
 let looked = false;
 
 const LOOK_PAGES = 5;
@@ -252,7 +247,7 @@ async function lookForPrefix(): Promise<void> {
   for (let page = 0, after = ""; page < LOOK_PAGES; page++) {
     const [names, next] = await readPage<string>("", { keys: "", stale: "" }, after);
     const key = names.find((name) => /(^|\/)docker\/(nodes\/.|network\/v1\.0\/)/.test(name));
-    if (key) found.value = key.slice(0, key.search(/(^|\/)docker\/(nodes\/|network\/)/) + (key.startsWith("docker/") ? 7 : 8));
+    if (key) foundPrefix.value = key.slice(0, key.search(/(^|\/)docker\/(nodes\/|network\/)/) + (key.startsWith("docker/") ? 7 : 8));
     if (key || !next) return;
     // A top folder that fills a whole page is skipped.
     const top = `${positionOf(names[0] ?? "").split("/")[0]}/`;

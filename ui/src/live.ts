@@ -5,7 +5,7 @@
 import { type Signal, batch, computed, effect, signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { type Answer, HttpError, call, lastWriteAt, unreachableSince } from "./api";
-import { type Permission, askAgain, may, tokenUnknown } from "./permissions";
+import { type Permission, may, tokenUnknown } from "./permissions";
 import { liveDefault, token } from "./settings";
 
 /** Short, because a browser has six connections to an agent: with several windows, other reads wait for these. */
@@ -46,6 +46,7 @@ export interface Live<T> {
   knownLeader: Signal<boolean>;
   lastContact: Signal<number>;
   /** See `Answer`. */
+  partial: Signal<boolean>;
   next: Signal<string>;
   warnings: Signal<string[]>;
   refresh: () => void;
@@ -57,6 +58,9 @@ export const visible = signal(document.visibilityState !== "hidden");
 document.addEventListener("visibilitychange", () => {
   visible.value = document.visibilityState !== "hidden";
 });
+
+/** The watches of this page that keep old data, because the agent answers with these errors again and again. */
+export const failedUpdates = signal<ReadonlyMap<Live<unknown>, HttpError>>(new Map());
 
 export function setPaused(value: boolean): void {
   paused.value = value;
@@ -70,11 +74,12 @@ class Watch<T> implements Live<T> {
   at = signal(0);
   knownLeader = signal(true);
   lastContact = signal(0);
+  partial = signal(false);
   next = signal("");
   warnings = signal<string[]>([]);
   users = 0;
   private index = 0;
-  private secret = token.peek();
+  private readonly secret = token.peek();
   private abort: AbortController | null = null;
   private wake: (() => void) | null = null;
   private stopping: () => void = () => undefined;
@@ -86,12 +91,12 @@ class Watch<T> implements Live<T> {
     const permission = this.options.permission;
     const allowed = computed(() => !tokenUnknown.value && (permission === undefined || may(...permission)));
     this.stopping = effect(() => {
-      if (this.secret !== token.value) this.forget();
+      if (this.secret !== token.value) return this.halt();
       // Also a paused page shows what was written from here.
       const run = visible.value && (!paused.value || (!this.options.takesSeconds && this.at.peek() < lastWriteAt.value));
       this.halt();
       this.index = 0;
-      if (allowed.value === false) this.refuse();
+      if (allowed.value === false) this.refuse(refusalOf(tokenUnknown.peek() ? undefined : permission));
       else if (allowed.value && run) void this.run();
     });
   }
@@ -100,6 +105,7 @@ class Watch<T> implements Live<T> {
     if (--this.users > 0) return;
     this.stopping();
     this.halt();
+    this.noteFailure(null);
   }
 
   refresh = (): void => {
@@ -111,27 +117,31 @@ class Watch<T> implements Live<T> {
     }
   };
 
-  /** What one token may see is not shown to the next. */
   forget(): void {
-    this.secret = token.value;
     batch(() => {
       this.data.value = undefined;
       this.error.value = null;
       this.status.value = this.at.value = 0;
+      this.partial.value = false;
       this.next.value = "";
       this.warnings.value = [];
+      this.noteFailure(null);
     });
   }
 
-  /** As if the agent had refused. Nothing counts as read then, or pages would take the lack of data for a deletion. */
-  private refuse(): void {
-    const [permission, segment] = this.options.permission ?? [];
+  /** What may not be read any more is not shown any more. Nothing counts as read, or pages would take that for a deletion. */
+  private refuse(error: HttpError): void {
     batch(() => {
-      this.data.value = undefined;
-      this.at.value = 0;
-      this.status.value = 403;
-      this.error.value = new HttpError(403, permission ? `This needs the permission ${permission}${segment ? ` on ${segment}` : ""}` : "The agent does not know the token");
+      this.forget();
+      this.status.value = error.status;
+      this.error.value = error;
     });
+  }
+
+  private noteFailure(error: HttpError | null): void {
+    const failed = new Map(failedUpdates.peek());
+    if (error) failedUpdates.value = failed.set(this, error);
+    else if (failed.delete(this)) failedUpdates.value = failed;
   }
 
   private halt(): void {
@@ -173,8 +183,11 @@ class Watch<T> implements Live<T> {
         failures++;
         this.index = 0; // an agent that was started again may count from the beginning
         this.error.value = error as Error;
-        if (error instanceof HttpError) this.status.value = error.status;
-        if (this.status.peek() === 403) askAgain(); // the token may be gone
+        if (error instanceof HttpError) {
+          this.status.value = error.status;
+          if (error.status === 403) this.refuse(error);
+          else if (failures > 1 && this.at.peek() > 0) this.noteFailure(error);
+        }
         await this.pause(Math.min(RETRY_MIN_MS * 2 ** (failures - 1), RETRY_MAX_MS), abort.signal);
       }
     }
@@ -192,13 +205,15 @@ class Watch<T> implements Live<T> {
     const { merge, cursorOf } = this.options;
     batch(() => {
       // Other permissions bring changes at the same index.
-      if (changed || !blocking || cursorOf || answer.status !== this.status.peek()) {
+      if (changed || !blocking || cursorOf || answer.status !== this.status.peek() || answer.partial !== this.partial.peek()) {
         this.data.value = answer.status === 404 ? undefined : merge ? merge(this.data.peek(), answer.data as never) : answer.data;
         this.next.value = answer.next;
         this.warnings.value = answer.warnings;
       }
+      this.noteFailure(null);
       this.error.value = null;
       this.status.value = answer.status;
+      this.partial.value = answer.partial;
       this.at.value = Date.now();
       this.knownLeader.value = answer.knownLeader;
       this.lastContact.value = answer.lastContact;
@@ -230,10 +245,21 @@ class Watch<T> implements Live<T> {
   }
 }
 
+/** What the agent would answer to a token without the permission, or to an unknown token. */
+function refusalOf([permission, segment]: Partial<Permission> = []): HttpError {
+  return new HttpError(403, permission ? `This needs the permission ${permission}${segment ? ` on ${segment}` : ""}` : "The agent does not know the token");
+}
+
 const watches = new Map<string, Watch<unknown>>();
 
+// What a token has read is not kept after its end.
+effect(() => {
+  if (tokenUnknown.value) for (const watch of watches.values()) if (watch.users === 0) watch.forget();
+});
+
 function watchOf<T>(path: string, options: LiveOptions<T>): Watch<T> {
-  const name = `${path} ${JSON.stringify(options)}`;
+  // Each token has its own watches, so that what one may see is never shown to the next.
+  const name = JSON.stringify([token.value, path, options]);
   let watch = watches.get(name) as Watch<T> | undefined;
   if (watch) watches.delete(name); // and set again, as the newest
   else watch = new Watch<T>(path, options);
@@ -263,6 +289,7 @@ const nothing: Live<never> = {
   at: signal(0),
   knownLeader: signal(true),
   lastContact: signal(0),
+  partial: signal(false),
   next: signal(""),
   warnings: signal([]),
   refresh: () => undefined,

@@ -1,6 +1,7 @@
 // Members, Raft servers and this agent, as the agent tells them.
 import { signal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
+import { useCatalog } from "./catalog";
 import { leader } from "./cluster";
 import { type CheckRow, type NodeRow, SERVERS, type ServiceRow, isUnreachable } from "./health";
 import { type Live, useLive } from "./live";
@@ -35,12 +36,17 @@ const POLL_MS = 3000;
 /** The members of a pool of 5,000 are read every 20 s. */
 const MEMBER_REST_MS = 4;
 const WAN = { wan: 1 };
+/** What a server calls a peer in Raft that it has not met in gossip since its own start. */
+const UNNAMED = "(unknown)";
 const WORDS = ["none", "alive", "leaving", "left", "failed"];
 export const ALIVE = WORDS.indexOf("alive");
 const LEFT = WORDS.indexOf("left");
 export const FAILED = WORDS.indexOf("failed");
 
 export const statusWord = (member: Member): string => WORDS[member.Status] ?? "unknown";
+
+/** As "is alive" or "has left". */
+export const statusPhrase = (member: Member): string => `${[LEFT, FAILED].includes(member.Status) ? "has" : "is"} ${statusWord(member)}`;
 
 /** Those of the agent's own pool; of another datacenter only the servers are known. */
 export function useMembers(): Live<Member[]> {
@@ -85,7 +91,11 @@ export function useServers(): Servers {
   const raft = useRaft();
   const members = useMembers();
   const refused = raft.status.value === 403;
-  const known = refused ? [] : (raft.data.value?.Servers ?? []);
+  const listed = refused ? [] : (raft.data.value?.Servers ?? []);
+  const { catalog } = useCatalog();
+  const nameOf = ({ ID, Address }: RaftServer) =>
+    members.data.value?.find(({ Tags }) => Tags.id === ID)?.Name ?? catalog?.nodes.find((node) => node.ID === ID)?.Node ?? Address;
+  const known = listed.map((server) => (server.Node === UNNAMED ? { ...server, Node: nameOf(server) } : server));
   return {
     servers: known.length > 0 ? known : (members.data.value ?? []).filter(isServer).map(asServer),
     loaded: members.at.value > 0 && (refused || raft.at.value > 0),
@@ -126,24 +136,38 @@ export function quorumOf(servers: RaftServer[], members: Member[]): Quorum {
   return { voters, down, needed, spare: Math.max(0, voters.length - down.length - needed) };
 }
 
+export const REMOVED = "failed, removed";
+const LEFT_OR_REMOVED = "left or removed";
+
 /**
- * A sentence for each dead server that Raft has lost, unless the living are an odd number, and at least a known `bootstrap_expect`.
+ * Like `statusWord`, but it does not say of a dead server that it has left.
  *
  * Autopilot marks a dead server as left in the LAN pool only, so the WAN pool tells it from one that has left on purpose.
  * An agent outside that pool cannot tell.
  */
+export function useFates(members: Member[]): (member: Member) => string {
+  const hasLeft = (member: Member) => isServer(member) && member.Status === LEFT;
+  const wan = useLive<Member[]>(members.some(hasLeft) ? "agent/members" : null, { every: POLL_MS, query: WAN }).data.value;
+  return (member) => {
+    if (!hasLeft(member)) return statusWord(member);
+    if (!wan) return "";
+    if (wan.length === 0) return LEFT_OR_REMOVED;
+    const isDead = serversOf(wan, datacenter).some(({ Name, Status }) => Name === member.Name && [ALIVE, FAILED].includes(Status));
+    return isDead ? REMOVED : statusWord(member);
+  };
+}
+
+/** A sentence for each dead server that Raft has lost, unless the living are an odd number, and at least a known `bootstrap_expect`. */
 export function useRemovedServers(servers: RaftServer[], members: Member[]): string[] {
   const all = members.filter(isServer);
   const alive = all.filter(({ Status }) => Status === ALIVE);
   const expected = Math.max(0, ...alive.map(({ Tags }) => Number(Tags.expect) || 0));
   const isShort = expected < 2 || alive.length < expected || alive.length % 2 === 0;
-  const gone = all.filter(({ Name, Status }) => isShort && [LEFT, FAILED].includes(Status) && !servers.some(({ Node }) => Node === Name));
-  const wan = useLive<Member[]>(gone.length > 0 ? "agent/members" : null, { every: POLL_MS, query: WAN }).data.value;
-  if (!wan) return [];
-  return gone.flatMap(({ Name }) => {
-    if (wan.length === 0) return `${Name} has left, or was removed after a failure.`;
-    const isDead = serversOf(wan, datacenter).some((each) => each.Name === Name && [ALIVE, FAILED].includes(each.Status));
-    return isDead ? `${Name} has failed, and was removed.` : [];
+  const gone = all.filter(({ Name }) => isShort && !servers.some(({ Node }) => Node === Name));
+  const fateOf = useFates(gone);
+  return gone.flatMap((member) => {
+    if (fateOf(member) === LEFT_OR_REMOVED) return `${member.Name} has left, or was removed after a failure.`;
+    return member.Status === FAILED || fateOf(member) === REMOVED ? `${member.Name} has failed, and was removed.` : [];
   });
 }
 

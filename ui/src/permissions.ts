@@ -1,6 +1,7 @@
 // What this person may do, as the agent answers it. What is refused is neither offered nor asked for.
 import { computed, effect, signal } from "@preact/signals";
-import { type Answer, HttpError, call, partly } from "./api";
+import { type Answer, HttpError, call, lastRefusalAt, partly } from "./api";
+import { NETWORK_KEYS, prefixInUse } from "./docker-prefix";
 import type { Route } from "./paths";
 import { isElsewhere, location_ } from "./router";
 import { token } from "./settings";
@@ -21,6 +22,10 @@ export type Permission = [string, string?];
 
 const RETRY_MS = 2000;
 const FRESH_MS = 10_000;
+/** After a refusal, which may mean that the token has ended. */
+const FRESH_AFTER_REFUSAL_MS = 1000;
+/** Any question tells whether the agent knows the token. */
+const ANY_QUESTION = "operator:read ";
 const AT_ONCE_MAX = 64;
 const UNANSWERED = [401, 403, 404, 405, 501];
 
@@ -57,9 +62,15 @@ function queue(questions: string[]): void {
   for (const question of questions) asked.add(question);
 }
 
-/** What was answered a while ago may be different now. */
-export function askAgain(): void {
-  if (access.peek() !== "closed" && Date.now() - askedAt > FRESH_MS) queue([...answers.peek().keys()]);
+/** What was answered a while ago may be different now, and the token may have ended. */
+export function askAgain(freshMs = FRESH_MS): void {
+  if (["on", "unknown"].includes(access.peek()) && Date.now() - askedAt > freshMs) queue(asked.size > 0 ? [...asked] : [ANY_QUESTION]);
+}
+
+/** Pages are drawn again only if an answer is new. */
+function record(questions: string[], answerTo: (question: string, at: number) => boolean): void {
+  const changed = questions.map((question, at): [string, boolean] => [question, answerTo(question, at)]).filter(([question, answer]) => answers.peek().get(question) !== answer);
+  if (changed.length > 0) answers.value = new Map([...answers.peek(), ...changed]);
 }
 
 /** Policies can be limited to datacenters, so the one that is shown decides. If it cannot tell, the agent's own does. */
@@ -84,17 +95,20 @@ async function ask(): Promise<void> {
     if (token.peek() !== current) return;
     if (status === 200) {
       access.value = "on";
-      answers.value = new Map([...answers.peek(), ...questions.map((question, at): [string, boolean] => [question, data[at].Allow])]);
+      record(questions, (_, at) => data[at].Allow);
+      tokenUnknown.value = false;
     } else if (status === 403) {
       access.value = current || told === "on" ? "on" : "closed";
       tokenUnknown.value = current !== "";
       // Without a token nothing is allowed under this name; somebody may still log in.
-      if (!current) answers.value = new Map([...answers.peek(), ...questions.map((question): [string, boolean] => [question, false])]);
+      if (!current) record(questions, () => false);
     } else access.value = "off";
   } catch (error) {
+    if (token.peek() !== current) return;
     // A banner says that the agent is gone.
-    if (error instanceof HttpError) access.value = "off";
-    else setTimeout(() => token.peek() === current && queue(questions), RETRY_MS);
+    if (!(error instanceof HttpError)) setTimeout(() => token.peek() === current && queue(questions), RETRY_MS);
+    // The agent cannot tell now. Until it can, pages try what it has not refused before.
+    else record(questions, (question) => answers.peek().get(question) ?? true);
   }
 }
 
@@ -105,7 +119,7 @@ function permissionOf(route: Route, query: URLSearchParams): Permission | null {
     case "create": return ["key:write", route.prefix + (query.get("name") ?? "")];
     case "key":
     case "guess": return ["key:write", route.key];
-    case "docker": return ["key:write", "docker/"];
+    case "docker": return ["key:write", prefixInUse.value + NETWORK_KEYS];
     case "node": return route.tab === "lock-sessions" ? ["session:write", route.name] : null; // its actions name their own
     case "intentions": return ["intention:write-any"];
     case "acls": return ["acl:write"];
@@ -134,11 +148,14 @@ export function startPermissions(): void {
     const current = token.value;
     void location_.value.route;
     partly.value = false;
-    if (current !== last || tokenUnknown.peek()) {
+    if (current !== last) {
       asked.clear();
       answers.value = new Map();
       tokenUnknown.value = false;
     } else if (answers.peek().size > 0) askAgain();
     last = current;
+  });
+  effect(() => {
+    if (lastRefusalAt.value > 0) askAgain(FRESH_AFTER_REFUSAL_MS);
   });
 }

@@ -1,13 +1,24 @@
 // What the pages of nodes and services have in common: states, tags and sources.
 import type { JSX } from "preact";
+import { isOutdated } from "../cluster";
+import { termFor } from "../filter";
 import { formatNumber, plural } from "../format";
 import { type State, type Tally, stateOfTally, totalOf } from "../health";
 import { setQuery } from "../router";
 import { Badge, Link, Status, StatusOf } from "../ui";
 
 export function StateOf({ state }: { state: State }): JSX.Element {
-  return state === "empty" ? <span class="hint">none</span> : <StatusOf word={state} />;
+  return state === "empty" ? <span class="hint">none</span> : state === "passing" ? <Passing /> : <StatusOf word={state} />;
 }
+
+/** Only a leader records that a check fails. So without one, or without the agent, nothing is known to pass. */
+function Passing({ count }: { count?: number }): JSX.Element {
+  const word = !isOutdated.value ? "passing" : (count ?? 1) === 1 ? "was passing" : "were passing";
+  return <Status level={isOutdated.value ? "none" : "ok"}>{count ? `${formatNumber(count)} ${word}` : word}</Status>;
+}
+
+/** What `status:` finds these states by: Consul's words, and what the lists show for having no checks. */
+export const statusField = (states: string[]): string[] => (states.includes("empty") ? [...states, "none"] : states);
 
 /** As "2 critical, 1 in maintenance"; "" if all is well. */
 export function exceptions({ critical, warning, maintenance }: Omit<Tally, "passing" | "empty">): string {
@@ -23,7 +34,7 @@ export function InstanceCounts({ counts }: { counts: Tally }): JSX.Element {
   if (state === "critical" || state === "warning")
     return <Status level={state === "critical" ? "bad" : "warn"}>{formatNumber(counts[state])} of {formatNumber(total)} {state}</Status>;
   if (counts.maintenance > 0) return <Status level="none">{formatNumber(counts.maintenance)} of {formatNumber(total)} in maintenance</Status>;
-  return state === "passing" ? <Status level="ok">{formatNumber(total)} passing</Status> : <Status level="none">{formatNumber(total)} without checks</Status>;
+  return state === "passing" ? <Passing count={total} /> : <Status level="none">{formatNumber(total)} without checks</Status>;
 }
 
 export function Sources({ sources }: { sources: string[] }): JSX.Element {
@@ -50,7 +61,7 @@ export function RowTags({ tags, all, filters = false }: { tags: string[]; all: s
     <span class="marks tags">
       <span class="shown-tags">
         {shown.map((tag, at) => filters
-          ? <button key={at} type="button" class="badge tag" title={tag} onClick={() => setQuery("filter", /\s/.test(tag) ? `"${tag}"` : `tag:${tag}`)}>{tag}</button>
+          ? <button key={at} type="button" class="badge tag" title={tag} onClick={() => setQuery("filter", termFor("tag", tag))}>{tag}</button>
           : <Badge key={at} title={tag}>{tag}</Badge>)}
       </span>
       {left > 0 && <Link class="more-tags" to={all}>{formatNumber(left)} more<span class="sr-only"> {left === 1 ? "tag" : "tags"}</span></Link>}

@@ -5,19 +5,19 @@ import { useCatalog } from "../catalog";
 import { leader } from "../cluster";
 import { useChanged } from "../changed";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
-import { matcher } from "../filter";
+import { META, matcher, metaFields } from "../filter";
 import { formatNumber, plural } from "../format";
-import { type CatalogInstance, type CatalogNode, GOSSIP, STATES, type State, type Tally, compareStates, groupBy, isMaintenance, sourceOf, stateOfTally, tally } from "../health";
-import { useLive } from "../live";
-import { ALIVE, FAILED, type Member, isServer, statusWord, useMembers, useServers, versionOf } from "../members";
+import { type CatalogInstance, type CatalogNode, GOSSIP, STATES, type State, type Tally, compareStates, groupBy, isMaintenance, isUnreachable, sourceOf, stateOfTally, tally } from "../health";
+import { type Live, useLive } from "../live";
+import { ALIVE, FAILED, type Member, REMOVED, isServer, useFates, useMembers, useServers, versionOf } from "../members";
 import { paths } from "../paths";
 import { isElsewhere, location_ } from "../router";
 import { type Session, useSessionList, useSessions } from "../sessions";
 import { Address, type Column, DataTable, compareText } from "../table";
-import { Badge, CopyButton, Facts, Link, Notice, PageHead, StatusOf, Tabs } from "../ui";
-import { Empty, Waiting } from "../waiting";
+import { Badge, CopyButton, Facts, Link, Notice, PageHead, Status, StatusOf, Tabs } from "../ui";
+import { Empty, Missing, None, Waiting } from "../waiting";
 import { NodeActions } from "./actions";
-import { InstanceCounts, RowTags, Sources, StateOf } from "./catalog-parts";
+import { InstanceCounts, RowTags, Sources, StateOf, statusField } from "./catalog-parts";
 import { type Check, CheckList } from "./services";
 import { SessionTable } from "./sessions";
 
@@ -31,6 +31,8 @@ interface Row {
   address: string;
   id: string;
   member?: Member;
+  /** The member's status in words; "" if it is no member, or while that is being found out. */
+  fate: string;
   meta: Record<string, string>;
   leads: boolean;
   voter: boolean;
@@ -74,15 +76,16 @@ function memberByCheck(node: CatalogNode | undefined): Member | undefined {
   return check && { Name: check.Node, Addr: "", Port: 0, Tags: {}, Status: check.Status === "passing" ? ALIVE : FAILED };
 }
 
-function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; error: Error | null } {
+function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; partial: boolean; error: Error | null } {
   const members = useMembers();
   const known = useServers();
   const { catalog, error } = useCatalog();
+  const fateOf = useFates(members.data.value ?? []);
   const sessions = useSessionList() ?? [];
   const coordinates = useCoordinates();
   const self = members.data.value?.find(({ Addr }) => Addr === window.location.hostname)?.Name ?? "";
   // These are new lists after each poll, and mostly the same.
-  const polled = JSON.stringify([known.servers.map(({ ID, Node, Leader, Voter }) => [ID, Node, Leader, Voter]), sessions.map(({ Node }) => Node)]);
+  const polled = JSON.stringify([known.servers.map(({ ID, Node, Leader, Voter }) => [ID, Node, Leader, Voter]), sessions.map(({ Node }) => Node), members.data.value?.filter(isServer).map(fateOf)]);
   const rows = useMemo(() => {
     const nodes = new Map((catalog?.nodes ?? []).map((node) => [node.Node, node]));
     const memberOf = new Map((members.data.value ?? []).map((member) => [member.Name, member]));
@@ -97,6 +100,7 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; error: Er
         address: node?.Address ?? member?.Addr ?? "",
         id: node?.ID ?? member?.Tags.id ?? "",
         member,
+        fate: member ? fateOf(member) : "",
         meta: node?.Meta ?? {},
         leads: Boolean(leader.value) && Boolean(server?.Leader),
         voter: server?.Voter ?? false,
@@ -110,31 +114,32 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; error: Er
     });
   }, [catalog, members.data.value, polled, coordinates, leader.value, self]);
   const loaded = members.at.value > 0 && catalog !== undefined;
-  return { rows, loaded, complete: loaded && known.loaded && leader.value !== null, error: error ?? members.error.value };
+  return { rows, loaded, complete: loaded && known.loaded && leader.value !== null, partial: catalog?.partial ?? false, error: error ?? members.error.value };
 }
 
 const statesOf = ({ state, inMaintenance }: Row): string[] => (inMaintenance ? [state, "maintenance"] : [state]);
 const compareServices = (a: Row, b: Row) => compareStates(stateOfTally(a.counts), stateOfTally(b.counts));
 
+function Fate({ word }: { word: string }): JSX.Element | null {
+  return word === REMOVED ? <Status level="bad">{word}</Status> : word ? <StatusOf word={word} /> : null;
+}
+
 export function NodesPage({ dc }: { dc: string }): JSX.Element {
-  const { rows, loaded, complete, error } = useRows();
+  const { rows, loaded, complete, partial, error } = useRows();
   const query = location_.value.query;
   const shown = useMemo(() => {
     const filter = query.get("filter") ?? "";
-    const match = matcher(filter, ["node", "status", "address"]);
+    const match = matcher(filter, ["node", "status", "address", META]);
     return rows.filter(
       (row) =>
         passes("status", ...statesOf(row)) &&
         (!filter || match({
           text: searchText({ Node: [row.name], Address: [row.address], Meta: Object.entries(row.meta).flat() }),
-          fields: {
-            node: [row.name], address: [row.address], status: [...statesOf(row), row.member ? statusWord(row.member) : ""],
-            ...Object.fromEntries(Object.entries(row.meta).map(([name, value]) => [`meta.${name}`, [value]])),
-          },
+          fields: { node: [row.name], address: [row.address], status: [...statusField(statesOf(row)), row.fate], ...metaFields(row.meta) },
         })),
     );
   }, [rows, query]);
-  const changed = useChanged(complete ? rows : undefined, ({ name }) => name, (row) => [row.state, stateOfTally(row.counts), row.member ? statusWord(row.member) : "", row.leads, row.voter].join(" "));
+  const changed = useChanged(complete ? rows : undefined, ({ name }) => name, (row) => [row.state, stateOfTally(row.counts), row.fate, row.leads, row.voter].join(" "));
   const columns: Column<Row>[] = [
     {
       id: "Node", title: "Node", main: true, width: "minmax(5rem, 3fr)", sort: (a, b) => compareText(a.name, b.name),
@@ -147,7 +152,7 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
     },
     { id: "Status", title: "Node checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: ({ state }) => <StateOf state={state} /> },
     { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: ({ counts }) => <InstanceCounts counts={counts} /> },
-    { id: "Member", title: "Member", width: "5.5rem", render: ({ member }) => (member ? <StatusOf word={statusWord(member)} /> : <span class="hint">external</span>) },
+    { id: "Member", title: "Member", width: "5.5rem", render: ({ member, fate }) => (member ? <Fate word={fate} /> : <span class="hint">external</span>) },
     { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", address: true, render: ({ address }) => <span class="with-copy"><Address text={address} /> <CopyButton text={address} what={`the address ${address}`} /></span> },
     { id: "version", title: "Version", width: "minmax(4rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
   ];
@@ -164,15 +169,18 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
         label="Filter nodes" shown={shown.length} total={rows.length} properties={["Node", "Address", "Meta"]}
         facets={[{ name: "status", title: "Status", values: STATES, present: rows.flatMap(statesOf) }]}
       />
-      {!loaded ? <Waiting what="the nodes" error={error} /> : rows.length === 0 ? <Empty title="There are no nodes that you may see" /> : shown.length === 0 ? <NothingFound what="nodes" /> : (
+      {!loaded ? <Waiting what="the nodes" error={error} /> : rows.length === 0 ? <None title="No node is registered" what="nodes" hidden={partial} /> : shown.length === 0 ? <NothingFound what="nodes" /> : (
         <DataTable label="Nodes" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
     </>
   );
 }
 
+/** For the title of a tab; "" until the rows have been read. */
+const countOf = (live: Live<unknown>, rows: unknown[]) => (live.at.value > 0 ? ` (${rows.length})` : "");
+
 export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: string }): JSX.Element {
-  const { rows, loaded, error } = useRows();
+  const { rows, loaded, partial, error } = useRows();
   const sessions = useSessions();
   const checks = useLive<Check[]>(`health/node/${encodeURIComponent(name)}`);
   const coordinates = useCoordinates();
@@ -184,10 +192,10 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
     .filter((each): each is { node: string; ms: number } => each.ms !== null)
     .sort((a, b) => a.ms - b.ms);
   const tabs = [
-    { id: "health-checks", title: `Health checks (${own.length})` },
+    { id: "health-checks", title: `Health checks${countOf(checks, own)}` },
     { id: "service-instances", title: `Services (${formatNumber(row?.instances.length ?? 0)})` },
     ...(trips.length > 0 || tab === "round-trip-time" ? [{ id: "round-trip-time", title: "Round-trip times" }] : []),
-    { id: "lock-sessions", title: `Sessions (${held.length})` },
+    { id: "lock-sessions", title: `Sessions${countOf(sessions, held)}` },
     { id: "metadata", title: "Metadata" },
   ].map((each) => ({ ...each, to: paths.node(dc, name, each.id) }));
   return (
@@ -200,25 +208,28 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
         {row && checks.at.value > 0 && <NodeActions node={name} member={row.member} checks={own} />}
       </PageHead>
       {!loaded && !row ? <Waiting what="this node" error={error} /> : !row ? (
-        <Notice level="warn" title="There is no such node (any more)." />
+        <Missing what="node" hidden={partial} />
       ) : (
         <>
+          {row.member?.Status === FAILED && checks.at.value > 0 && !isUnreachable(own) && (
+            <Notice level="bad" title="This node has failed. Its checks are those from before, until a leader records the failure." />
+          )}
           <Facts
             facts={[
               ["Address", <>{row.address} <CopyButton text={row.address} what="the address" /></>],
               ["Node checks", <StateOf state={row.state} />],
               ["Services", <InstanceCounts counts={row.counts} />],
-              ["Member", row.member ? <StatusOf word={statusWord(row.member)} /> : "not a member"],
+              ["Member", row.member ? <Fate word={row.fate} /> : "not a member"],
               ["Role", row.member && isServer(row.member) ? (row.voter ? "server, votes" : "server, does not vote") : row.member ? "client" : "external"],
               ["Version", row.member ? versionOf(row.member) : "–"],
               ["ID", row.id ? <><code class="break">{row.id}</code> <CopyButton text={row.id} what="the node's id" /></> : "–"],
             ]}
           />
           <Tabs tabs={tabs} current={tab} />
-          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList node={name} checks={own} /> : <Empty title="This node has no checks" />)}
-          {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} />}
+          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList node={name} checks={own} /> : <None title="This node has no checks" what="checks of this node" hidden={checks.partial.value} />)}
+          {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} partial={partial} />}
           {tab === "round-trip-time" && <RoundTrips dc={dc} trips={trips} />}
-          {tab === "lock-sessions" && <NodeSessions dc={dc} sessions={held} readAt={sessions.at.value} refresh={sessions.refresh} />}
+          {tab === "lock-sessions" && <NodeSessions dc={dc} sessions={held} live={sessions} />}
           {tab === "metadata" && <Metadata row={row} />}
         </>
       )}
@@ -226,8 +237,8 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
   );
 }
 
-function NodeServices({ dc, name, instances }: { dc: string; name: string; instances: CatalogInstance[] }): JSX.Element {
-  if (instances.length === 0) return <Empty title="No service is registered on this node" />;
+function NodeServices({ dc, name, instances, partial }: { dc: string; name: string; instances: CatalogInstance[]; partial: boolean }): JSX.Element {
+  if (instances.length === 0) return <None title="No service is registered on this node" what="services on this node" hidden={partial} />;
   const pathOf = ({ service }: CatalogInstance, part?: string) => paths.instance(dc, service.Service, name, service.ID, part);
   const columns: Column<CatalogInstance>[] = [
     {
@@ -264,9 +275,10 @@ function RoundTrips({ dc, trips }: { dc: string; trips: { node: string; ms: numb
   );
 }
 
-function NodeSessions({ dc, sessions, readAt, refresh }: { dc: string; sessions: Session[]; readAt: number; refresh: () => void }): JSX.Element {
-  if (sessions.length === 0) return <Empty title="No session belongs to this node" />;
-  return <SessionTable dc={dc} sessions={sessions} readAt={readAt} refresh={refresh} />;
+function NodeSessions({ dc, sessions, live }: { dc: string; sessions: Session[]; live: Live<Session[]> }): JSX.Element {
+  if (live.at.value === 0) return <Waiting what="the sessions" error={live.error.value} />;
+  if (sessions.length === 0) return <None title="No session belongs to this node" what="sessions of this node" hidden={live.partial.value} />;
+  return <SessionTable dc={dc} sessions={sessions} readAt={live.at.value} refresh={live.refresh} />;
 }
 
 function Metadata({ row }: { row: Row }): JSX.Element {

@@ -4,7 +4,7 @@ import { useMemo, useState } from "preact/hooks";
 import { useCatalog } from "../catalog";
 import { useChanged } from "../changed";
 import { type Facet, ListTools, NothingFound, chosenOf, passes, searchText } from "../facets";
-import { matcher } from "../filter";
+import { META, matcher, metaFields } from "../filter";
 import { formatNumber, formatWhen, plural } from "../format";
 import {
   type CatalogInstance, type CatalogService, type CheckRow, GOSSIP, PROXY, STATES, type State, type Tally,
@@ -16,9 +16,9 @@ import { location_, setQuery } from "../router";
 import { type CheckTimes, timesFinder, useCheckHistory } from "../status-history";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Facts, Link, Notice, PageHead, Status, StatusOf, Tabs } from "../ui";
-import { Empty, Waiting } from "../waiting";
+import { Empty, Missing, None, Waiting } from "../waiting";
 import { InstanceActions } from "./actions";
-import { AllTags, RowTags, Sources, StateOf } from "./catalog-parts";
+import { AllTags, RowTags, Sources, StateOf, statusField } from "./catalog-parts";
 import { ServiceIntentions } from "./intentions";
 import { ServicesWithoutNodes } from "./limited";
 
@@ -62,6 +62,9 @@ function summarize(service: CatalogService): Summary {
 
 const statesOf = ({ state, counts }: Summary): string[] => (counts.maintenance > 0 ? [state, "maintenance"] : [state]);
 
+/** A service's row stands for its proxies too. */
+const namesOf = ({ name, proxies }: Summary): string[] => [name, ...new Set(proxies.map(({ service }) => service.Service))];
+
 export function ServicesPage({ dc }: { dc: string }): JSX.Element {
   const { catalog, error } = useCatalog();
   const all = useMemo(() => [...(catalog?.services.values() ?? [])].map(summarize), [catalog]);
@@ -73,8 +76,8 @@ export function ServicesPage({ dc }: { dc: string }): JSX.Element {
     (row) =>
       passes("status", ...statesOf(row)) && passes("kind", row.kind) && passes("source", ...row.sources) &&
       (!filter || match({
-        text: searchText({ Name: [row.name], Tags: row.tags }),
-        fields: { name: [row.name], tag: row.tags, node: row.instances.map(({ node }) => node.Node), status: statesOf(row) },
+        text: searchText({ Name: namesOf(row), Tags: row.tags }),
+        fields: { name: namesOf(row), tag: row.tags, node: row.instances.map(({ node }) => node.Node), status: statusField(statesOf(row)) },
       })),
   );
   const kinds = all.map(({ kind }) => kind);
@@ -98,7 +101,7 @@ export function ServicesPage({ dc }: { dc: string }): JSX.Element {
       <PageHead title="Services" count={catalog && plural(rows.length, "service")} />
       <ListTools label="Filter services" shown={shown.length} total={rows.length} facets={facets} properties={["Name", "Tags"]} />
       {!catalog ? <Waiting what="the services" error={error} /> : rows.length === 0 ? (
-        <ServicesWithoutNodes><Empty title={catalog.partial ? "There are no services that you may see" : "No service is registered"} /></ServicesWithoutNodes>
+        <ServicesWithoutNodes><None title="No service is registered" what="services" hidden={catalog.partial} /></ServicesWithoutNodes>
       ) : shown.length === 0 ? <NothingFound what="services" /> : (
         <DataTable label="Services" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
@@ -147,16 +150,13 @@ export function ServicePage({ dc, name, tab, instance }: { dc: string; name: str
 const NO_INSTANCES: CatalogInstance[] = [];
 
 function matchesInstance(filter: string): (instance: CatalogInstance) => boolean {
-  const match = matcher(filter, ["tag", "node", "status"]);
+  const match = matcher(filter, ["tag", "node", "status", META]);
   return ({ node, service, state }) => !filter || match({
     text: searchText({
       Name: [service.Service], Node: [node.Node], Tags: service.Tags ?? [], ID: [service.ID], Address: [addressOf({ Node: node, Service: service })], Port: [String(service.Port)],
       "Service.Meta": Object.entries(service.Meta ?? {}).flat(), "Node.Meta": Object.entries(node.Meta ?? {}).flat(),
     }),
-    fields: {
-      tag: service.Tags ?? [], node: [node.Node], status: [state],
-      ...Object.fromEntries(Object.entries({ ...node.Meta, ...service.Meta }).map(([key, value]) => [`meta.${key}`, [value]])),
-    },
+    fields: { tag: service.Tags ?? [], node: [node.Node], status: statusField([state]), ...metaFields({ ...node.Meta, ...service.Meta }) },
   });
 }
 
@@ -206,10 +206,10 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
   if (tags.length > 0) columns.push({ id: "tags", title: "Tags", width: "minmax(0, 2fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each, "metadata")} /> });
   return (
     <>
-      <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={plural(instances.length, "instance")}>
+      <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={catalog && plural(instances.length, "instance")}>
         {DASHBOARD && <a class="button" href={dashboardOf(dc, name)} target="_blank" rel="noopener noreferrer">Open dashboard</a>}
       </PageHead>
-      {gone && <ServicesWithoutNodes name={name}><Notice level="warn" title={kept.length > 0 ? "This service was deregistered while it was open. This is what it was." : "There is no such service (any more)."} /></ServicesWithoutNodes>}
+      {gone && <ServicesWithoutNodes name={name}>{kept.length > 0 && !catalog.partial ? <Notice level="warn" title="This service was deregistered while it was open. This is what it was." /> : <Missing what="service" hidden={catalog.partial} />}</ServicesWithoutNodes>}
       {!catalog ? <Waiting what="this service" error={error} /> : (
         <>
           <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "intentions", title: "Intentions", to: paths.intentions(dc, undefined, name) }, { id: "tags", title: `Tags (${tags.length})`, to: paths.service(dc, name, "tags") }]} />
@@ -271,7 +271,7 @@ function InstancePage({ dc, name, tab, wanted }: InstanceProps): JSX.Element {
       <PageHead title={wanted.id} heading={<>{wanted.id} {instance && <Sources sources={[sourceOf(instance.Service)]} />}</>} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />}>
         {instance && <InstanceActions key={`${wanted.node} ${wanted.id}`} node={wanted.node} service={instance.Service} checks={instance.Checks} />}
       </PageHead>
-      {!instance ? (live.at.value > 0 ? <Notice level="warn" title="There is no such instance (any more)." /> : <Waiting what="this instance" error={live.error.value} />) : (
+      {!instance ? (live.at.value > 0 ? <Missing what="instance" hidden={live.partial.value} /> : <Waiting what="this instance" error={live.error.value} />) : (
         <>
           <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ["Tags", tags.length > 0 ? <RowTags tags={tags} all={paths.instance(dc, name, wanted.node, wanted.id, "metadata")} /> : "none"]]} />
           <Tabs
@@ -327,7 +327,7 @@ export function CheckList({ node, checks }: { node: string; checks: Check[] }): 
       <ul class="cards checks">
         {sorted.map((check) => (
           <li key={`${check.Node} ${check.CheckID}`} class="card">
-            <div class="card-head"><strong>{check.Name || check.CheckID}</strong><StatusOf word={stateOfCheck(check)} /></div>
+            <div class="card-head"><strong>{check.Name || check.CheckID}</strong><StateOf state={stateOfCheck(check)} /></div>
             <p class="hint">{check.CheckID} on {check.Node}{check.ServiceName && `, of ${check.ServiceName}`}{check.Type && `, ${check.Type}`}</p>
             {check.Notes && <p>{check.Notes}</p>}
             {check.Output && <Output text={check.Output} name={check.Name} />}
@@ -335,6 +335,9 @@ export function CheckList({ node, checks }: { node: string; checks: Check[] }): 
           </li>
         ))}
       </ul>
+      {shown.some((check) => check.Output && check.Type && check.CheckID !== GOSSIP) && (
+        <p class="hint">An output may be several minutes old: while a check keeps its status, its agent delays new output (<code>check_update_interval</code>).</p>
+      )}
     </>
   );
 }
