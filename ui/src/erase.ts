@@ -1,11 +1,15 @@
 // Deleting keys and forgetting their history in one step, on the servers and in this tab.
-import { HttpError, call, errorText } from "./api";
+import { HttpError, call } from "./api";
 import { dropDraft } from "./drafts";
+import { failureText, isUncertain, writeFailureText } from "./failures";
 import { forgottenAt } from "./history";
-import { type Progress, type RawEntry, isAddressable, isInexact, keyUrl } from "./kv";
+import { isAddressable, isInexact, keyUrl } from "./kv";
 import { collect } from "./listing";
 import { discardValues } from "./live";
+import { type Failed, NOT_TRIED, type Work, keyOf } from "./steps";
 import { withdrawActions } from "./toasts";
+
+const UNSUPPORTED = "This agent cannot delete and forget in one step. Upgrade it, or delete without forgetting.";
 
 /** Only a path can say what is to be forgotten: a transaction cannot. */
 export const isErasable = (path: string): boolean => isAddressable(path) && !isInexact(path);
@@ -32,30 +36,31 @@ export async function forgetDeleted(key: string): Promise<void> {
   forgetHere([key], (each) => each === key);
 }
 
-/** Erases keys, and folders unless `alone`, with one request each. The paths are erasable; `entries` is what the person confirmed. */
-export async function eraseAll(paths: string[], alone: boolean, entries: RawEntry[], report: (progress: Progress) => void, signal: AbortSignal): Promise<Progress> {
-  const progress: Progress = { done: 0, sent: 0, total: entries.length, failed: [] };
-  const seen = new Map(entries.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
-  for (const path of paths) {
-    if (signal.aborted) break;
-    const recurse = !alone && path.endsWith("/");
-    const concerns = (key: string) => (recurse ? key.startsWith(path) : key === path);
-    const keys = [...seen.keys()].filter(concerns);
-    let why = "";
-    try {
-      if (!(await erase(path, recurse, seen))) why = `${path} was changed meanwhile, so nothing of it was deleted or forgotten. Close this and look again.`;
-    } catch (error) {
-      if (!(error instanceof HttpError)) return { ...progress, broken: errorText(error) };
-      if (error.status === 404 || error.status === 501) {
-        const left = progress.done > progress.failed.length ? "Nothing more" : "Nothing";
-        return { ...progress, broken: `${left} was deleted: this agent cannot delete and forget in one step. Upgrade it, or delete without forgetting.` };
+/** Erases keys, and folders unless `alone`, with one request each. The paths are erasable, and the steps' sources are what the user confirmed. */
+export function erasing(paths: string[], alone: boolean): Work {
+  const open = new Set(paths);
+  return async (steps, tally, report, signal) => {
+    const seen = new Map(steps.map((step) => [keyOf(step), step.source?.ModifyIndex ?? 0]));
+    let untried = "";
+    for (const path of open) {
+      const recurse = !alone && path.endsWith("/");
+      const concerns = (key: string) => (recurse ? key.startsWith(path) : key === path);
+      const own = steps.filter((step) => concerns(keyOf(step)));
+      const fail = (failure: Omit<Failed, "step">) => own.forEach((step) => tally.failed.push({ step, ...failure }));
+      if (signal.aborted) untried = NOT_TRIED;
+      try {
+        if (untried) fail({ why: untried });
+        else if (await erase(path, recurse, seen)) {
+          forgetHere(own.map(keyOf), concerns);
+          own.forEach((step) => tally.done.push(step));
+        } else fail({ why: `${path} was changed meanwhile, so nothing of it was deleted or forgotten. Close this and look again.`, final: true });
+        if (!untried) open.delete(path);
+      } catch (error) {
+        const unsupported = error instanceof HttpError && [404, 501].includes(error.status);
+        fail({ why: unsupported ? UNSUPPORTED : writeFailureText(error), unconfirmed: isUncertain(error) });
+        if (isUncertain(error)) untried = `Not tried: ${failureText(error)}`;
       }
-      why = error.message;
+      report();
     }
-    if (why) for (const key of keys) progress.failed.push({ key, why });
-    else forgetHere(keys, concerns);
-    progress.sent = progress.done += keys.length;
-    report({ ...progress });
-  }
-  return progress;
+  };
 }

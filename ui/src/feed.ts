@@ -9,7 +9,7 @@ import { statusWord } from "./members";
 /** What a message offers to do, once. */
 export interface Action {
   label: string;
-  run: () => void;
+  run: () => unknown;
   /** The keys whose former values it holds. */
   keys: string[];
 }

@@ -4,6 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { HttpError, call } from "./api";
 import { formatWhen, shorten } from "./format";
 import { type Query, type RawEntry, addressablePart, isAddressable, keyUrl } from "./kv";
+import type { Failed, Step } from "./steps";
 
 interface Version {
   /** null, though it has a size: it was not kept, is withheld, or was not asked for. */
@@ -157,25 +158,36 @@ export function useLatest(entries: RawEntry[]): (key: string) => Change | undefi
 }
 
 /** One change with its values. Of a key that is written all the time, it may have become part of a longer row. */
-export async function readChange({ Key, Index }: Change): Promise<Past | undefined> {
-  for (const query of [{ before: Index + 1, limit: 1 }, { limit: ROW_ITEMS_MAX }] as Query[]) {
-    const past = await readPast(Key, query);
-    const found = past?.changes.find((each) => each.First.Index <= Index && Index <= each.Index);
+export async function readChange(key: string, index: number): Promise<Past | undefined> {
+  for (const query of [{ before: index + 1, limit: 1 }, { limit: ROW_ITEMS_MAX }] as Query[]) {
+    const past = await readPast(key, query);
+    const found = past?.changes.find((each) => covers(each, index));
     if (past && found) return { ...past, changes: [found] };
   }
   return undefined;
 }
 
-/** The last values of deleted keys below a prefix. Of the other keys, `withheld` are withheld as `why` says, and the rest were not kept. */
-export async function readDeleted(prefix: string, deletions: Change[]): Promise<{ entries: RawEntry[]; withheld: number; why?: string }> {
-  const [{ Key: only, Index: index }] = deletions;
-  const past = await (deletions.length === 1 ? readPast(only, { before: index + 1, limit: 1 }) : readPast(prefix, { recurse: "", latest: "", deleted: "" }));
-  const wanted = new Set(deletions.map(({ Key, Index }) => `${Index} ${Key}`));
-  // What stood before a row of several changes is not the value that the last of them deleted.
-  const found = (past?.changes ?? []).filter(({ Key, Index, Count }) => Count === 1 && wanted.has(`${Index} ${Key}`));
-  const entries = found.flatMap(({ Key, Before }): RawEntry[] =>
-    Before && isKept(Before) ? [{ Key, Value: Before.Value, Flags: Before.Flags, LockIndex: 0, CreateIndex: 0, ModifyIndex: 0 }] : []);
-  return { entries, withheld: found.filter(({ Before }) => Before?.Withheld).length, why: past?.warnings[0] };
+export const covers = (change: Change, index: number): boolean => change.First.Index <= index && index <= change.Index;
+
+/** The steps that restore what these deletions below a prefix have deleted, and the keys for which there is none. */
+export async function readDeleted(prefix: string, deletions: Change[]): Promise<{ steps: Step[]; failed: Failed[] }> {
+  const fresh = { stale: undefined };
+  const past = await (deletions.length === 1 ? readPast(deletions[0].Key, { ...fresh, limit: 1 }) : readPast(prefix, { ...fresh, recurse: "", latest: "", deleted: "" }));
+  const latest = new Map(past?.changes.map((change) => [change.Key, change]));
+  const steps: Step[] = [];
+  const failed: Failed[] = [];
+  for (const { Key, Index } of deletions) {
+    const change = latest.get(Key);
+    // What stood before a row of several changes is not the value that the last of them deleted.
+    const version = change?.Count === 1 ? change.Before : null;
+    const step = { target: { Key, Value: version?.Value ?? null, Flags: version?.Flags ?? "0" } };
+    const why = change?.Index !== Index ? "The history of the key has changed since the page showed this deletion. Close this and look again."
+      : version?.Withheld ? `The ${past?.warnings[0]}`
+        : version && isKept(version) ? "" : "The deleted value was not kept.";
+    if (why) failed.push({ step, why, final: true });
+    else steps.push(step);
+  }
+  return { steps, failed };
 }
 
 export const isKept = ({ Value, Size }: Version): boolean => Value !== null || Size === 0;

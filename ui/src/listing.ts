@@ -27,7 +27,7 @@ export async function* pagesOfKeys(keys: string[], signal?: AbortSignal): AsyncG
   const starts = keys.map((key) => [positionOf(key), justBefore(key)]).sort(([a], [b]) => (a < b ? -1 : 1));
   for (let at = 0, found = keys.length, after = ""; at < starts.length; ) {
     if (skips) after = starts[at][1];
-    const [entries, next] = await readPage<RawEntry>(folder, { recurse: "", "page-size": skips ? Math.min(PAGE_SIZE, 2 * found + 20) : PAGE_SIZE }, after, signal);
+    const [entries, next] = await readPage<RawEntry>(folder, { recurse: "", consistent: "", "page-size": skips ? Math.min(PAGE_SIZE, 2 * found + 20) : PAGE_SIZE }, after, signal);
     const hits = entries.filter(({ Key }) => wanted.has(Key));
     yield [hits, next];
     if (!next) return;

@@ -29,9 +29,12 @@ function dismiss(id: number): void {
   toasts.value = toasts.value.filter((each) => each.id !== id);
 }
 
-export function perform(action: Action): void {
+export function perform(action: Action, click?: MouseEvent): void {
+  if (click && click.detail > 1) return; // the second click of a double click reaches the next offer
   toasts.value = toasts.value.filter((each) => each.action !== action);
   withdraw(action);
+  // The button that had the focus is gone.
+  document.querySelector<HTMLElement>("main")?.focus({ preventScroll: true });
   action.run();
 }
 
@@ -49,7 +52,7 @@ export function Toasts(): JSX.Element {
           <Icon name={level} />
           <span>{text}</span>
           {action && (
-            <button type="button" class="button small" onClick={() => perform(action)}>{action.label}</button>
+            <button type="button" class="button small" onClick={(event) => perform(action, event)}>{action.label}</button>
           )}
           <button type="button" class="button small icon-only" onClick={() => dismiss(id)}>
             <Icon name="bad" />

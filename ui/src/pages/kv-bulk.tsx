@@ -1,22 +1,22 @@
-// Deleting, moving and copying many keys: what will happen, progress, and a way back.
+// Asks before keys are deleted, moved or copied, and shows what will happen to which keys.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { errorText } from "../api";
-import { readOnlyReason } from "../cluster";
-import { eraseAll, isErasable } from "../erase";
+import { Confirm } from "../dialog";
+import { erasing, isErasable } from "../erase";
+import { failureText } from "../failures";
 import { formatBytes, plural, shellArgument } from "../format";
 import { historyKept, usePast } from "../history";
-import { type Progress, type RawEntry, type Write, PAGE_SIZE, copying, deletion, moving, restoring, valueSize, writeAll } from "../kv";
+import { startJob } from "../jobs";
+import { type RawEntry, PAGE_SIZE, nameProblem, valueSize } from "../kv";
 import { TooManyKeys, collect } from "../listing";
 import { folderPath, keyPath } from "../paths";
 import { go, isElsewhere, location_ } from "../router";
-import { Dialog } from "../dialog";
-import { toast } from "../toasts";
-import { Button, Command, Notice } from "../ui";
+import type { Step } from "../steps";
+import { Command, Notice } from "../ui";
 import { Loading } from "../waiting";
 import { Gaps } from "./kv-gaps";
 
-export interface Job {
+export interface Selection {
   kind: "delete" | "move" | "copy";
   /** The folder that is looked at. */
   base: string;
@@ -27,165 +27,129 @@ export interface Job {
 }
 
 const TYPED_FROM = 20;
-const UNDO_BYTES_MAX = 32 * 1024 * 1024;
 const SAMPLE = 8;
 
 const VERBS = { delete: ["Delete", "Deleted"], erase: ["Delete and forget", "Deleted and forgot"], move: ["Move", "Moved"], copy: ["Copy", "Copied"] } as const;
 
-export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose: () => void }): JSX.Element {
+export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: Selection; onClose: () => void }): JSX.Element {
+  const { kind, base, paths, alone = false } = selection;
   const [entries, setEntries] = useState<RawEntry[] | null>(null);
-  const [error, setError] = useState("");
+  const [error, setError] = useState<unknown>();
   const [read, setRead] = useState(0);
-  const [tooMany, setTooMany] = useState(false);
-  const [progress, setProgress] = useState<Progress | null>(null);
-  const [stopper] = useState(() => new AbortController());
-  const whole = job.paths.length === 1 && job.paths[0] === job.base && job.base !== "";
-  const single = job.paths.length === 1 && (job.alone === true || !job.paths[0].endsWith("/"));
-  const only = job.paths.length === 1 ? job.paths[0] : "";
-  const [target, setTarget] = useState(only || job.base);
+  const only = paths.length === 1 ? paths[0] : "";
+  const folders = alone ? [] : paths.filter((path) => path.endsWith("/"));
+  const single = only !== "" && folders.length === 0;
+  const [target, setTarget] = useState(only || base);
   const [typed, setTyped] = useState("");
-  const segment = only.replace(/\/$/, "").split("/").pop() ?? "";
-  const mustType = job.kind === "delete" && (entries?.length ?? 0) > TYPED_FROM;
+  const word = only.replace(/\/$/, "").split("/").pop() || "delete";
+  const mustType = kind === "delete" && (entries?.length ?? 0) > TYPED_FROM;
   const [forget, setForget] = useState(false);
-  const [verb, past] = VERBS[forget ? "erase" : job.kind];
+  const [verb, past] = VERBS[forget ? "erase" : kind];
   const recorded = historyKept.value;
+  const tooMany = error instanceof TooManyKeys;
 
   useEffect(() => {
-    collect(job.paths, job.alone, stopper.signal, setRead).then(setEntries, (problem) => {
-      setTooMany(problem instanceof TooManyKeys);
-      setError(errorText(problem));
-    });
+    const stopper = new AbortController();
+    collect(paths, alone, stopper.signal, setRead).then(setEntries, setError);
     return () => stopper.abort();
   }, []);
 
+  const isFolder = target === "" || target.endsWith("/");
   const renamed = (key: string): string => {
-    if (single) return target;
-    const to = target === "" || target.endsWith("/") ? target : `${target}/`;
-    return to + key.slice(only ? only.length : job.base.length);
+    // A key that goes to a folder keeps its name there. Only a folder's own key becomes the key of the other folder.
+    if (single) return isFolder && !key.endsWith("/") ? target + key.slice(parentOf(key).length) : target;
+    return (isFolder ? target : `${target}/`) + key.slice((only || base).length);
+  };
+  const stepOf = (source: RawEntry): Step =>
+    ({ source, deletesSource: kind !== "copy", target: kind === "delete" ? undefined : { ...source, Key: renamed(source.Key) } });
+
+  const start = () => {
+    const from = location_.peek().path;
+    const onSuccess = () => {
+      const { path, route } = location_.peek();
+      if (path !== from) return;
+      if (single && route.page === "key") go(kind === "delete" ? folderPath(dc, base) : keyPath(dc, renamed(only)));
+      else if (kind === "move" && only === base) go(folderPath(dc, renamed(base)));
+    };
+    const how = forget ? { work: erasing(paths, alone) } : { undoable: kind === "delete", stepsNow: async () => (await collect(folders)).map(stepOf) };
+    return startJob({ verb, past, steps: (entries ?? []).map(stepOf), onSuccess, ...how });
   };
 
-  const run = async () => {
-    if (!entries) return;
-    setError("");
-    setProgress({ done: 0, sent: 0, total: entries.length, failed: [] });
-    if (forget) {
-      const result = await eraseAll(job.paths, job.alone === true, entries, setProgress, stopper.signal);
-      const why = result.broken ?? result.failed[0]?.why;
-      if (result.done > result.failed.length || !why) return finished(entries, result);
-      setError(why);
-      return setProgress(null);
-    }
-    const groups: Write[][] = entries.map((entry) =>
-      job.kind === "delete" ? deletion(entry) : job.kind === "move" ? moving(entry, renamed(entry.Key)) : copying(entry, renamed(entry.Key)),
-    );
-    finished(entries, await writeAll(groups, setProgress, stopper.signal));
-  };
-
-  const finished = (wanted: RawEntry[], { done, sent, failed, gone = [], broken }: Progress) => {
-    const refused = new Set([...failed.map(({ key }) => key), ...gone]);
-    const kept = wanted.slice(0, sent).filter((entry) => !refused.has(entry.Key) && !refused.has(renamed(entry.Key)));
-    const bytes = kept.reduce((sum, entry) => sum + valueSize(entry.Value), 0);
-    const what = `${past} ${done < wanted.length ? `${done - failed.length} of ${plural(wanted.length, "key")}` : single && failed.length === 0 ? only : plural(kept.length, "key")}`;
-    const undo = job.kind === "delete" && !forget && kept.length > 0 && bytes <= UNDO_BYTES_MAX
-      ? { label: "Undo", run: () => void restore(kept), keys: kept.map(({ Key }) => Key) }
-      : undefined;
-    if (broken) setError(broken);
-    if (done < wanted.length) toast(what, "warn", undo);
-    else if (failed.length === 0) {
-      toast(what, "ok", undo);
-      onClose();
-      if (single && location_.value.route.page === "key") go(job.kind === "delete" ? folderPath(dc, job.base) : keyPath(dc, target));
-      if (whole && job.kind === "delete" && location_.value.route.page !== "folder") go(folderPath(dc, parentOf(job.base)));
-      if (job.kind === "move" && whole) go(folderPath(dc, renamed(job.base)));
-    } else toast(`${what}, ${plural(failed.length, "failure")}`, "warn", undo);
-  };
-
-  const colliding = job.kind !== "delete" && entries?.some((entry) => renamed(entry.Key) === entry.Key);
-  const inside = job.kind === "move" && !single && only.endsWith("/") && renamed(only).startsWith(only);
-  const ready = !progress && entries !== null && entries.length > 0 && !(mustType && typed !== (segment || "delete")) && !colliding && !inside;
-  const title = only ? `${VERBS[job.kind][0]} ${only}` : `${VERBS[job.kind][0]} ${plural(job.paths.length, "entry", "entries")}`;
+  const unchanged = kind !== "delete" && target === (only || base);
+  const problem = kind === "delete" || unchanged ? ""
+    : nameProblem(target)
+      || (entries?.some(({ Key }) => renamed(Key) === Key) ? "This is the present name." : "")
+      || (kind === "move" && folders.some((folder) => renamed(folder).startsWith(folder)) ? "A folder cannot be moved into itself." : "");
+  const ready = !!entries?.length && !(mustType && typed !== word) && !unchanged && !problem;
+  const example = !unchanged && !problem && entries?.[0];
   return (
-    <Dialog title={title} onClose={onClose}>
-      <form class="dialog-body" onSubmit={(event) => { event.preventDefault(); if (ready && readOnlyReason.peek() === "") void run(); }}>
-        {error && <Notice level="bad" title={error} />}
-        {tooMany && (
+    <Confirm
+      title={`${VERBS[kind][0]} ${only || plural(paths.length, "entry", "entries")}`}
+      confirm={single || tooMany ? verb : `${verb} ${plural(entries?.length ?? 0, "key")}`}
+      danger={kind === "delete"} writes disabled={!ready} onConfirm={start} onClose={onClose}
+    >
+      {error !== undefined && <Notice level="bad" title={failureText(error)} />}
+      {tooMany && (
+        <p>
+          Nothing was changed.{" "}
+          {kind === "delete" && only
+            ? <>Choose fewer, or use a command: <Command text={`pyconsul kv delete -recurse ${isElsewhere ? `-datacenter=${dc} ` : ""}${shellArgument(only)}`} /></>
+            : <>Choose fewer, or use <code>pyconsul kv {kind === "delete" ? "delete" : "export"}</code>{kind !== "delete" && <> and <code>kv import</code></>}.</>}
+        </p>
+      )}
+      {entries === null ? error === undefined && <><Loading what="the keys" />{read >= PAGE_SIZE && <p>{plural(read, "key")} so far</p>}</> : (
+        <>
           <p>
-            Nothing was changed.{" "}
-            {job.kind === "delete" && only
-              ? <>Choose fewer, or use a command: <Command text={`pyconsul kv delete -recurse ${isElsewhere ? `-datacenter=${dc} ` : ""}${shellArgument(only)}`} /></>
-              : <>Choose fewer, or use <code>pyconsul kv {job.kind === "delete" ? "delete" : "export"}</code>{job.kind !== "delete" && <> and <code>kv import</code></>}.</>}
+            {!single ? <>This concerns <strong>{plural(entries.length, "key")}</strong>{only && <> that begin with <code class="break">{only}</code></>}.</>
+              : entries[0] ? <>This {{ delete: "deletes", move: "moves", copy: "copies" }[kind]} the key <code class="break">{only}</code> ({formatBytes(valueSize(entries[0].Value))}).</>
+                : <>The key <code class="break">{only}</code> does not exist any more.</>}
           </p>
-        )}
-        {entries === null ? !error && <><Loading what="the keys" />{read >= PAGE_SIZE && <p>{plural(read, "key")} so far</p>}</> : (
-          <>
-            <p>
-              {single
-                ? <>This {job.kind === "delete" ? "deletes" : `${job.kind === "move" ? "moves" : "copies"}`} the key <code class="break">{only}</code>{entries[0] && ` (${formatBytes(valueSize(entries[0].Value))})`}.</>
-                : <>This concerns <strong>{plural(entries.length, "key")}</strong>{only && <> that begin with <code class="break">{only}</code></>}.</>}
-            </p>
-            {!single && (
-              <ul class="sample">
-                {entries.slice(0, SAMPLE).map(({ Key }) => <li key={Key}><code class="break">{Key}</code></li>)}
-                {entries.length > SAMPLE && <li>and {plural(entries.length - SAMPLE, "more", "more")}</li>}
-              </ul>
-            )}
-            {entries.some(({ Session }) => Session) && <Notice level="warn" title="Some of these keys are locked by a session. Deleting or moving them takes the lock away." />}
-            {job.kind !== "delete" && (
+          {!single && (
+            <ul class="sample">
+              {entries.slice(0, SAMPLE).map(({ Key }) => <li key={Key}><code class="break">{Key}</code></li>)}
+              {entries.length > SAMPLE && <li>and {plural(entries.length - SAMPLE, "more", "more")}</li>}
+            </ul>
+          )}
+          {entries.some(({ Session }) => Session) && <Notice level="warn" title="Some of these keys are locked by a session. Deleting or moving them takes the lock away." />}
+          {kind !== "delete" && (
+            <>
               <label class="field">
                 <span>{single ? "New name of the key" : "To the folder"}</span>
-                <input value={target} onInput={(event) => setTarget(event.currentTarget.value)} spellcheck={false} autocomplete="off" />
+                <input value={target} onInput={(event) => setTarget(event.currentTarget.value)} spellcheck={false} autocomplete="off" aria-invalid={problem !== ""} />
               </label>
-            )}
-            {job.kind !== "delete" && !single && entries[0] && <p class="hint">For example <code class="break">{entries[0].Key}</code> becomes <code class="break">{renamed(entries[0].Key)}</code>. Keys that exist already stay as they are, and are reported.</p>}
-            {job.kind === "move" && recorded && <p class="hint">Former values stay readable in the history of the old {single ? "name" : "names"}.</p>}
-            {job.kind === "delete" && (recorded || forget) && <Forgetting job={job} forget={forget} disabled={progress !== null} onChange={setForget} />}
-            {mustType && (
-              <label class="field">
-                <span>Type <code>{segment || "delete"}</code> to confirm</span>
-                <input value={typed} onInput={(event) => setTyped(event.currentTarget.value)} spellcheck={false} autocomplete="off" />
-              </label>
-            )}
-            {progress && (
-              <div role="status">
-                <progress value={progress.done} max={progress.total} aria-label={`${verb} keys`} />
-                <p>{progress.done} of {progress.total}{progress.failed.length > 0 && `, ${progress.failed.length} failed`}</p>
-              </div>
-            )}
-            {progress && progress.failed.length > 0 && (
-              <ul class="sample">{progress.failed.slice(0, 20).map(({ key, why }) => <li key={key}><code class="break">{key}</code>: {why}</li>)}</ul>
-            )}
-          </>
-        )}
-      </form>
-      <div class="dialog-actions">
-        <Button onClick={onClose}>{progress ? "Close" : "Cancel"}</Button>
-        {!progress && (
-          <Button
-            kind={job.kind === "delete" ? "danger" : "primary"}
-            writes
-            disabled={!ready}
-            onClick={() => void run()}
-          >
-            {single || tooMany ? verb : `${verb} ${plural(entries?.length ?? 0, "key")}`}
-          </Button>
-        )}
-      </div>
-    </Dialog>
+              {problem && <p class="problem" role="status">{problem}</p>}
+              <p class="hint">
+                {example && <>{!single && "For example "}<code class="break">{example.Key}</code> becomes <code class="break">{renamed(example.Key)}</code>. </>}
+                Keys that exist already stay as they are, and are reported.
+              </p>
+            </>
+          )}
+          {kind === "move" && recorded && <p class="hint">Former values stay readable in the history of the old {single ? "name" : "names"}.</p>}
+          {kind === "delete" && (recorded || forget) && <Forgetting selection={selection} forget={forget} onChange={setForget} />}
+          {mustType && (
+            <label class="field">
+              <span>Type <code>{word}</code> to confirm</span>
+              <input value={typed} onInput={(event) => setTyped(event.currentTarget.value)} spellcheck={false} autocomplete="off" />
+            </label>
+          )}
+        </>
+      )}
+    </Confirm>
   );
 }
 
 /** What the history keeps of a deletion, and the choice to forget it. */
-function Forgetting({ job, forget, disabled, onChange }: { job: Job; forget: boolean; disabled: boolean; onChange: (forget: boolean) => void }): JSX.Element {
-  const one = job.paths.length === 1;
-  const folders = !job.alone && job.paths.some((path) => path.endsWith("/"));
-  const past = usePast(one ? job.paths[0] : job.base, { ...(one && !folders ? {} : { recurse: "" }), facts: "", limit: 1 }, true);
-  const odd = job.paths.find((path) => !isErasable(path));
+function Forgetting({ selection: { base, paths, alone }, forget, onChange }: { selection: Selection; forget: boolean; onChange: (forget: boolean) => void }): JSX.Element {
+  const one = paths.length === 1;
+  const folders = !alone && paths.some((path) => path.endsWith("/"));
+  const past = usePast(one ? paths[0] : base, { ...(one && !folders ? {} : { recurse: "" }), facts: "", limit: 1 }, true);
+  const odd = paths.find((path) => !isErasable(path));
   return (
     <>
       <p>Former values that the history of keys has recorded stay readable there, unless you forget them too.</p>
       <Gaps past={past} title="The history may not be able to restore what you delete" />
       <label class="check">
-        <input type="checkbox" checked={forget} disabled={disabled || odd !== undefined} aria-describedby="forgetting" onChange={(event) => onChange(event.currentTarget.checked)} />
+        <input type="checkbox" checked={forget} disabled={odd !== undefined} aria-describedby="forgetting" onChange={(event) => onChange(event.currentTarget.checked)} />
         Also forget all former values
       </label>
       <p class="hint" id="forgetting">
@@ -195,13 +159,6 @@ function Forgetting({ job, forget, disabled, onChange }: { job: Job; forget: boo
       </p>
     </>
   );
-}
-
-export async function restore(entries: RawEntry[]): Promise<void> {
-  const { done, failed, broken } = await writeAll(entries.map(restoring), () => undefined);
-  const left = entries.length - done + failed.length;
-  if (left === 0) toast(`Restored ${entries.length === 1 ? entries[0].Key : plural(entries.length, "key")}`);
-  else toast(`${plural(left, "key")} could not be restored: ${broken ?? failed[0].why}`, "bad", broken ? { label: "Try again", run: () => void restore(entries.slice(done)), keys: entries.slice(done).map(({ Key }) => Key) } : undefined);
 }
 
 export function parentOf(path: string): string {

@@ -12,12 +12,13 @@ import { Icon } from "../icons";
 import { type RawEntry, addressablePart, continues, flagsName, isAddressable, keyUrl, pageRequest, valueSize } from "../kv";
 import { useLive } from "../live";
 import { createPath, folderPath, keyPath, paths } from "../paths";
+import { may } from "../permissions";
 import { visited } from "../places";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Link, PageHead } from "../ui";
 import { Empty, Loading, Waiting } from "../waiting";
-import { type Job, BulkDialog } from "./kv-bulk";
+import { BulkDialog, type Selection } from "./kv-bulk";
 import { Crumbs } from "./kv-crumbs";
 import { ExportDialog } from "./kv-export";
 import { DeletedButton, DeletedKeys, NoHistory } from "./kv-history";
@@ -61,7 +62,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   const paged = after !== "" || next !== "";
   const onPage = paged ? " on this page" : "";
   const [selected, setSelected] = useState<Set<string>>(new Set());
-  const [job, setJob] = useState<Job | null>(null);
+  const [selection, setSelection] = useState<Selection | null>(null);
   const [importing, setImporting] = useState(false);
   const [exported, setExported] = useState<string[] | null>(null);
   const details = useDetails(names.data.value);
@@ -95,6 +96,8 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   }, [rows, filter, kinds]);
   const chosen = useMemo(() => rows.filter(({ path }) => selected.has(path)), [rows, selected]);
   const isKey = data?.includes(prefix) ?? false;
+  // The agent answers for a folder that the token may not read as it does for an empty one.
+  const hidden = partly.value || may("key:read", prefix) !== true;
   const title = prefix === "" ? "Key/Value" : (prefix.slice(0, -1).split("/").pop() ?? "") || "∅";
 
   const toggle = (path: string) => {
@@ -136,7 +139,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       render: (row) => (
         <span class="row-actions">
           <CopyButton text={row.path} what={`the path of ${row.name}`} />
-          <Button icon="trash" iconOnly kind="small" writes onClick={() => setJob({ kind: "delete", base: prefix, paths: [row.path] })}>
+          <Button icon="trash" iconOnly kind="small" writes onClick={() => setSelection({ kind: "delete", base: prefix, paths: [row.path] })}>
             Delete {row.name}
           </Button>
         </span>
@@ -157,8 +160,8 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
         {prefix !== "" && (
           <>
             <BookmarkButton path={prefix} />
-            <Button icon="move" writes onClick={() => setJob({ kind: "move", base: prefix, paths: [prefix] })} disabled={absent}>Move</Button>
-            <Button icon="trash" kind="danger" writes onClick={() => setJob({ kind: "delete", base: prefix, paths: [prefix] })} disabled={absent}>Delete</Button>
+            <Button icon="move" writes onClick={() => setSelection({ kind: "move", base: prefix, paths: [prefix] })} disabled={absent}>Move</Button>
+            <Button icon="trash" kind="danger" writes onClick={() => setSelection({ kind: "delete", base: prefix, paths: [prefix] })} disabled={absent}>Delete</Button>
           </>
         )}
       </PageHead>
@@ -185,11 +188,11 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       ) : rows.length === 0 && paged ? (
         <Empty title="There are no entries on this page" />
       ) : rows.length === 0 ? (
-        <><Empty title={prefix === "" ? (partly.value ? "There are no keys that you may see" : "There are no keys yet") : isKey ? "There is nothing else in this folder" : `No key begins with ${prefix}`}>
+        <><Empty title={emptyTitle(prefix, isKey, hidden)}>
           {prefix === "" ? (
             <p>Keys appear here as soon as somebody writes one, here or by a command: <code>pyconsul kv put greeting hello</code></p>
           ) : (
-            !isKey && <Parent dc={dc} prefix={prefix} />
+            !isKey && !hidden && <Parent dc={dc} prefix={prefix} />
           )}
           <Button icon="plus" kind="primary" writes onClick={() => go(createPath(dc, prefix))}>Create a key {prefix && "here"}</Button>
         </Empty>
@@ -209,9 +212,9 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
             </label>
             {chosen.length > 0 && (
               <>
-                <Button icon="trash" kind="small" writes onClick={() => setJob({ kind: "delete", base: prefix, paths: chosen.map(({ path }) => path) })}>Delete selected</Button>
-                <Button icon="move" kind="small" writes onClick={() => setJob({ kind: "move", base: prefix, paths: chosen.map(({ path }) => path) })}>Move selected</Button>
-                <Button icon="copy" kind="small" writes onClick={() => setJob({ kind: "copy", base: prefix, paths: chosen.map(({ path }) => path) })}>Copy selected</Button>
+                <Button icon="trash" kind="small" writes onClick={() => setSelection({ kind: "delete", base: prefix, paths: chosen.map(({ path }) => path) })}>Delete selected</Button>
+                <Button icon="move" kind="small" writes onClick={() => setSelection({ kind: "move", base: prefix, paths: chosen.map(({ path }) => path) })}>Move selected</Button>
+                <Button icon="copy" kind="small" writes onClick={() => setSelection({ kind: "copy", base: prefix, paths: chosen.map(({ path }) => path) })}>Copy selected</Button>
                 <Button icon="down" kind="small" onClick={() => setExported(chosen.map(({ path }) => path))}>Export selected</Button>
               </>
             )}
@@ -223,11 +226,17 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
 
       {!searching && !deleted && rows.length === 0 && (there || missing || names.error.value) && <ReadableKeys dc={dc} prefix={prefix} />}
       <NoHistory dc={dc} asked={query.get("deleted") === "1"} />
-      {job && <BulkDialog dc={dc} job={job} onClose={() => { setJob(null); setSelected(new Set()); }} />}
+      {selection && <BulkDialog dc={dc} selection={selection} onClose={() => { setSelection(null); setSelected(new Set()); }} />}
       {exported && <ExportDialog base={prefix} paths={exported} onClose={() => setExported(null)} />}
       {importing && <ImportDialog prefix={prefix} onClose={() => setImporting(false)} />}
     </>
   );
+}
+
+function emptyTitle(prefix: string, isKey: boolean, hidden: boolean): string {
+  if (hidden) return `There are no ${isKey ? "other " : ""}keys ${prefix && `in ${prefix} `}that you may see`;
+  if (prefix === "") return "There are no keys yet";
+  return isKey ? "There is nothing else in this folder" : `No key begins with ${prefix}`;
 }
 
 function changedColumn(latest: (key: string) => Change | undefined): Column<Row> {

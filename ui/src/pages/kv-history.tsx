@@ -3,23 +3,24 @@
 // The list of deleted keys is not paged, and the servers may search the folder's whole history for it.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { errorText } from "../api";
+import { ActionButton } from "../action";
 import { fromBase64 } from "../bytes";
+import { Confirm } from "../dialog";
 import { forgetDeleted, isErasable } from "../erase";
+import { failureText, outdated } from "../failures";
 import { formatBytes, formatNumber, plural } from "../format";
-import { CHANGES_MAX, type Change, type Past, historyKept, historyUnsupported, isKept, readChange, readDeleted, usePast, whenByWhom } from "../history";
+import { CHANGES_MAX, type Change, type Past, covers, historyKept, historyUnsupported, isKept, readChange, readDeleted, usePast, whenByWhom } from "../history";
+import { restoring, startJob, undoing } from "../jobs";
 import { formatJson, jsonProblem } from "../json";
-import { type RawEntry, putKey, readKey } from "../kv";
+import { type RawEntry, isOwn, isSame, putKey, readKey } from "../kv";
 import { keyPath } from "../paths";
+import { may } from "../permissions";
 import { isElsewhere, location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
-import { Confirm } from "../dialog";
 import { toast } from "../toasts";
 import { Badge, Button, Link, Notice } from "../ui";
 import { Empty, Loading } from "../waiting";
-import { restore } from "./kv-bulk";
-import { DiffText, readable } from "./kv-diff";
-import { undo } from "./kv-editor";
+import { DiffText, KeyNames, readable } from "./kv-diff";
 import { Gaps } from "./kv-gaps";
 
 type Version = NonNullable<Change["Before"]>;
@@ -58,13 +59,13 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
   const { changes, more } = past;
   if (past.refusal) return <Refusal text={past.refusal} />;
   if (changes.length === 0) return <><Gaps past={past} /><Empty title="No change of this key is remembered" /></>;
-  const index = Number(location_.value.query.get("index"));
-  const chosen = changes.find((each) => each.Index === index) ?? changes[0];
+  // The change that the address names may be older than those in the list.
+  const index = Number(location_.value.query.get("index")) || changes[0].Index;
   const columns: Column<Change>[] = [
     {
       id: "when", title: "When, by whom", main: true, width: "minmax(0, 3fr)",
       render: (change) => (
-        <Link class="row-link" data-row to={historyPath(dc, entryKey, change.Index)} aria-current={change === chosen ? "true" : undefined}>
+        <Link class="row-link" data-row to={historyPath(dc, entryKey, change.Index)} aria-current={covers(change, index) ? "true" : undefined}>
           <span class="ellipsis">{whenByWhom(change)}</span>
         </Link>
       ),
@@ -85,7 +86,7 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
     <>
       <Gaps past={past} />
       {!current && <div class="toolbar"><ForgetButton entryKey={entryKey} /></div>}
-      <ChangeView key={chosen.Index} facts={chosen} current={current} />
+      <ChangeView key={index} entryKey={entryKey} index={index} current={current} />
       <DataTable label={`Changes of ${entryKey}`} columns={columns} rows={changes} rowKey={({ Index }) => String(Index)} />
       {more && <Button onClick={onMore}>Show older changes</Button>}
     </>
@@ -93,13 +94,13 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
 }
 
 /** One change: the values before and after it, each with a way back. */
-function ChangeView({ facts, current }: { facts: Change; current: RawEntry | undefined }): JSX.Element {
+function ChangeView({ entryKey, index, current }: { entryKey: string; index: number; current: RawEntry | undefined }): JSX.Element {
   const [read, setRead] = useState<Past>();
   const [error, setError] = useState("");
   useEffect(() => {
-    readChange(facts).then(
+    readChange(entryKey, index).then(
       (found) => (found ? setRead(found) : setError("The servers have forgotten this change")),
-      (problem) => setError(errorText(problem)),
+      (problem) => setError(failureText(problem)),
     );
   }, []);
   if (error) return <Notice level="warn" title={error} />;
@@ -136,31 +137,25 @@ interface SideProps {
 }
 
 function Side({ title, version, without, texts: [before, after], of, current }: SideProps): JSX.Element {
-  const isNow = version ? current !== undefined && isKept(version) && (current.Value ?? "") === (version.Value ?? "") && current.Flags === version.Flags : !current;
+  const isNow = version ? current !== undefined && isKept(version) && isSame(current, version) : !current;
   return (
     <div class="side">
       <h3>{title}</h3>
+      {version && [of.Before, of.After].some((each) => each && each.Flags !== "0") && <p>Flags: {version.Flags}</p>}
       {!version ? <p class="hint">There was no such key.</p>
         : !isKept(version) ? <p class="hint">This value of {formatBytes(version.Size)} {version.Withheld ? "is withheld" : "was not kept"}.</p>
           : <DiffText label={`${title} the change`} before={before} after={after} without={without} />}
       {isNow ? <p class="hint">This is how it is.</p>
-        : version && isKept(version) && <Button icon="up" writes onClick={() => void bringBack(of.Key, version, current)}>Restore this value</Button>}
+        : version && isKept(version) && <ActionButton icon="up" writes run={() => bringBack(of.Key, version, current)}>Restore this value</ActionButton>}
     </div>
   );
 }
 
 /** Writes an old value, unless somebody has changed the key since it was looked at. */
 async function bringBack(key: string, { Value, Flags }: Version, current: RawEntry | undefined): Promise<void> {
-  try {
-    if (!(await putKey(key, fromBase64(Value), Flags, current?.ModifyIndex ?? 0))) {
-      toast(`${key} was changed meanwhile and stays as it is`, "warn");
-      return;
-    }
-    const stored = await readKey(key);
-    toast(`Restored ${key}`, "ok", current && stored ? { label: "Undo", run: () => void undo(current, stored), keys: [key] } : undefined);
-  } catch (error) {
-    toast(`Could not restore ${key}: ${errorText(error)}`, "bad");
-  }
+  if (!(await putKey(key, fromBase64(Value), Flags, current?.ModifyIndex ?? 0))) throw outdated(`${key} was changed`);
+  const stored = await readKey(key);
+  toast(`Restored ${key}`, "ok", current && stored && isOwn(stored) ? undoing(current, stored) : undefined);
 }
 
 /** For a key that is gone: what took it away, and the way back. */
@@ -168,7 +163,7 @@ export function Deletion({ deletion }: { deletion: Change }): JSX.Element {
   return (
     <div class="actions">
       <span>It was deleted {whenByWhom(deletion)}.</span>
-      <Button icon="up" writes onClick={() => void bringBackAll(deletion.Key, [deletion])}>Restore it</Button>
+      <ActionButton icon="up" writes run={() => bringBackAll(deletion.Key, [deletion])}>Restore it</ActionButton>
       <ForgetButton entryKey={deletion.Key} />
     </div>
   );
@@ -201,15 +196,24 @@ export function NoHistory({ dc, asked }: { dc: string; asked: boolean }): JSX.El
 }
 
 async function bringBackAll(prefix: string, deletions: Change[]): Promise<void> {
-  try {
-    const { entries, withheld, why } = await readDeleted(prefix, deletions);
-    if (entries.length > 0) await restore(entries);
-    if (withheld > 0) toast(`${plural(withheld, "key")} could not be restored: ${why}`, "bad");
-    const lost = deletions.length - entries.length - withheld;
-    if (lost > 0) toast(`The ${lost === 1 ? "value of 1 key was" : `values of ${plural(lost, "key")} were`} not kept`, "warn");
-  } catch (error) {
-    toast(`Could not restore: ${errorText(error)}`, "bad");
-  }
+  const { steps, failed } = await readDeleted(prefix, deletions);
+  await startJob({ ...restoring(steps), failed });
+}
+
+/** Asks about the deletions that were listed when it opened. */
+function RestoreDialog({ prefix, deletions, onClose }: { prefix: string; deletions: Change[]; onClose: () => void }): JSX.Element {
+  const what = `Restore ${plural(deletions.length, "key")}`;
+  const restore = async () => {
+    await bringBackAll(prefix, deletions);
+    // An empty folder lists its deleted keys by itself, and would stop that with the first key that is back.
+    if (deletions.length === CHANGES_MAX) setQuery("deleted", "1");
+  };
+  return (
+    <Confirm title={what} confirm={what} writes onConfirm={restore} onClose={onClose}>
+      <p>Each of these keys gets the value that it had when it was deleted. Keys that were moved or renamed are among them, and come back under their old names too.</p>
+      <KeyNames label="Keys to restore" names={deletions.map(({ Key }) => Key)} />
+    </Confirm>
+  );
 }
 
 /** Opens and closes the list of deleted keys. */
@@ -230,6 +234,7 @@ interface DeletedProps {
 /** What was deleted in a folder and the folders in it, the newest first. The servers leave out ended locks. */
 export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.Element | null {
   const past = usePast(prefix, { recurse: "", latest: "", deleted: "", facts: "" }, version);
+  const [asked, setAsked] = useState<Change[] | null>(null);
   if (!past) return quiet ? null : <Loading what="deleted keys" />;
   const deletions = past.changes;
   const isPart = deletions.length === CHANGES_MAX;
@@ -244,22 +249,23 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
     { id: "size", title: "Size", width: "6rem", numeric: true, wideOnly: true, render: ({ Before }) => formatBytes(Before?.Size ?? 0) },
     {
       id: "restore", title: "", width: "7rem",
-      render: (deletion) => <Button icon="up" kind="small" writes onClick={() => void bringBackAll(deletion.Key, [deletion])}>Restore</Button>,
+      render: (deletion) => <ActionButton icon="up" kind="small" writes run={() => bringBackAll(deletion.Key, [deletion])}>Restore</ActionButton>,
     },
   ];
   return (
     <section aria-label="Deleted keys">
       <Gaps past={past} />
-      {deletions.length === 0 ? <Empty title="No deletion is remembered here" /> : (
+      {deletions.length === 0 ? <Empty title={may("key:read", prefix) ? "No deletion is remembered here" : "There are no deleted keys here that you may see"} /> : (
         <>
           <h2>
             {plural(deletions.length, "deleted key")}{" "}
-            {deletions.length > 1 && <Button icon="up" kind="small" writes onClick={() => void bringBackAll(prefix, deletions)}>{isPart ? "Restore these" : "Restore all"}</Button>}
+            {deletions.length > 1 && <Button icon="up" kind="small" writes onClick={() => setAsked(deletions)}>{isPart ? "Restore these" : "Restore all"}</Button>}
           </h2>
           {isPart && <p class="hint">These are the last {formatNumber(CHANGES_MAX)}. Others appear when these are back; <code>pyconsul kv undo{isElsewhere && ` -datacenter=${dc}`}</code> brings back any number at once.</p>}
           <DataTable label={`Deleted keys of ${prefix || "the root"}`} columns={columns} rows={deletions} rowKey={({ Key }) => Key} sortParameter="deleted-sort" />
         </>
       )}
+      {asked && <RestoreDialog prefix={prefix} deletions={asked} onClose={() => setAsked(null)} />}
     </section>
   );
 }

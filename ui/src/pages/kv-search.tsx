@@ -1,14 +1,15 @@
 // Search below a folder, in names and in values: in the first pages as one types, in all of them on request.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { errorText } from "../api";
-import { asText, fromBase64 } from "../bytes";
+import { fromBase64 } from "../bytes";
+import { failureText } from "../failures";
 import { matcher, wordsOf } from "../filter";
 import { formatNumber, plural } from "../format";
 import { Icon } from "../icons";
 import { type RawEntry, valueSize } from "../kv";
 import { readPage } from "../listing";
 import { keyPath } from "../paths";
+import { may, tokenUnknown } from "../permissions";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { Button, Link, Notice } from "../ui";
@@ -73,7 +74,7 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
     const timer = setTimeout(() => {
       search(prefix, text, values, !!all, setResult, stopper.signal).catch((problem) => {
         if (stopper.signal.aborted) return;
-        setError(errorText(problem));
+        setError(failureText(problem));
         stop();
       });
     }, TYPING_PAUSE_MS);
@@ -87,6 +88,8 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
     setResult((last) => last && { ...last, running: false });
   };
 
+  const excluded = wordsOf(text, true);
+  const visible = may("key:read", prefix) ? "" : " that you may see";
   const columns: Column<Hit>[] = [
     {
       id: "Key", title: "Key", main: true, width: "minmax(0, 3fr)",
@@ -117,9 +120,10 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
           in values too
         </label>
       </div>
+      {excluded.length > 0 && <p class="hint">A minus leaves out what contains “{excluded[0]}”. To find the minus too, use quotes: <code class="break">"-{excluded[0]}"</code></p>}
       {children}
       {error && <Notice level="bad" title={error} />}
-      {result === null ? (
+      {tokenUnknown.value ? null : result === null ? (
         !error && <Loading what="matching keys" />
       ) : (
         <>
@@ -132,7 +136,7 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
           )}
           {result.hits.length > 0
             ? <DataTable label="Matching keys" columns={columns} rows={result.hits} rowKey={({ key }) => key} />
-            : <Empty title={text === "" ? "There are no keys here" : `${result.more ? "None of these keys" : "No key"} matches “${text}”`} />}
+            : <Empty title={text === "" ? `There are no keys here${visible}` : `${result.more ? "None of these keys" : `No key${visible}`} matches “${text}”`} />}
         </>
       )}
     </section>
@@ -147,20 +151,24 @@ async function search(prefix: string, text: string, values: boolean, all: boolea
     const [{ length }] = await readPage(prefix, { keys: "", "page-size": 1 }, "", signal);
     if (length > VALUES_KEYS_MAX) throw new Error(`There are ${formatNumber(length)} keys here, too many to search in values: open a folder with fewer than ${formatNumber(VALUES_KEYS_MAX)}.`);
   }
+  // The folder's own name would match in every key, so it counts only if a path was typed.
+  const skipped = text.includes("/") ? 0 : prefix.length;
+  const lenient = new TextDecoder();
   const hits = new Map<string, Hit>();
   for (let after = "", searched = 0, bytes = 0, running = true; running; ) {
     const [items, next] = await readPage<RawEntry | string>(prefix, { [inValues ? "recurse" : "keys"]: "" }, after, signal);
     let more = next !== "";
     // A name that was typed is found however far down it is.
-    if (more && text && !after) for (const key of (await readPage<string>(prefix + text, { keys: "" }, "", signal))[0]) hits.set(key, { key, excerpt: "" });
+    if (more && text && !after) for (const key of (await readPage<string>(text.startsWith(prefix) ? text : prefix + text, { keys: "" }, "", signal))[0]) hits.set(key, { key, excerpt: "" });
     for (const item of items) {
       if (hits.size >= HITS_MAX) {
         more = true;
         break;
       }
       const { Key: key, Value } = typeof item === "string" ? { Key: item, Value: null } : item;
-      const value = Value ? (asText(fromBase64(Value)) ?? "") : "";
-      if (match({ text: `${key.slice(prefix.length)}\n${value}` })) hits.set(key, { key, excerpt: excerptOf(value, words) });
+      // A binary value may have text between its other bytes.
+      const value = lenient.decode(fromBase64(Value));
+      if (match({ text: `${key.slice(skipped)}\n${value}` })) hits.set(key, { key, excerpt: excerptOf(value, words) });
       bytes += valueSize(Value);
       searched++;
     }

@@ -1,0 +1,71 @@
+// The progress of work on keys, and after a failure the report of what is left.
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { ActionForm } from "../action";
+import { Dialog } from "../dialog";
+import { formatNumber, plural } from "../format";
+import { type Job, jobs } from "../jobs";
+import { type Failed, type Step, keyOf } from "../steps";
+import { Button, Notice } from "../ui";
+import { KeyChanges, KeyNames } from "./kv-diff";
+
+export function Jobs(): JSX.Element | null {
+  const job = jobs.value.find(({ shown }) => shown.value);
+  return job ? <JobDialog key={job.id} job={job} /> : null;
+}
+
+function JobDialog({ job }: { job: Job }): JSX.Element {
+  const [withChanged, setWithChanged] = useState(false);
+  const { done, gone, failed } = job.tally.value;
+  const running = job.running.value;
+  const { verb } = job.plan;
+  const changed = failed.filter(({ change }) => change);
+  const chosen = failed.filter(({ final, change }) => !final && (withChanged || !change));
+  const tryAgain = () => {
+    setWithChanged(false);
+    return job.tryAgain(chosen);
+  };
+  return (
+    <Dialog title={`${verb} ${plural(job.total, "key")}`} onClose={() => job.cancel()} wide>
+      <ActionForm
+        inDialog run={tryAgain} disabled={chosen.length === 0}
+        submit={running || failed.every(({ final }) => final) ? "" : chosen.length > 1 ? `Try ${formatNumber(chosen.length)} keys again` : "Try again"}
+        buttons={<Button onClick={() => job.cancel()}>{running ? "Stop" : "Close"}</Button>}
+      >
+        <p role="status"><strong>{job.summary()}</strong></p>
+        {running ? <progress value={done.length + gone.length + failed.length} max={job.total} aria-label={`${verb} keys`} /> : (
+          <>
+            {changed.length > 0 && (
+              <>
+                <Notice level="warn" title={`Left alone, because somebody else has changed or added ${plural(changed.length, "key")} meanwhile`} />
+                <KeyChanges label="Changed meanwhile" changes={changed.flatMap(({ change }) => change ?? [])} />
+                <label class="check">
+                  <input type="checkbox" checked={withChanged} onChange={(event) => setWithChanged(event.currentTarget.checked)} />
+                  {verb} {changed.length === 1 ? "this key" : "these keys"} all the same
+                </label>
+              </>
+            )}
+            {[...byReason(failed)].map(([why, steps]) => (
+              <div key={why}>
+                <Notice level="bad" title={why} />
+                <KeyNames label={why} names={steps.map(nameOf)} />
+              </div>
+            ))}
+          </>
+        )}
+      </ActionForm>
+    </Dialog>
+  );
+}
+
+const nameOf = (step: Step) => (step.source && step.target ? `${keyOf(step)} → ${step.target.Key}` : keyOf(step));
+
+function byReason(failed: Failed[]): Map<string, Step[]> {
+  const groups = new Map<string, Step[]>();
+  for (const { step, why, change } of failed) {
+    if (change) continue;
+    if (!groups.has(why)) groups.set(why, []);
+    groups.get(why)?.push(step);
+  }
+  return groups;
+}
