@@ -23,6 +23,7 @@ import { IntentionPage } from "./pages/intention-form";
 import { IntentionsPage } from "./pages/intentions";
 import { CreatePage } from "./pages/kv-create";
 import { FolderPage } from "./pages/kv-folder";
+import { Jobs } from "./pages/kv-job";
 import { GuessPage, KeyPage } from "./pages/kv-key";
 import { parentOf } from "./pages/kv-bulk";
 import { WithTree } from "./pages/kv-tree";
@@ -110,6 +111,7 @@ export function App(): JSX.Element {
         <Banners />
         <Page key={token.value} route={route} />
       </main>
+      <Jobs />
       <Toasts />
       {leaving.value && (
         <Confirm

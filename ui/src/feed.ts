@@ -4,7 +4,7 @@ import { leader } from "./cluster";
 import { unreachableSince } from "./api";
 import type { Docker } from "./docker";
 import type { Member } from "./members";
-import { statusWord } from "./members";
+import { statusPhrase } from "./members";
 
 /** What a message offers to do, once. */
 export interface Action {
@@ -65,7 +65,7 @@ export function followDocker(docker: Docker): void {
 
 export function followMembers(list: Member[]): void {
   const seen = feed.peek().length;
-  members(list.map((member) => `${member.Name} is ${statusWord(member)}`));
+  members(list.map((member) => `${member.Name} ${statusPhrase(member)}`));
   if (feed.peek().length !== seen) feed.value = feed.peek().filter(({ text }) => text !== "");
 }
 

@@ -1,6 +1,7 @@
 // Short messages about what was just done, some with an offer to undo it.
 import { signal } from "@preact/signals";
 import type { JSX } from "preact";
+import { ActionButton } from "./action";
 import { type Action, feed, tell, withdraw } from "./feed";
 import { Icon } from "./icons";
 import type { Level } from "./ui";
@@ -29,13 +30,12 @@ function dismiss(id: number): void {
   toasts.value = toasts.value.filter((each) => each.id !== id);
 }
 
-export function perform(action: Action, click?: MouseEvent): void {
-  if (click && click.detail > 1) return; // the second click of a double click reaches the next offer
+export function perform(action: Action): unknown {
   toasts.value = toasts.value.filter((each) => each.action !== action);
   withdraw(action);
   // The button that had the focus is gone.
   document.querySelector<HTMLElement>("main")?.focus({ preventScroll: true });
-  action.run();
+  return action.run();
 }
 
 /** Ends every offer to bring back a value of these keys. */
@@ -51,9 +51,7 @@ export function Toasts(): JSX.Element {
         <div key={id} class={`toast ${level}`}>
           <Icon name={level} />
           <span>{text}</span>
-          {action && (
-            <button type="button" class="button small" onClick={(event) => perform(action, event)}>{action.label}</button>
-          )}
+          {action && <ActionButton kind="small" run={() => perform(action)}>{action.label}</ActionButton>}
           <button type="button" class="button small icon-only" onClick={() => dismiss(id)}>
             <Icon name="bad" />
             <span class="sr-only">Dismiss</span>

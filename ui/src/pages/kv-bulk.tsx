@@ -1,6 +1,7 @@
 // Asks before keys are deleted, moved or copied, and shows what will happen to which keys.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { partly } from "../api";
 import { Confirm } from "../dialog";
 import { erasing, isErasable } from "../erase";
 import { failureText } from "../failures";
@@ -110,6 +111,7 @@ export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: 
               {entries.length > SAMPLE && <li>and {plural(entries.length - SAMPLE, "more", "more")}</li>}
             </ul>
           )}
+          {partly.value && folders.length > 0 && <p class="hint">There may be more keys, which you may not see.</p>}
           {entries.some(({ Session }) => Session) && <Notice level="warn" title="Some of these keys are locked by a session. Deleting or moving them takes the lock away." />}
           {kind !== "delete" && (
             <>

@@ -1,7 +1,7 @@
 // A folder of keys: what is in it, and what can be done with what is in it.
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { call, partly } from "../api";
+import { call } from "../api";
 import { fromBase64 } from "../bytes";
 import { formatBytes, formatNumber, plural } from "../format";
 import { useChanged } from "../changed";
@@ -12,12 +12,11 @@ import { Icon } from "../icons";
 import { type RawEntry, addressablePart, continues, flagsName, isAddressable, keyUrl, pageRequest, valueSize } from "../kv";
 import { useLive } from "../live";
 import { createPath, folderPath, keyPath, paths } from "../paths";
-import { may } from "../permissions";
 import { visited } from "../places";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Link, PageHead } from "../ui";
-import { Empty, Loading, Waiting } from "../waiting";
+import { Empty, Loading, None, Waiting } from "../waiting";
 import { BulkDialog, type Selection } from "./kv-bulk";
 import { Crumbs } from "./kv-crumbs";
 import { ExportDialog } from "./kv-export";
@@ -96,8 +95,6 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   }, [rows, filter, kinds]);
   const chosen = useMemo(() => rows.filter(({ path }) => selected.has(path)), [rows, selected]);
   const isKey = data?.includes(prefix) ?? false;
-  // The agent answers for a folder that the token may not read as it does for an empty one.
-  const hidden = partly.value || may("key:read", prefix) !== true;
   const title = prefix === "" ? "Key/Value" : (prefix.slice(0, -1).split("/").pop() ?? "") || "∅";
 
   const toggle = (path: string) => {
@@ -188,15 +185,20 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       ) : rows.length === 0 && paged ? (
         <Empty title="There are no entries on this page" />
       ) : rows.length === 0 ? (
-        <><Empty title={emptyTitle(prefix, isKey, hidden)}>
-          {prefix === "" ? (
-            <p>Keys appear here as soon as somebody writes one, here or by a command: <code>pyconsul kv put greeting hello</code></p>
-          ) : (
-            !isKey && !hidden && <Parent dc={dc} prefix={prefix} />
-          )}
-          <Button icon="plus" kind="primary" writes onClick={() => go(createPath(dc, prefix))}>Create a key {prefix && "here"}</Button>
-        </Empty>
-        <DeletedKeys dc={dc} prefix={prefix} version={version} quiet /></>
+        <>
+          <None
+            title={prefix === "" ? "There are no keys yet" : isKey ? "There is nothing else in this folder" : `No key begins with ${prefix}`}
+            what={`${isKey ? "other " : ""}keys${prefix && " here"}`} hidden={names.partial.value}
+          >
+            {prefix === "" ? (
+              <p>Keys appear here as soon as somebody writes one, here or by a command: <code>pyconsul kv put greeting hello</code></p>
+            ) : (
+              !isKey && <Parent dc={dc} prefix={prefix} />
+            )}
+            <Button icon="plus" kind="primary" writes onClick={() => go(createPath(dc, prefix))}>Create a key {prefix && "here"}</Button>
+          </None>
+          <DeletedKeys dc={dc} prefix={prefix} version={version} quiet />
+        </>
       ) : shown.length === 0 ? (
         <NothingFound what={`entries${onPage}`} />
       ) : (
@@ -231,12 +233,6 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       {importing && <ImportDialog prefix={prefix} onClose={() => setImporting(false)} />}
     </>
   );
-}
-
-function emptyTitle(prefix: string, isKey: boolean, hidden: boolean): string {
-  if (hidden) return `There are no ${isKey ? "other " : ""}keys ${prefix && `in ${prefix} `}that you may see`;
-  if (prefix === "") return "There are no keys yet";
-  return isKey ? "There is nothing else in this folder" : `No key begins with ${prefix}`;
 }
 
 function changedColumn(latest: (key: string) => Change | undefined): Column<Row> {

@@ -14,12 +14,11 @@ import { restoring, startJob, undoing } from "../jobs";
 import { formatJson, jsonProblem } from "../json";
 import { type RawEntry, isOwn, isSame, putKey, readKey } from "../kv";
 import { keyPath } from "../paths";
-import { may } from "../permissions";
 import { isElsewhere, location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { toast } from "../toasts";
 import { Badge, Button, Link, Notice } from "../ui";
-import { Empty, Loading } from "../waiting";
+import { Empty, Loading, None } from "../waiting";
 import { DiffText, KeyNames, readable } from "./kv-diff";
 import { Gaps } from "./kv-gaps";
 
@@ -163,7 +162,7 @@ export function Deletion({ deletion }: { deletion: Change }): JSX.Element {
   return (
     <div class="actions">
       <span>It was deleted {whenByWhom(deletion)}.</span>
-      <ActionButton icon="up" writes run={() => bringBackAll(deletion.Key, [deletion])}>Restore it</ActionButton>
+      <ActionButton icon="up" writes {...restoration(deletion.Key, [deletion])}>Restore it</ActionButton>
       <ForgetButton entryKey={deletion.Key} />
     </div>
   );
@@ -195,21 +194,23 @@ export function NoHistory({ dc, asked }: { dc: string; asked: boolean }): JSX.El
   return <p class="hint">The servers of {dc} keep no history of keys{historyUnsupported.value && ": they run Consul or an older release of pyconsul"}.</p>;
 }
 
-async function bringBackAll(prefix: string, deletions: Change[]): Promise<void> {
-  const { steps, failed } = await readDeleted(prefix, deletions);
-  await startJob({ ...restoring(steps), failed });
+/** The action that reads the values which these deletions have deleted, and writes them again. */
+function restoration(prefix: string, deletions: Change[]): { check: () => Promise<void>; run: () => Promise<void> } {
+  const plan = restoring([]);
+  return { check: async () => void Object.assign(plan, await readDeleted(prefix, deletions)), run: () => startJob(plan) };
 }
 
 /** Asks about the deletions that were listed when it opened. */
 function RestoreDialog({ prefix, deletions, onClose }: { prefix: string; deletions: Change[]; onClose: () => void }): JSX.Element {
   const what = `Restore ${plural(deletions.length, "key")}`;
+  const { check, run } = restoration(prefix, deletions);
   const restore = async () => {
-    await bringBackAll(prefix, deletions);
+    await run();
     // An empty folder lists its deleted keys by itself, and would stop that with the first key that is back.
     if (deletions.length === CHANGES_MAX) setQuery("deleted", "1");
   };
   return (
-    <Confirm title={what} confirm={what} writes onConfirm={restore} onClose={onClose}>
+    <Confirm title={what} confirm={what} writes check={check} onConfirm={restore} onClose={onClose}>
       <p>Each of these keys gets the value that it had when it was deleted. Keys that were moved or renamed are among them, and come back under their old names too.</p>
       <KeyNames label="Keys to restore" names={deletions.map(({ Key }) => Key)} />
     </Confirm>
@@ -249,13 +250,13 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
     { id: "size", title: "Size", width: "6rem", numeric: true, wideOnly: true, render: ({ Before }) => formatBytes(Before?.Size ?? 0) },
     {
       id: "restore", title: "", width: "7rem",
-      render: (deletion) => <ActionButton icon="up" kind="small" writes run={() => bringBackAll(deletion.Key, [deletion])}>Restore</ActionButton>,
+      render: (deletion) => <ActionButton icon="up" kind="small" writes {...restoration(deletion.Key, [deletion])}>Restore</ActionButton>,
     },
   ];
   return (
     <section aria-label="Deleted keys">
       <Gaps past={past} />
-      {deletions.length === 0 ? <Empty title={may("key:read", prefix) ? "No deletion is remembered here" : "There are no deleted keys here that you may see"} /> : (
+      {deletions.length === 0 ? <None title="No deletion is remembered here" what="deleted keys here" hidden={past.partial === true} /> : (
         <>
           <h2>
             {plural(deletions.length, "deleted key")}{" "}

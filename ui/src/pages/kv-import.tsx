@@ -53,19 +53,23 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
   // A preview counts only for the text and the folder that it was made of.
   const preview = checked?.text === text && checked.folder === folder ? checked : undefined;
   const steps = preview ? [...preview.added, ...(overwrite ? preview.changed : [])] : [];
-  const check = async (content = text, below = folder) => {
-    setOverwrite(false);
-    try {
-      setChecked(await previewOf(content, below, stopper.signal));
-    } catch (error) {
-      if (!stopper.signal.aborted) throw error;
-    }
-  };
+  /** The action that makes a preview. It writes nothing. */
+  const checking = (read: () => string | Promise<string>, below = folder) => ({
+    check: async () => {
+      setOverwrite(false);
+      try {
+        setChecked(await previewOf(await read(), below, stopper.signal));
+      } catch (error) {
+        if (!stopper.signal.aborted) throw error;
+      }
+    },
+    run: () => undefined,
+  });
   const load = async (file: File) => {
     setText("");
     const content = textOf(new Uint8Array(await file.arrayBuffer()));
     setText(content);
-    await check(content);
+    return content;
   };
   const run = async () => {
     await startJob({ verb: "Import", past: "Imported", steps, success: `Imported ${plural(steps.length, "key")}` });
@@ -78,7 +82,7 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
         inDialog action={action} buttons={<Button onClick={onClose}>Cancel</Button>}
         {...(preview
           ? { submit: `Import ${plural(steps.length, "key")}`, writes: true, disabled: steps.length === 0, run }
-          : { submit: "Check", disabled: text === "", run: check })}
+          : { submit: "Check", disabled: text === "", ...checking(() => text) })}
       >
         <p>A file as <code>pyconsul kv export</code> or Export on this page writes it.</p>
         <label class="field">
@@ -89,7 +93,7 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
             onClick={(event) => action.busy && event.preventDefault()}
             onChange={(event) => {
               const file = event.currentTarget.files?.[0];
-              if (file) action.start({ run: () => load(file) });
+              if (file) action.start(checking(() => load(file)));
             }}
           />
         </label>
@@ -105,7 +109,7 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
               onChange={(event) => {
                 const below = event.currentTarget.checked ? prefix : "";
                 setFolder(below);
-                action.start({ run: () => check(text, below), disabled: text === "" });
+                if (text) action.start(checking(() => text, below));
               }}
             />
             <span class="break">Put the keys below {prefix}</span>

@@ -1,6 +1,7 @@
 // Search below a folder, in names and in values: in the first pages as one types, in all of them on request.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
+import { partly } from "../api";
 import { fromBase64 } from "../bytes";
 import { failureText } from "../failures";
 import { matcher, wordsOf } from "../filter";
@@ -9,7 +10,7 @@ import { Icon } from "../icons";
 import { type RawEntry, valueSize } from "../kv";
 import { readPage } from "../listing";
 import { keyPath } from "../paths";
-import { may, tokenUnknown } from "../permissions";
+import { tokenUnknown } from "../permissions";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { Button, Link, Notice } from "../ui";
@@ -89,7 +90,7 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
   };
 
   const excluded = wordsOf(text, true);
-  const visible = may("key:read", prefix) ? "" : " that you may see";
+  const visible = partly.value ? " that you may see" : "";
   const columns: Column<Hit>[] = [
     {
       id: "Key", title: "Key", main: true, width: "minmax(0, 3fr)",
