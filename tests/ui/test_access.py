@@ -133,19 +133,6 @@ def test_open_page_reports_an_unknown_token_after_the_token_is_deleted(site: Bro
 
 
 @pytest.mark.access_control
-def test_logging_out_holds_for_all_tabs(site: BrowserTab) -> None:
-    page = site.open("dc1/overview")
-    page.evaluate("token => localStorage.setItem('pyconsul:token', token)", MANAGEMENT)
-    page.reload()
-    other = page.context.new_page()
-    other.goto(page.url)
-    expect(other.get_by_role("button", name="Logged in")).to_be_visible()
-    other.evaluate("localStorage.removeItem('pyconsul:token')")
-    expect(page.get_by_role("button", name="Log in", exact=True)).to_be_visible()
-    other.close()
-
-
-@pytest.mark.access_control
 def test_concurrent_edits_of_a_policy_ask_before_overwriting(site: BrowserTab, guarded: AgentProcess) -> None:
     policy = ask(guarded, "PUT", "/v1/acl/policy", {"Name": "shared", "Rules": 'key "a" { policy = "read" }'})
     path = f"/v1/acl/policy/{policy['ID']}"

@@ -14,7 +14,7 @@ from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
 from tests.ui.seeding import put, register_service
 from tests.ui.site_under_test import BrowserTab
-from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
+from tests.ui.with_acls import cluster_with_acls, log_in, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = [pytest.mark.slow, pytest.mark.access_control]
@@ -78,15 +78,6 @@ def limited(browser: object, guarded: AgentProcess) -> Iterator[BrowserTab]:
 
 def rules(*resources: str, level: str = "read") -> str:
     return " ".join(f'{resource} {{ policy = "{level}" }}' for resource in resources)
-
-
-def log_in(page: Any, secret: str) -> None:
-    page.locator("#account").click()
-    if page.get_by_role("button", name="Logged in").count():
-        page.get_by_role("button", name="Use another token").click()
-    page.get_by_label("Secret ID").fill(secret)
-    page.keyboard.press("Enter")
-    expect(page.get_by_role("dialog")).to_have_count(0)
 
 
 def test_landing_page_is_chosen_by_the_tokens_permissions(limited: BrowserTab, guarded: AgentProcess) -> None:

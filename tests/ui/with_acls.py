@@ -30,3 +30,15 @@ def open_as(site: BrowserTab, secret: str, path: str) -> Any:
         site.page.goto(f"{site.base}/ui/licenses.txt")
     site.page.evaluate("secret => sessionStorage.setItem('pyconsul:token', secret)", secret)
     return site.open(path)
+
+
+def log_in(page: Any, secret: str, *, keep: bool = False) -> None:
+    """Through the dialog, also in place of another token."""
+    page.locator("#account").click()
+    dialog = page.get_by_role("dialog")
+    if dialog.get_by_role("heading").inner_text() == "Logged in":
+        dialog.get_by_role("button", name="Use another token").click()
+    dialog.get_by_label("Keep it in this browser").set_checked(keep)
+    dialog.get_by_label("Secret ID").fill(secret)
+    page.keyboard.press("Enter")
+    dialog.wait_for(state="detached")

@@ -7,8 +7,13 @@ export const outdated = (what: string): Error => new Error(`Nothing was done: ${
 /** A server's message, and what stands for the whole of it. */
 const WORDINGS: [RegExp, string][] = [
   [/No cluster leader/, "The servers have no leader. Try again when they have elected one."],
-  [/ACL not found/, "The agent does not know the token that this page uses. Log in again."],
+  [/(?<!does not exist: )ACL not found/, "The agent does not know the token that this page uses. Log in again."],
   [/Description exceeds maximum length (\d+)/, "The description is too long: it may have $1 bytes."],
+  [/with name (".*") already exists/i, "The name $1 is taken. Choose another."],
+  [/no Name is set/, "Enter a name."],
+  [/invalid Name\. (.*)/, "This name is not possible. $1."],
+  [/Deletion of the request's authorization token/, "This page uses that token. Log in with another one to delete it."],
+  [/UUID must be 36 characters/, "This is no complete ID: an ID has 36 characters."],
 ];
 
 export function failureText(error: unknown): string {

@@ -3,7 +3,7 @@ import { call } from "./api";
 import { commonFolder } from "./kv";
 import { folderPath, keyPath, paths } from "./paths";
 import { access, allowed } from "./permissions";
-import { go, location_ } from "./router";
+import { go, href, location_ } from "./router";
 import { startPage } from "./settings";
 
 /** A key or prefix that the token's rules name. */
@@ -70,10 +70,15 @@ export function openFirstPage(path: string): void {
   chosen = location_.peek().path;
 }
 
-/** Chooses again for another token. Other addresses stay, and say what is missing; so does the overview after logging out. */
-export async function chooseAgain(loggedIn: boolean): Promise<void> {
+/** Before the page is loaded anew for another token: an address that was chosen for this one is given up. */
+export function forgetFirstPage(): void {
+  if (location_.peek().path === chosen) history.replaceState(history.state, "", href(""));
+}
+
+/** Chooses again after logging in. Other addresses stay, and say what is missing. */
+export async function chooseAgain(): Promise<void> {
   const { route, path } = location_.peek();
   // If the agent does not answer, the overview says so.
-  const leave = path === chosen || (loggedIn && route.page === "overview" && !(await seesCluster().catch(() => true)));
+  const leave = path === chosen || (route.page === "overview" && !(await seesCluster().catch(() => true)));
   if (leave && location_.peek().path === path) go("", true);
 }

@@ -5,7 +5,9 @@ import { startMonitor } from "./cluster";
 import { startLookingForDocker } from "./docker";
 import { startPermissions } from "./permissions";
 import { startRouter } from "./router";
+import { afterLogout } from "./settings";
 import { startShortcuts } from "./shortcuts";
+import { toast } from "./toasts";
 
 startBidiIsolation();
 startRouter();
@@ -16,3 +18,4 @@ startLookingForDocker();
 const root = document.getElementById("app") as HTMLElement;
 root.replaceChildren(); // the words for browsers that cannot run this
 render(<App />, root);
+if (afterLogout) toast("Logged out");

@@ -1,7 +1,7 @@
 // What the person chose, kept in the browser. A browser that keeps nothing works too.
 import { effect, signal } from "@preact/signals";
 
-function load(store: () => Storage, name: string): string {
+export function load(store: () => Storage, name: string): string {
   try {
     return store().getItem(name) ?? "";
   } catch {
@@ -9,7 +9,7 @@ function load(store: () => Storage, name: string): string {
   }
 }
 
-function save(store: () => Storage, name: string, value: string): void {
+export function save(store: () => Storage, name: string, value: string): void {
   try {
     if (value) store().setItem(name, value);
     else store().removeItem(name);
@@ -18,20 +18,13 @@ function save(store: () => Storage, name: string, value: string): void {
   }
 }
 
-const local = () => window.localStorage;
-const session = () => window.sessionStorage;
+export const local = () => window.localStorage;
+export const session = () => window.sessionStorage;
 
 function setting(name: string, initial = "") {
   const kept = signal(load(local, `pyconsul:${name}`) || initial);
   effect(() => save(local, `pyconsul:${name}`, kept.value === initial ? "" : kept.value));
   return kept;
-}
-
-/** Calls `changed` when another tab has stored something under this name. */
-function elsewhere(name: string, changed: (before: string | null) => void): void {
-  window.addEventListener("storage", (event) => {
-    if (event.key === name) changed(event.oldValue);
-  });
 }
 
 /** A list of texts that this browser keeps. */
@@ -46,7 +39,9 @@ export function kept<T extends string>(name: string) {
   };
   const list = signal<T[]>(read());
   effect(() => save(local, `pyconsul:${name}`, list.value.length > 0 ? JSON.stringify(list.value) : ""));
-  elsewhere(`pyconsul:${name}`, () => (list.value = read()));
+  window.addEventListener("storage", ({ key }) => {
+    if (key === `pyconsul:${name}`) list.value = read(); // another tab has changed it
+  });
   return list;
 }
 
@@ -68,25 +63,35 @@ export const checklist = setting("checklist", "on");
 /** What the keys of docker begin with; found by looking when empty. */
 export const dockerPrefix = setting("docker-prefix");
 
+export const TOKEN = "pyconsul:token";
+/** The browser has the time of the last logout under this name, and each tab that of the last one that it knows of. */
+export const LAST_LOGOUT = "pyconsul:logout";
+
+/** A tab that was on another site during a logout cannot tell whose login has ended, so it ends its own too. */
+function catchUpWithLogout(): boolean {
+  const last = load(local, LAST_LOGOUT) || "never";
+  const ended = ![last, ""].includes(load(session, LAST_LOGOUT));
+  if (ended) for (const name of Object.keys(session())) if (name.startsWith("pyconsul:")) save(session, name, "");
+  save(session, LAST_LOGOUT, last);
+  return ended;
+}
+
+/** Whether this is the first load of the page since a logout (logout.ts). */
+export const afterLogout = catchUpWithLogout();
+
 /** The ACL token: for this tab only, unless the person asked to keep it. */
-export const token = signal(load(session, "pyconsul:token") || load(local, "pyconsul:token"));
-export const tokenKept = signal(token.peek() !== "" && load(local, "pyconsul:token") === token.peek());
+export const token = signal(load(session, TOKEN) || load(local, TOKEN));
+export const isTokenKept = (): boolean => token.value !== "" && load(local, TOKEN) === token.value;
 
 /** Whether the dialog that asks for a token is shown. */
 export const loginOpen = signal(false);
 
+/** Without `keep`, other tabs go on with the token that the browser keeps. */
 export function setToken(secret: string, keep: boolean): void {
-  save(session, "pyconsul:token", secret);
-  // Another tab may go on with the kept one: only who logs out, or keeps another, replaces it.
-  if (keep || secret === "" || load(local, "pyconsul:token") === secret) save(local, "pyconsul:token", keep ? secret : "");
-  tokenKept.value = keep && secret !== "";
+  if (keep) save(local, TOKEN, secret);
+  save(session, TOKEN, keep ? "" : secret);
   token.value = secret;
 }
-
-// Who logs out in one tab is logged out in those that had the same token.
-elsewhere("pyconsul:token", (before) => {
-  if (load(local, "pyconsul:token") === "" && token.peek() === before) setToken("", false);
-});
 
 effect(() => {
   const chosen = theme.value;

@@ -1,13 +1,14 @@
 // What the forms of tokens, policies and roles share: saving, deleting, and asking before something is lost.
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
-import { read, remove, save } from "../acl";
-import { errorText } from "../api";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { linkNames, readAgain, remove, save } from "../acl";
+import { ActionForm } from "../action";
 import { type AclKind, NEW, paths } from "../paths";
 import { mayWrite } from "../permissions";
 import { go, setGuard } from "../router";
 import { Confirm } from "../dialog";
 import { toast } from "../toasts";
+import { useTyped } from "../typed";
 import { Button, Notice } from "../ui";
 
 export interface FormProps<T> {
@@ -15,6 +16,8 @@ export interface FormProps<T> {
   /** NEW for one that is being made. */
   id: string;
   record: T;
+  /** It was deleted, and the form remains only for what was typed into it. */
+  gone: boolean;
   onSaved: (saved: T) => void;
 }
 
@@ -27,62 +30,64 @@ interface Props<T> extends FormProps<T> {
   children: (record: T, change: (fields: Partial<T>) => void) => ComponentChildren;
 }
 
+interface Edit<T> {
+  /** The version that the user saw when the changes began, or was shown since. */
+  base: T;
+  changes: Partial<T>;
+  /** The fields that somebody else has changed too. */
+  conflicts?: (keyof T & string)[];
+}
+
+/** The unsaved changes of this page's record. */
+export const useEdit = <T,>() => useTyped<Edit<T> | null>("acl", null);
+
 const idOf = (record: object): string => ("AccessorID" in record ? record.AccessorID : (record as { ID: string }).ID) as string;
 
-export function Form<T extends object>({ dc, id, record, onSaved, kind, name, removable, fields, children }: Props<T>): JSX.Element {
-  const [changes, setChanges] = useState<Partial<T>>({});
-  /** As the record was when the changes began. */
-  const [before, setBefore] = useState(record);
-  const [asked, setAsked] = useState(false);
-  const [error, setError] = useState("");
-  const [saving, setSaving] = useState(false);
+export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, name, removable, fields, children }: Props<T>): JSX.Element {
+  const [edit, setEdit] = useEdit<T>();
   const [deleting, setDeleting] = useState(false);
-  const changed = Object.keys(changes).length > 0;
-  useEffect(() => {
+  const changed = edit !== null;
+  useLayoutEffect(() => {
     setGuard(changed ? () => "The changes are not saved." : null);
     return () => setGuard(null);
   }, [changed]);
+  // All fields are sent, so those that were not edited here are taken from the newest version.
+  let current = record;
+  const check = async () => {
+    if (!edit || id === NEW) return;
+    current = await readAgain<T>(kind, id);
+    const conflicts = (Object.keys(edit.changes) as (keyof T & string)[]).filter((field) => JSON.stringify(current[field]) !== JSON.stringify(edit.base[field]));
+    if (conflicts.length === 0) return;
+    setEdit({ ...edit, base: current, conflicts });
+    throw new Error("Somebody else has changed the same fields meanwhile. Press Save again to store yours instead.");
+  };
   const store = async () => {
-    if (saving) return;
-    setSaving(true);
-    try {
-      // All fields are sent, and this page may show what others have changed since.
-      const current = id === NEW ? before : await read<T>(kind, id);
-      const names = Object.keys(changes) as (keyof T)[];
-      if (!asked && names.some((name) => JSON.stringify(current[name]) !== JSON.stringify(before[name]))) {
-        setAsked(true);
-        return;
-      }
-      const { data: saved, warnings } = await save<T>(kind, id, fields({ ...current, ...changes }));
-      setGuard(null);
-      setChanges({});
-      setAsked(false);
-      setError("");
-      toast(id === NEW ? "Created" : "Saved");
-      for (const warning of warnings) toast(warning, "warn");
-      if (id === NEW) go(paths.acls(dc, kind, idOf(saved)), true);
-      else onSaved(saved);
-    } catch (problem) {
-      setError(errorText(problem));
-    } finally {
-      setSaving(false);
-    }
+    const { data: saved, warnings } = await save<T>(kind, id, fields({ ...current, ...edit?.changes }));
+    setGuard(null);
+    setEdit(null);
+    toast(id === NEW ? "Created" : "Saved");
+    for (const warning of warnings) toast(warning, "warn");
+    if (id === NEW) go(paths.acls(dc, kind, idOf(saved)), true);
+    else onSaved(saved);
   };
   return (
-    <form class="panel acl-form" onSubmit={(event) => { event.preventDefault(); void store(); }}>
-      <fieldset disabled={mayWrite.value !== true}>{children({ ...record, ...changes }, (more) => {
-        if (!changed) setBefore(record);
-        setChanges({ ...changes, ...more });
-      })}</fieldset>
-      {asked && <Notice level="warn" title="Somebody else has changed the same fields meanwhile."><p>Press Save again to store yours instead.</p></Notice>}
-      {error && <Notice level="bad" title={error} />}
-      <div class="actions">
-        <Button kind="primary" writes disabled={!changed || saving} onClick={() => void store()}>{id === NEW ? "Create" : "Save"}</Button>
-        {id !== NEW && removable && <Button kind="danger" icon="trash" writes onClick={() => setDeleting(true)}>Delete</Button>}
-      </div>
+    <>
+      <ActionForm
+        class="panel acl-form" writes submit={gone ? "" : id === NEW ? "Create" : "Save"} disabled={!changed} check={check} run={store}
+        buttons={id !== NEW && removable && !gone && <Button kind="danger" icon="trash" writes onClick={() => setDeleting(true)}>Delete</Button>}
+      >
+        <fieldset disabled={mayWrite.value !== true}>
+          {children({ ...record, ...edit?.changes }, (more) => setEdit({ base: record, ...edit, changes: { ...edit?.changes, ...more } }))}
+        </fieldset>
+        {edit?.conflicts && (
+          <Notice level="warn" title="Somebody else has stored this:">
+            {edit.conflicts.map((field) => <Theirs key={field} field={field} value={edit.base[field]} />)}
+          </Notice>
+        )}
+      </ActionForm>
       {deleting && (
         <Confirm
-          title={`Delete ${name}?`} confirm="Delete" danger writes onClose={() => setDeleting(false)}
+          title={`Delete ${name}?`} confirm="Delete" danger writes onClose={() => setDeleting(false)} check={() => readAgain(kind, id)}
           onConfirm={async () => {
             await remove(kind, id);
             setGuard(null);
@@ -93,8 +98,13 @@ export function Form<T extends object>({ dc, id, record, onSaved, kind, name, re
           <p>{kind === "tokens" ? "Programs that use this token are refused from now on." : "Whoever was given it loses what it allows, from now on."}</p>
         </Confirm>
       )}
-    </form>
+    </>
   );
+}
+
+function Theirs({ field, value }: { field: string; value: unknown }): JSX.Element {
+  const text = typeof value === "string" ? value : linkNames({ [field]: value });
+  return <p>{field.replace("Identities", " identities")}: <code class="lines">{text || "none"}</code></p>;
 }
 
 export function TextField({ label, value, onChange, hint }: { label: string; value: string; onChange: (value: string) => void; hint?: string }): JSX.Element {
@@ -104,50 +114,6 @@ export function TextField({ label, value, onChange, hint }: { label: string; val
       <label for={id}><strong>{label}</strong></label>
       <input id={id} aria-describedby={hint && `${id}-hint`} value={value} spellcheck={false} autocomplete="off" onInput={(event) => onChange(event.currentTarget.value)} />
       {hint && <small id={`${id}-hint`} class="hint">{hint}</small>}
-    </div>
-  );
-}
-
-interface PickerProps {
-  label: string;
-  chosen: string[];
-  /** What can be chosen; nothing: any name. */
-  known?: string[];
-  onChange: (names: string[]) => void;
-}
-
-/** Names that can be taken away one by one, and a field to add another. */
-export function Picker({ label, chosen, known, onChange }: PickerProps): JSX.Element | null {
-  const [text, setText] = useState("");
-  const id = `picker-${label.replace(/\W/g, "-")}`;
-  const left = known?.filter((name) => !chosen.includes(name));
-  const add = (name: string) => {
-    if (!name || chosen.includes(name)) return;
-    onChange([...chosen, name]);
-    setText("");
-  };
-  return (
-    <div class="field">
-      <label for={id}><strong>{label}</strong></label>
-      <div class="marks">
-        {chosen.map((name) => (
-          <button key={name} type="button" class="badge tag chip" onClick={() => onChange(chosen.filter((each) => each !== name))} title={`Take ${name} away`}>
-            {name}<span class="sr-only"> (take away)</span> <span aria-hidden="true">×</span>
-          </button>
-        ))}
-        {chosen.length === 0 && <span class="hint">none</span>}
-      </div>
-      {left ? (
-        <select id={id} value="" onChange={(event) => { add(event.currentTarget.value); event.currentTarget.value = ""; }}>
-          <option value="">Add …</option>
-          {left.map((name) => <option key={name} value={name}>{name}</option>)}
-        </select>
-      ) : (
-        <div class="adding">
-          <input id={id} value={text} spellcheck={false} autocomplete="off" placeholder="Name" onInput={(event) => setText(event.currentTarget.value)} onKeyDown={(event) => { if (event.key === "Enter") { event.preventDefault(); add(text.trim()); } }} />
-          <Button onClick={() => add(text.trim())} disabled={text.trim() === ""}>Add</Button>
-        </div>
-      )}
     </div>
   );
 }

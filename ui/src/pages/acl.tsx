@@ -1,6 +1,6 @@
 // Access control: lists of tokens, policies, roles and auth methods, and the way to each of them.
 import type { JSX } from "preact";
-import { type AuthMethod, type Policy, type Role, type Token, isBuiltIn, linkNames, tokenName } from "../acl";
+import { type AuthMethod, type Policy, type Role, type Token, isBuiltIn, isMissing, limitText, linkNames, tokenName } from "../acl";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { matcher } from "../filter";
 import { formatDate, plural, shorten } from "../format";
@@ -11,8 +11,9 @@ import { go, location_ } from "../router";
 import { token } from "../settings";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, Link, Notice, PageHead, Tabs } from "../ui";
-import { Empty, Waiting } from "../waiting";
+import { None, Waiting } from "../waiting";
 import { AuthMethodPage, authMethodColumns, localityOf } from "./acl-auth-methods";
+import { useEdit } from "./acl-form";
 import { RoleForm, TokenForm } from "./acl-grants";
 import { PolicyForm } from "./acl-policy";
 
@@ -77,7 +78,7 @@ function List<T extends Row>({ rows, columns, what, text, locality }: ListProps<
   const match = matcher(location_.value.query.get("filter") ?? "");
   const shown = rows.filter((row) => (!locality || passes("kind", locality(row))) && match({ text: searchText({ All: text(row) }) }));
   const facets = locality && [{ name: "kind", title: "Locality", values: ["global", "local"], present: rows.map(locality) }];
-  if (rows.length === 0) return <Empty title={`There are no ${what} yet`} />;
+  if (rows.length === 0) return <None title={`There are no ${what} yet`} what={what} hidden={false} />;
   return (
     <>
       <ListTools label={`Filter ${what}`} shown={shown.length} total={rows.length} facets={facets} />
@@ -96,7 +97,7 @@ const tokenColumns = (dc: string): Column<Token>[] => [
 ];
 
 const policyColumns = (dc: string): Column<Policy>[] => [
-  { id: "name", title: "Policy", main: true, sort: (a, b) => compareText(a.Name, b.Name), render: (each) => <span class="marks"><Link class="row-link" data-row to={paths.acls(dc, "policies", each.ID)}>{each.Name}</Link>{isBuiltIn(each) && <Badge>built in</Badge>}</span> },
+  { id: "name", title: "Policy", main: true, sort: (a, b) => compareText(a.Name, b.Name), render: (each) => <span class="marks"><Link class="row-link" data-row to={paths.acls(dc, "policies", each.ID)}>{each.Name}</Link>{isBuiltIn(each) && <Badge>built in</Badge>}{limitText(each.Datacenters) && <Badge>{limitText(each.Datacenters)}</Badge>}</span> },
   { id: "description", title: "Description", width: "minmax(0, 2fr)", render: ({ Description }) => Description },
 ];
 
@@ -111,13 +112,16 @@ const EMPTY_NAMED = { ID: "", Name: "", Description: "" };
 
 function RecordPage({ dc, kind, id }: { dc: string; kind: AclKind; id: string }): JSX.Element {
   const live = useLive<Token | Policy | Role>(id === NEW ? null : `acl/${ONE[kind]}/${encodeURIComponent(id)}`, { permission: ["acl:read"] });
-  const record = id === NEW ? (kind === "tokens" ? EMPTY_TOKEN : EMPTY_NAMED) : live.data.value;
-  const form = { dc, id, onSaved: (saved: Token | Policy | Role) => { live.data.value = saved; } };
+  const [edit] = useEdit<Token | Policy | Role>();
+  const gone = live.status.value === 404 || isMissing(live.error.value);
+  const record = id === NEW ? (kind === "tokens" ? EMPTY_TOKEN : EMPTY_NAMED) : gone ? edit?.base : live.data.value;
+  const form = { dc, id, gone, onSaved: (saved: Token | Policy | Role) => { live.data.value = saved; } };
   const title = id === NEW ? `Create a ${ONE[kind]}` : record ? ("AccessorID" in record ? tokenName(record) : record.Name) : shorten(id, 8);
   return (
     <>
       <PageHead title={title} above={<nav class="crumbs" aria-label="Path"><ol><li><Link to={paths.acls(dc, kind)}>{TITLES[kind]}</Link></li><li><span>{title}</span></li></ol></nav>} />
-      {!record ? (live.status.value === 404 ? <Notice level="warn" title={`There is no such ${ONE[kind]} (any more).`} /> : <Waiting what={`this ${ONE[kind]}`} error={live.error.value} />)
+      {gone && <Notice level="warn" title={`There is no such ${ONE[kind]} (any more).`}>{edit && "Your changes cannot be saved. They stay here, so that you can copy them."}</Notice>}
+      {!record ? !gone && <Waiting what={`this ${ONE[kind]}`} error={live.error.value} />
         : kind === "tokens" ? <TokenForm {...form} record={record as Token} />
         : kind === "policies" ? <PolicyForm {...form} record={record as Policy} />
         : <RoleForm {...form} record={record as Role} />}

@@ -1,23 +1,18 @@
 // Logging in and out with a token, and what the token that is in use gives.
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { type Token, linkNames, tokenName } from "../acl";
-import { call, errorText } from "../api";
+import { useEffect, useState } from "preact/hooks";
+import { type Token, linkNames, tokenName, tryToken } from "../acl";
+import { ActionForm } from "../action";
 import { chooseAgain } from "../first-page";
 import { formatDate } from "../format";
 import { useLive } from "../live";
+import { logOut } from "../logout";
 import { access, tokenUnknown } from "../permissions";
-import { loginOpen, setToken, token, tokenKept } from "../settings";
+import { isTokenKept, loginOpen, setToken, token } from "../settings";
 import { Dialog } from "../dialog";
 import { toast } from "../toasts";
-import { Button, Facts, Notice } from "../ui";
-import { Loading } from "../waiting";
-
-export function logOut(): void {
-  setToken("", false);
-  toast("Logged out");
-  void chooseAgain(false);
-}
+import { Button, Facts } from "../ui";
+import { Waiting } from "../waiting";
 
 /** In the header, where there is access control. */
 export function AccountButton(): JSX.Element | null {
@@ -26,18 +21,24 @@ export function AccountButton(): JSX.Element | null {
 }
 
 export function LoginDialog({ onClose }: { onClose: () => void }): JSX.Element {
-  const [another, setAnother] = useState(token.value === "" || tokenUnknown.value);
-  return another ? <LoginForm onClose={onClose} /> : <Account onClose={onClose} onAnother={() => setAnother(true)} />;
+  const [another, setAnother] = useState(token.value === "");
+  return another || tokenUnknown.value ? <LoginForm onClose={onClose} /> : <Account onClose={onClose} onAnother={() => setAnother(true)} />;
 }
 
 function Account({ onClose, onAnother }: { onClose: () => void; onAnother: () => void }): JSX.Element {
   const own = useLive<Token>(access.value === "on" ? "acl/token/self" : null, { accept: [403] });
   const found = own.data.value;
+  // A recovery token has no entry among the tokens, and neither has one that was deleted.
+  const unlisted = own.status.value === 403;
+  const [recovery, setRecovery] = useState<true | Error>();
+  useEffect(() => {
+    if (unlisted) tryToken(token.value).then((answer) => (answer === "unknown" ? (tokenUnknown.value = true) : setRecovery(true)), setRecovery);
+  }, [unlisted]);
   return (
     <Dialog title="Logged in" onClose={onClose}>
       <div class="dialog-body">
-        {access.value !== "on" ? <p>This agent does not check tokens.</p> : own.at.value === 0 ? <Loading what="the token" /> : !found?.AccessorID ? (
-          <p>With the recovery token of this agent.</p>
+        {access.value !== "on" ? <p>This agent does not check tokens.</p> : recovery === true ? <p>With the recovery token of this agent.</p> : !found?.AccessorID ? (
+          <Waiting what="the token" error={recovery ?? own.error.value} />
         ) : (
           <Facts
             facts={[
@@ -48,11 +49,11 @@ function Account({ onClose, onAnother }: { onClose: () => void; onAnother: () =>
             ]}
           />
         )}
-        <p class="hint">{tokenKept.value ? "Kept in this browser." : "For this tab only."}</p>
+        <p class="hint">{isTokenKept() ? "Kept in this browser." : "For this tab only."} Logging out discards unsaved changes, drafts and offers to undo.</p>
       </div>
       <div class="dialog-actions">
         <Button onClick={onAnother}>Use another token</Button>
-        <Button kind="primary" onClick={() => { logOut(); onClose(); }}>Log out</Button>
+        <Button kind="primary" onClick={logOut}>Log out</Button>
       </div>
     </Dialog>
   );
@@ -61,34 +62,30 @@ function Account({ onClose, onAnother }: { onClose: () => void; onAnother: () =>
 function LoginForm({ onClose }: { onClose: () => void }): JSX.Element {
   const [secret, setSecret] = useState("");
   const [keep, setKeep] = useState(false);
-  const [error, setError] = useState("");
+  let checked = true;
   const check = async () => {
-    try {
-      // 401: ACLs are off, so any token does; 404: this agent has no such endpoint. Nothing is asked: whoever is known
-      // may ask, a recovery token too, which has no entry among the tokens.
-      const { status, data } = await call<unknown>("POST", "internal/acl/authorize", { body: "[]", accept: [401, 403, 404], token: secret, local: true });
-      if (status === 403 && String(data).includes("ACL not found")) throw new Error("The agent does not know this token");
-      setToken(secret, keep);
-      toast(status === 401 || status === 404 ? "The token is set; this agent does not check tokens" : "Logged in");
-      onClose();
-      void chooseAgain(true);
-    } catch (problem) {
-      setError(errorText(problem));
-    }
+    // Word processors and chats add such characters, and a request cannot carry them.
+    const odd = secret.match(/[^ -~]/u)?.[0].codePointAt(0);
+    if (odd !== undefined) throw new Error(`This is no token: it has a curly quote, an invisible or another special character (U+${odd.toString(16).toUpperCase().padStart(4, "0")}). Copy it again.`);
+    const answer = await tryToken(secret);
+    if (answer === "unknown") throw new Error("The agent does not know this token");
+    checked = answer === "known";
+  };
+  const logIn = () => {
+    setToken(secret, keep);
+    toast(checked ? "Logged in" : "The token is set; this agent does not check tokens");
+    onClose();
+    void chooseAgain();
   };
   return (
     <Dialog title="Log in with a token" onClose={onClose}>
-      <form onSubmit={(event) => { event.preventDefault(); void check(); }}>
-        <div class="dialog-body">
-          <label class="field"><span>Secret ID</span><input type="password" value={secret} onInput={(event) => setSecret(event.currentTarget.value.trim())} autocomplete="off" /></label>
-          <label class="check"><input type="checkbox" checked={keep} onChange={(event) => setKeep(event.currentTarget.checked)} />Keep it in this browser after the tab is closed</label>
-          {error && <Notice level="bad" title={error} />}
-        </div>
-        <div class="dialog-actions">
-          <Button onClick={onClose}>Cancel</Button>
-          <Button kind="primary" disabled={secret === ""} onClick={() => void check()}>Log in</Button>
-        </div>
-      </form>
+      <ActionForm
+        inDialog submit="Log in" disabled={secret === ""} check={check} run={logIn}
+        buttons={<><Button onClick={onClose}>Cancel</Button>{tokenUnknown.value && <Button onClick={logOut}>Log out</Button>}</>}
+      >
+        <label class="field"><span>Secret ID</span><input type="password" value={secret} onInput={(event) => setSecret(event.currentTarget.value.trim())} autocomplete="off" /></label>
+        <label class="check"><input type="checkbox" checked={keep} onChange={(event) => setKeep(event.currentTarget.checked)} />Keep it in this browser after the tab is closed</label>
+      </ActionForm>
     </Dialog>
   );
 }

@@ -1,17 +1,20 @@
 // Choices that this browser keeps, and the token.
 import type { Signal } from "@preact/signals";
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { Confirm } from "../dialog";
 import { setPaused } from "../live";
+import { logOut } from "../logout";
 import { access } from "../permissions";
 import { paths } from "../paths";
 import { forgetPlaces } from "../places";
 import { ownDatacenter } from "../router";
-import { checklist, codeSize, dockerPrefix, expectedEngines, liveDefault, loginOpen, shortcuts, startPage, theme, token, tokenKept, wrap } from "../settings";
+import { checklist, codeSize, dockerPrefix, expectedEngines, isTokenKept, liveDefault, loginOpen, shortcuts, startPage, theme, token, treeShown, wrap } from "../settings";
 import { toast } from "../toasts";
 import { Button, Link, PageHead } from "../ui";
-import { logOut } from "./login";
 
 export function SettingsPage(): JSX.Element {
+  const [resetting, setResetting] = useState(false);
   return (
     <>
       <PageHead title="Settings" />
@@ -36,7 +39,12 @@ export function SettingsPage(): JSX.Element {
       </div>
       {access.value !== "off" && <TokenSetting />}
       <h2>Reset</h2>
-      <p class="actions"><Button onClick={() => { forgetPlaces(); toast("Bookmarks and recent keys are forgotten"); }}>Forget bookmarks and recent keys</Button> <Button onClick={reset}>Reset all settings</Button></p>
+      <p class="actions"><Button onClick={() => { forgetPlaces(); toast("Bookmarks and recent keys are forgotten"); }}>Forget bookmarks and recent keys</Button> <Button onClick={() => setResetting(true)}>Reset all settings</Button></p>
+      {resetting && (
+        <Confirm title="Reset all settings?" confirm="Reset" danger onConfirm={reset} onClose={() => setResetting(false)}>
+          <p>This also forgets your bookmarks and recent keys, and cannot be undone.</p>
+        </Confirm>
+      )}
     </>
   );
 }
@@ -45,7 +53,7 @@ function TokenSetting(): JSX.Element {
   return (
     <>
       <h2>Token</h2>
-      <p>{token.value ? `All requests carry a token, ${tokenKept.value ? "kept in this browser" : "for this tab only"}.` : "Requests carry no token."}</p>
+      <p>{token.value ? `All requests carry a token, ${isTokenKept() ? "kept in this browser" : "for this tab only"}.` : "Requests carry no token."}</p>
       <p class="actions">
         <Button icon="user" onClick={() => { loginOpen.value = true; }}>{token.value ? "Who am I?" : "Log in with a token"}</Button>
         {token.value && <Button onClick={logOut}>Log out</Button>}
@@ -59,6 +67,7 @@ function reset(): void {
   liveDefault.value = "on";
   shortcuts.value = "on";
   wrap.value = "on";
+  treeShown.value = "off";
   codeSize.value = "normal";
   startPage.value = "overview";
   checklist.value = "on";
