@@ -124,6 +124,7 @@ def test_connection_check_names_the_intention_or_default_policy_that_decides(
     page = open_as(site, MANAGEMENT, "dc1/intentions")
     for source, destination, answer in (
         ("api", "DB", "Allowed by the intention api → db"),
+        ("default/api", "default/db", "Allowed by the intention api → db"),
         ("API", "db", "Denied by the intention All services (*) → db"),
         ("monitor", "db", "Denied by the intention All services (*) → db"),
         ("monitor", "web", "Allowed by the intention monitor → All services (*)"),

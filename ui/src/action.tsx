@@ -46,6 +46,8 @@ export function useAction(): ActionState {
     }
     running.current = false;
     setState({ busy: false, failure });
+    // The control may have gone with what it did.
+    requestAnimationFrame(() => document.activeElement === document.body && document.querySelector("main")?.focus({ preventScroll: true }));
   };
   const start = (steps: Steps) => {
     const refused = steps.writes && (!isPermitted(steps.writes) || readOnlyReason.peek() !== "");

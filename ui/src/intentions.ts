@@ -78,6 +78,9 @@ export const isSame = (a: Intention, b: Intention): boolean => JSON.stringify(bo
 /** In a query, a slash separates a namespace from the name. */
 export const fitsQuery = ({ SourceName, DestinationName }: Ends): boolean => !(SourceName + DestinationName).includes("/");
 
+/** As the servers read a name in a query: `default/web` is the service `web` in the only namespace. */
+export const withoutNamespace = (name: string): string => name.replace(/^(default\/){1,2}(?=[^/]+$)/, "");
+
 /** Whether the intention endpoints can name it; the others can be changed in their config entry only. */
 export const isEditable = (each: Intention): boolean => !each.SourcePeer && (each.ID !== undefined || fitsQuery(each));
 

@@ -160,7 +160,14 @@ function judgeBody(resource: string, name: Token, body: Item[]): Mistake[] {
     else found.push(...judgeLevel(value, word === "policy" && resource.startsWith("key") ? [...LEVELS, "list"] : LEVELS));
   }
   if (!level && found.length === 0) found.push(...mistake(name, `The block lacks its level: policy = "read"`));
-  return found;
+  return [...judgeName(resource, name), ...found];
+}
+
+/** Names that are valid, but do not match what they seem to. */
+function judgeName(resource: string, name: Token): Mistake[] {
+  if (resource.startsWith("key") && name.value.startsWith("/")) return mistake(name, `Keys do not begin with a slash: write "${name.value.replace(/^\/+/, "")}"`);
+  if (!name.value.includes("*")) return [];
+  return mistake(name, `* is no wildcard here, and matches only itself. For all names that begin alike, write ${resource.replace("_prefix", "")}_prefix "${name.value.split("*")[0]}"`);
 }
 
 function judgeLevel(level: Token, levels: string[]): Mistake[] {

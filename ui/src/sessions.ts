@@ -1,6 +1,7 @@
 // Sessions with what they hold and the time they have left, where the agent tells it (Consul itself does not).
 import { computed, signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
+import { call } from "./api";
 import { type Live, useLive } from "./live";
 import { formatDuration, formatSpan, parseDuration } from "./format";
 import { now } from "./cluster";
@@ -36,6 +37,17 @@ export function useSessions(): Live<Session[]> {
   }, [missing]);
   return live;
 }
+
+/** As it is now; undefined if it has ended. */
+export async function readSession(id: string): Promise<Session | undefined> {
+  return (await call<Session[]>("GET", path.peek())).data.find(({ ID }) => ID === id);
+}
+
+/** The agent lists no more keys of one session. */
+const HELD_KEYS_MAX = 100;
+
+/** Stands before a number that counts these keys, or the rest of them. */
+export const atLeast = (held: string[]): string => (held.length >= HELD_KEYS_MAX ? "at least " : "");
 
 /** For pages that only count sessions: 5,000 of them are read every 20 s. */
 export function useSessionList(): Session[] | undefined {

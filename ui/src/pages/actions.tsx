@@ -5,6 +5,7 @@ import {
   type Target, agentOf, deregister, deregisterCommand, forceLeave, forceLeaveCommand, hasLiveAgent, hasMaintenance, lifeOf,
   maintenanceCommand, readAgain, readMemberStatus, setMaintenance,
 } from "../actions";
+import { outdated } from "../failures";
 import { SERVERS, type ServiceRow } from "../health";
 import { type Member, isServer, statusWord } from "../members";
 import { paths } from "../paths";
@@ -29,11 +30,12 @@ export function InstanceActions(target: Instance): JSX.Element | null {
   const onService: Permission = ["service:write", service.Service];
   // The catalog also lets those remove an instance who may write its node. An agent does not.
   const byNode = !hasLiveAgent(target) && may("node:write", node);
+  const removing: Permission = byNode ? ["node:write", node] : onService;
   return (
     <>
       <MaintenanceButton target={target} permission={onService} />
-      {lifeOf(target) !== "alive" && <Button icon="trash" kind="danger" writes={byNode ? ["node:write", node] : onService} onClick={() => setAsked(target)}>Deregister</Button>}
-      {asked && <DeregisterDialog target={asked} onClose={() => setAsked(null)} />}
+      {lifeOf(target) !== "alive" && <Button icon="trash" kind="danger" writes={removing} onClick={() => setAsked(target)}>Deregister</Button>}
+      {asked && <DeregisterDialog target={asked} permission={removing} onClose={() => setAsked(null)} />}
     </>
   );
 }
@@ -72,7 +74,7 @@ function Described({ target: { node, service } }: { target: Target }): JSX.Eleme
 
 const identityOf = ({ service }: Target) => JSON.stringify([service?.Service, service?.Address, service?.Port]);
 
-const changed = (what: string) => new Error(`Nothing was done: ${what} while this was open. Close this and look again.`);
+const changed = (what: string) => new Error(`${outdated(what).message} Close this and look again.`);
 
 /** Raises an error unless the target is still the same one, under the same agent. */
 async function stillThere(target: Target): Promise<Target> {
@@ -155,15 +157,17 @@ function MaintenanceDialog({ target, onClose }: DialogProps): JSX.Element {
   if (agent !== "this") {
     return <RunOnNode title={title} onClose={onClose} target={target} command={maintenanceCommand(target, enable, reason.trim())}>{body}</RunOnNode>;
   }
-  const run = async () => {
+  const check = async () => {
     if (hasMaintenance(await stillThere(target)) === enable) throw changed(`somebody else ${enable ? "started" : "ended"} the maintenance of ${name}`);
+  };
+  const run = async () => {
     await setMaintenance(target, enable, reason.trim());
     toast(`${enable ? "Started" : "Ended"} maintenance of ${name}`);
   };
-  return <Confirm title={title} confirm={verb} writes={service ? ["service:write", service.Service] : ["node:write", node]} onConfirm={run} onClose={onClose}>{body}</Confirm>;
+  return <Confirm title={title} confirm={verb} writes={service ? ["service:write", service.Service] : ["node:write", node]} check={check} onConfirm={run} onClose={onClose}>{body}</Confirm>;
 }
 
-function DeregisterDialog({ target, onClose }: DialogProps<Instance>): JSX.Element {
+function DeregisterDialog({ target, permission, onClose }: DialogProps<Instance> & { permission: Permission }): JSX.Element {
   const { node, service } = target;
   const title = `Deregister ${service.ID}`;
   const agent = agentOf(target);
@@ -179,13 +183,15 @@ function DeregisterDialog({ target, onClose }: DialogProps<Instance>): JSX.Eleme
     </>
   );
   if (agent === "other") return <RunOnNode title={title} onClose={onClose} target={target} command={deregisterCommand(service.ID)}>{body}</RunOnNode>;
-  const run = async () => {
+  const check = async () => {
     if (![lifeOf(target), "dead"].includes(lifeOf(await stillThere(target)))) throw changed(`${service.ID} came back to life`);
+  };
+  const run = async () => {
     await deregister(target, service.ID);
     toast(`Deregistered ${service.ID} from ${node}`);
     go(paths.service(datacenter, service.Service));
   };
-  return <Confirm title={title} confirm="Deregister" danger onConfirm={run} onClose={onClose}>{body}</Confirm>;
+  return <Confirm title={title} confirm="Deregister" danger writes={permission} check={check} onConfirm={run} onClose={onClose}>{body}</Confirm>;
 }
 
 function ForceLeaveDialog({ member, onClose }: { member: Member; onClose: () => void }): JSX.Element {
@@ -217,12 +223,14 @@ function ForceLeaveDialog({ member, onClose }: { member: Member; onClose: () => 
       </RunThere>
     );
   }
-  const run = async () => {
+  const check = async () => {
     const now = await readMemberStatus(node);
     if (now !== "failed" && now !== "left") throw changed(`${node} ${now === "" ? "was removed from the members" : now === "alive" ? "came back to life" : "began to leave"}`);
+  };
+  const run = async () => {
     await forceLeave(node, prune);
     toast(prune ? `Removed ${node} from the members` : `Forced ${node} to leave`);
     go(paths.nodes(datacenter));
   };
-  return <Confirm title={title} confirm={left ? "Remove" : "Force leave"} danger writes={["operator:write"]} onConfirm={run} onClose={onClose}>{body}</Confirm>;
+  return <Confirm title={title} confirm={left ? "Remove" : "Force leave"} danger writes={["operator:write"]} check={check} onConfirm={run} onClose={onClose}>{body}</Confirm>;
 }

@@ -1,8 +1,9 @@
 // "May A call B?", with the reason. The question is kept in the address, and the answer follows changes.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { defaultPolicy, errorText } from "../api";
-import { type Intention, check, findDeciding, fitsQuery } from "../intentions";
+import { defaultPolicy } from "../api";
+import { failureText } from "../failures";
+import { type Intention, check, findDeciding, fitsQuery, withoutNamespace } from "../intentions";
 import { type Ends, intentionId, paths } from "../paths";
 import { may } from "../permissions";
 import { location_, setQueries } from "../router";
@@ -31,7 +32,7 @@ export function ConnectionCheck(props: Props): JSX.Element {
         <ServiceField label="call the service" value={destination} onChange={setDestination} />
         <button class="button" disabled={!from || !to}>Check</button>
       </div>
-      <div role="status" class="break">{current && <Decision key={JSON.stringify(asked)} {...props} ends={asked} />}</div>
+      <div role="status" class="break">{current && <Decision key={JSON.stringify(asked)} {...props} ends={{ SourceName: withoutNamespace(from), DestinationName: withoutNamespace(to) }} />}</div>
     </form>
   );
 }
@@ -66,7 +67,7 @@ function Decision({ dc, all, service, ends }: Props & { ends: Ends }): JSX.Eleme
   if (!readable && !checkable) return <p>This needs the permission service:read or intention:read on {name}.</p>;
   const allowed = checkable ? checked : defaultPolicy.value === "allow";
   if (allowed === undefined) return null;
-  if (allowed instanceof Error) return <p class="problem">{errorText(allowed)}</p>;
+  if (allowed instanceof Error) return <p class="problem">{failureText(allowed)}</p>;
   return (
     <p>
       <Verdict allowed={allowed} />

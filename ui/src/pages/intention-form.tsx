@@ -3,7 +3,8 @@
 // In a secondary datacenter, that read comes from the replica, while the write goes to the primary.
 import type { ComponentChildren, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { defaultPolicy, errorText } from "../api";
+import { ActionForm } from "../action";
+import { defaultPolicy } from "../api";
 import { datacenters } from "../cluster";
 import { shellWord } from "../format";
 import { type Action, type Intention, WILDCARD, create, findById, findDeciding, findExact, hasDestination, isEditable, isSame, readIntentions, remove, update, useIntentions } from "../intentions";
@@ -13,6 +14,7 @@ import { may, mayWrite } from "../permissions";
 import { go, isElsewhere, setGuard } from "../router";
 import { Confirm } from "../dialog";
 import { toast } from "../toasts";
+import { useTyped } from "../typed";
 import { Button, Command, Facts, Link, Notice, PageHead } from "../ui";
 import { TextField } from "./acl-form";
 import { ActionOf, Permissions, ServiceField, WaitingForIntentions, endsLabel, jwtText, serviceLabel, sourceLabel } from "./intention-parts";
@@ -60,9 +62,9 @@ function backToList({ dc, service }: Place, message: string): void {
 }
 
 function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Element {
-  const [source, setSource] = useState("");
-  const [destination, setDestination] = useState(place.service ?? "");
-  const [changes, setChanges] = useState<Changes>({});
+  const [source, setSource] = useTyped("source", "");
+  const [destination, setDestination] = useTyped("destination", place.service ?? "");
+  const [changes, setChanges] = useTyped<Changes>("changes", {});
   const intention: Intention = { SourceName: source.trim(), DestinationName: destination.trim(), ...changes };
   const names = [intention.SourceName, intention.DestinationName];
   const named = !names.includes("");
@@ -70,15 +72,18 @@ function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Elemen
   const existing = findExact(all, intention);
   const replaced = named && !partial && !existing ? findDeciding(all, intention) : undefined;
   const link = (each: Intention) => <Link to={paths.intentions(place.dc, intentionId(each), place.service)}>{endsLabel(each)}</Link>;
-  const save = async () => {
-    const current = await readIntentions();
+  let current = all;
+  const check = async () => {
+    current = await readIntentions();
     if (findExact(current, intention)) throw new Error("Nothing was written: somebody else has created this intention meanwhile.");
+  };
+  const save = async () => {
     await create(intention, current);
     backToList(place, `Created ${endsLabel(intention)}`);
   };
   return (
     <Form
-      dc={place.dc} destination={intention.DestinationName} label="Create" onSave={save} changed={!existing && (source !== "" || Object.keys(changes).length > 0)}
+      dc={place.dc} destination={intention.DestinationName} label="Create" check={check} onSave={save} changed={!existing && (source !== "" || Object.keys(changes).length > 0)}
       ready={named && !partial && !existing && intention.Action !== undefined} disabled={mayWrite.value !== true}
     >
       <div class="sides">
@@ -97,19 +102,21 @@ function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Elemen
 
 function EditForm({ intention, gone, ...place }: Place & { intention: Intention; gone: boolean }): JSX.Element {
   /** `base`: the version that the person saw when the changes began, or was told of since. */
-  const [edit, setEdit] = useState<{ base: Intention; changes: Changes }>();
+  const [edit, setEdit] = useTyped<{ base: Intention; changes: Changes } | undefined>("edit", undefined);
   const [deleting, setDeleting] = useState(false);
   const { DestinationName: destination, Permissions: permissions, Meta = {}, JWT, ID } = intention;
   const editable = isEditable(intention) && !gone;
+  let current = intention;
+  const check = async () => {
+    const found = findExact(await readIntentions(), intention);
+    if (!found) throw new Error("Nothing was written: somebody else has deleted this intention meanwhile.");
+    current = found;
+    if (!edit || isSame(current, edit.base)) return;
+    setEdit({ ...edit, base: current });
+    throw new Error(`${changedMeanwhile(current)} Press Save again to apply your changes to that.`);
+  };
   const save = async () => {
-    if (!edit) return;
-    const current = findExact(await readIntentions(), intention);
-    if (!current) throw new Error("Nothing was written: somebody else has deleted this intention meanwhile.");
-    if (!isSame(current, edit.base)) {
-      setEdit({ ...edit, base: current });
-      throw new Error(`${changedMeanwhile(current)} Press Save again to apply your changes to that.`);
-    }
-    await update({ ...current, ...edit.changes });
+    await update({ ...current, ...edit?.changes });
     backToList(place, `Saved ${endsLabel(intention)}`);
   };
   const facts: [string, ComponentChildren][] = [
@@ -128,7 +135,7 @@ function EditForm({ intention, gone, ...place }: Place & { intention: Intention;
       {source && <Notice level="warn" title={`This intention is managed by ${source}, which may undo changes that are made here.`} />}
       <Facts facts={facts} />
       <Form
-        dc={place.dc} destination={destination} label={editable ? "Save" : ""} onSave={save} changed={edit !== undefined && !gone} ready={edit !== undefined}
+        dc={place.dc} destination={destination} label={editable ? "Save" : ""} check={check} onSave={save} changed={edit !== undefined && !gone} ready={edit !== undefined}
         disabled={!editable || may("intention:write", destination) !== true}
         actions={<Button kind="danger" icon="trash" writes={["intention:write", destination]} onClick={() => setDeleting(true)}>Delete</Button>}
       >
@@ -158,17 +165,20 @@ function DeleteDialog({ intention, onClose, ...place }: Place & { intention: Int
   const others = (useIntentions().data.value ?? []).filter((each) => intentionId(each) !== intentionId(seen));
   const next = findDeciding(others, seen);
   const isLast = !others.some((each) => hasDestination(each, seen.DestinationName));
-  const confirm = async () => {
-    const current = findExact(await readIntentions(), seen);
+  let current: Intention | undefined;
+  const check = async () => {
+    current = findExact(await readIntentions(), seen);
     if (current && !isSame(current, seen)) {
       setSeen(current);
       throw new Error(`${changedMeanwhile(current)} Press Delete again to delete that.`);
     }
+  };
+  const confirm = async () => {
     if (current) await remove(current);
     backToList(place, `Deleted ${endsLabel(seen)}`);
   };
   return (
-    <Confirm title={`Delete ${endsLabel(seen)}?`} confirm="Delete" danger writes={["intention:write", seen.DestinationName]} onClose={onClose} onConfirm={confirm}>
+    <Confirm title={`Delete ${endsLabel(seen)}?`} confirm="Delete" danger writes={["intention:write", seen.DestinationName]} onClose={onClose} check={check} onConfirm={confirm}>
       <p class="break">
         It says <ActionOf intention={seen} />. Without it, {next ? <>{endsLabel(next)} decides: <ActionOf intention={next} /></> : <>the default policy decides{defaultPolicy.value && <>: <ActionOf intention={{ Action: defaultPolicy.value }} /></>}</>}.
       </p>
@@ -207,42 +217,25 @@ interface FormProps {
   changed: boolean;
   ready: boolean;
   disabled: boolean;
+  check: () => Promise<void>;
   onSave: () => Promise<void>;
   actions?: ComponentChildren;
   children: ComponentChildren;
 }
 
-function Form({ dc, destination, label, changed, ready, disabled, onSave, actions, children }: FormProps): JSX.Element {
-  const [error, setError] = useState("");
-  const [saving, setSaving] = useState(false);
+function Form({ dc, destination, label, changed, ready, disabled, check, onSave, actions, children }: FormProps): JSX.Element {
   useLayoutEffect(() => {
     setGuard(changed ? () => "The changes are not saved." : null);
     return () => setGuard(null);
   }, [changed]);
   const refused = destination !== "" && may("intention:write", destination) === false;
-  const submit = () => {
-    if (!ready || saving || refused) return;
-    setSaving(true);
-    setError("");
-    onSave().catch((problem) => setError(errorText(problem))).finally(() => setSaving(false));
-  };
+  const offered = label !== "" && !refused && mayWrite.value;
   return (
-    <form class="panel acl-form" onSubmit={(event) => { event.preventDefault(); submit(); }}>
+    <ActionForm class="panel acl-form" writes submit={offered ? label : ""} disabled={!ready} check={check} run={onSave} buttons={offered && actions}>
       <fieldset disabled={disabled}>{children}</fieldset>
-      <div role="alert">{error && <Notice level="bad" title={error} />}</div>
       {refused && mayWrite.value && <Notice level="warn" title={`Writing this needs the permission intention:write on ${destination === WILDCARD ? "all services" : destination}.`} />}
-      {label && !refused && mayWrite.value && (
-        <>
-          {datacenters.value.length > 1 && <Replication dc={dc} />}
-          <div class="actions">
-            <Button kind="primary" writes disabled={!ready || saving} onClick={submit}>{label}</Button>
-            {actions}
-          </div>
-          {/* Enter submits a form with several fields only if it has such a button. */}
-          <input type="submit" hidden />
-        </>
-      )}
-    </form>
+      {offered && datacenters.value.length > 1 && <Replication dc={dc} />}
+    </ActionForm>
   );
 }
 

@@ -12,7 +12,7 @@ import { may } from "../permissions";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, Link, Notice, PageHead } from "../ui";
-import { Empty } from "../waiting";
+import { None } from "../waiting";
 import { ConnectionCheck } from "./intention-check";
 import { ActionOf, WaitingForIntentions, serviceLabel, sourceLabel } from "./intention-parts";
 
@@ -33,7 +33,7 @@ export function IntentionsPage({ dc }: { dc: string }): JSX.Element {
           <Explanation all={all} />
           <ConnectionCheck dc={dc} all={all} />
           <Tools rows={all} shown={shown.length} />
-          {all.length === 0 ? <Empty title="There are no intentions yet" /> : <List dc={dc} label="Intentions" rows={all} shown={shown} />}
+          {all.length === 0 ? <None title="There are no intentions yet" what="intentions" hidden={live.partial.value} /> : <List dc={dc} label="Intentions" rows={all} shown={shown} />}
         </>
       )}
     </>

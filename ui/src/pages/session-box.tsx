@@ -1,13 +1,14 @@
 // The session that holds a key, and how to end it.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { call } from "../api";
+import { call, partly } from "../api";
+import { outdated } from "../failures";
 import { formatDuration, formatNanos, joinWords, plural } from "../format";
 import { folderPath, keyPath, paths } from "../paths";
-import { type Session, timeLeft, useSessions } from "../sessions";
+import { type Session, atLeast, readSession, sessionName, timeLeft, useSessions } from "../sessions";
 import { Confirm } from "../dialog";
 import { toast } from "../toasts";
-import { Button, Facts, Link, Notice, Status } from "../ui";
+import { Button, Facts, Link, Notice, PathText, Status } from "../ui";
 
 export function SessionBox({ dc, id, heldKey }: { dc: string; id: string; heldKey: string }): JSX.Element {
   const sessions = useSessions();
@@ -17,7 +18,7 @@ export function SessionBox({ dc, id, heldKey }: { dc: string; id: string; heldKe
     return <Notice level="none" title={`Locked by session ${id}`} />;
   }
   const left = timeLeft(session, sessions.at.value);
-  const others = (session.HeldKeys ?? []).filter((key) => key !== heldKey);
+  const held = session.HeldKeys ?? [];
   return (
     <section class="panel lock-box" aria-label="Lock">
       <div class="panel-head">
@@ -32,11 +33,21 @@ export function SessionBox({ dc, id, heldKey }: { dc: string; id: string; heldKe
           ["TTL", formatDuration(session.TTL) || "none"],
           ["When it ends", behaviorText(session)],
           ["Lock delay", formatNanos(session.LockDelay)],
-          ...(others.length > 0 ? [["Also holds", <ul class="plain-list">{others.slice(0, 10).map((key) => <li key={key}><Link to={key.endsWith("/") ? folderPath(dc, key) : keyPath(dc, key)}>{key}</Link></li>)}</ul>] as [string, JSX.Element]] : []),
+          ...(held.some((key) => key !== heldKey) ? [["Also holds", <HeldKeys dc={dc} held={held} except={heldKey} shown={10} />] as [string, JSX.Element]] : []),
         ]}
       />
       {ending && <EndSession session={session} onClose={() => setEnding(false)} onDone={sessions.refresh} />}
     </section>
+  );
+}
+
+export function HeldKeys({ dc, held, except, shown }: { dc: string; held: string[]; except?: string; shown: number }): JSX.Element {
+  const keys = held.filter((key) => key !== except);
+  return (
+    <ul class="plain-list">
+      {keys.slice(0, shown).map((key) => <li key={key}><Link class="break" to={key.endsWith("/") ? folderPath(dc, key) : keyPath(dc, key)}><PathText path={key} /></Link></li>)}
+      {keys.length > shown && <li class="hint">and {atLeast(held)}{keys.length - shown} more</li>}
+    </ul>
   );
 }
 
@@ -45,26 +56,30 @@ function behaviorText(session: Session): string {
 }
 
 export function EndSession({ session, onClose, onDone }: { session: Session; onClose: () => void; onDone: () => void }): JSX.Element {
-  const held = session.HeldKeys;
+  /** What the user confirms does not change under the pointer. */
+  const [held, setHeld] = useState(session.HeldKeys);
+  const name = sessionName(session);
+  const fate = session.Behavior === "delete" ? "deleted" : "released";
+  const check = async () => {
+    const now = await readSession(session.ID);
+    if (!now) throw outdated("the session ended");
+    const acquired = now.HeldKeys?.filter((key) => !held?.includes(key)) ?? [];
+    if (acquired.length === 0) return;
+    setHeld([...new Set([...acquired, ...(now.HeldKeys ?? [])])]);
+    throw outdated(`the session acquired ${acquired.length === 1 ? acquired[0] : plural(acquired.length, "key")}`);
+  };
+  const invalidate = async () => {
+    await call("PUT", `session/destroy/${encodeURIComponent(session.ID)}`);
+    toast(`Session ${name} is invalidated`);
+    onDone();
+  };
   return (
-    <Confirm
-      title={`Invalidate session ${session.Name || session.ID}`}
-      confirm="Invalidate"
-      danger
-      writes={["session:write", session.Node]}
-      onClose={onClose}
-      onConfirm={async () => {
-        await call("PUT", `session/destroy/${encodeURIComponent(session.ID)}`);
-        toast(`Session ${session.Name || session.ID} is invalidated`);
-        onDone();
-      }}
-    >
+    <Confirm title={`Invalidate session ${name}`} confirm="Invalidate" danger writes={["session:write", session.Node]} check={check} onConfirm={invalidate} onClose={onClose}>
       <p>
-        {held === undefined
-          ? `The keys that it holds will be ${session.Behavior === "delete" ? "deleted" : "released"}.`
-          : held.length === 0
-            ? "It holds no key."
-            : <>{session.Behavior === "delete" ? <strong>{plural(held.length, "key")} will be deleted: </strong> : `${plural(held.length, "key")} will be released: `}<span class="break">{joinWords(held.slice(0, 8))}{held.length > 8 && " and more"}</span>.</>}
+        {held === undefined ? `The keys that it holds will be ${fate}.`
+          : held.length === 0 ? `It holds no key${partly.value ? " that you may read" : ""}.`
+            : <><strong>{atLeast(held) && "At least "}{plural(held.length, "key")} will be {fate}: </strong><span class="break">{joinWords(held.length > 8 ? [...held.slice(0, 8), "more"] : held)}</span>.</>}
+        {held && partly.value && ` Keys that are hidden from you will be ${fate} too.`}
       </p>
       <p class="hint">Whoever created it is told by its next renewal, and may create another.</p>
     </Confirm>

@@ -1,17 +1,18 @@
 // Sessions and locks: who holds what, for how long, and how to end it.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { partly } from "../api";
 import { useChanged } from "../changed";
 import { ListTools, NothingFound, searchText } from "../facets";
 import { matcher } from "../filter";
 import { formatDuration, formatNanos, plural } from "../format";
-import { folderPath, keyPath, paths } from "../paths";
+import { paths } from "../paths";
 import { location_ } from "../router";
 import { type Session, sessionName, tells, timeLeft, useSessions } from "../sessions";
 import { type Column, DataTable, compareText } from "../table";
-import { Button, CopyButton, PathText, Link, PageHead, Status } from "../ui";
-import { Empty, Waiting } from "../waiting";
-import { EndSession } from "./session-box";
+import { Button, CopyButton, Link, PageHead, Status } from "../ui";
+import { None, Waiting } from "../waiting";
+import { EndSession, HeldKeys } from "./session-box";
 
 export function SessionsPage({ dc }: { dc: string }): JSX.Element {
   const live = useSessions();
@@ -27,7 +28,7 @@ export function SessionsPage({ dc }: { dc: string }): JSX.Element {
       <PageHead title="Sessions and locks" count={live.at.value ? plural(sessions.length, "session") : undefined} />
       <ListTools label="Filter sessions" shown={shown.length} total={sessions.length} properties={["Name", "ID", "Node", "Keys", "Behavior"]} />
       {live.at.value === 0 ? <Waiting what="the sessions" error={live.error.value} /> : sessions.length === 0 ? (
-        <Empty title="There are no sessions"><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></Empty>
+        <None title="There are no sessions" what="sessions" hidden={live.partial.value}><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></None>
       ) : shown.length === 0 ? <NothingFound what="sessions" /> : (
         <>
           <SessionTable dc={dc} sessions={shown} readAt={live.at.value} refresh={live.refresh} changed={changed} />
@@ -54,12 +55,7 @@ export function SessionTable({ dc, sessions, readAt, refresh, changed }: { dc: s
     { id: "Node", title: "Node", sort: (a, b) => compareText(a.Node, b.Node), render: ({ Node }) => <Link data-row to={paths.node(dc, Node, "lock-sessions")}>{Node}</Link> },
     {
       id: "held", title: "Holds", width: "minmax(0, 3.2fr)", address: true, // Docker's engines have theirs in the key
-      render: ({ HeldKeys }) => HeldKeys === undefined ? <span class="hint">unknown</span> : HeldKeys.length === 0 ? <span class="hint">nothing</span> : (
-        <ul class="plain-list">
-          {HeldKeys.slice(0, 4).map((key) => <li key={key}><Link class="break" to={key.endsWith("/") ? folderPath(dc, key) : keyPath(dc, key)}><PathText path={key} /></Link></li>)}
-          {HeldKeys.length > 4 && <li class="hint">and {HeldKeys.length - 4} more</li>}
-        </ul>
-      ),
+      render: ({ HeldKeys: held }) => held === undefined ? <span class="hint">unknown</span> : held.length === 0 ? <span class="hint">nothing{partly.value && " that you may read"}</span> : <HeldKeys dc={dc} held={held} shown={4} />,
     },
     {
       id: "left", title: "Time left", width: "8.5rem", sort: (a, b) => (a.ExpiresInMs ?? 1e12) - (b.ExpiresInMs ?? 1e12),
