@@ -47,10 +47,9 @@ def test_moving_a_folder_skips_and_reports_a_key_that_was_deleted_meanwhile(
     dialog.get_by_label("To the folder").fill("race/new/")
     call_api(agent, "DELETE", "/v1/kv/race/old/b")
     dialog.get_by_role("button", name="Move 3 keys").click()
-    expect(site.page.get_by_text(re.compile(r"^Moved "))).to_be_visible()
+    expect(dialog.get_by_label("Somebody else has deleted the key")).to_have_text("race/old/b → race/new/b")
+    expect(dialog).to_contain_text("Moved 2 of 3 keys")
     assert keys(agent) == ["new/a", "new/c"]
-    expect(site.page.get_by_text("Moved 2 keys, 1 failure")).to_be_visible()
-    expect(dialog).to_contain_text('"race/old/b" doesn\'t exist')
 
 
 @pytest.mark.parametrize("size", [1, 400_000], ids=["small value", "value too large for a transaction"])
@@ -62,9 +61,8 @@ def test_renaming_a_key_that_was_deleted_meanwhile_does_not_create_the_new_key(
     dialog.get_by_label("New name of the key").fill("race/new/b")
     call_api(agent, "DELETE", "/v1/kv/race/old/b")
     dialog.get_by_role("button", name="Move").click()
-    expect(site.page.get_by_text(re.compile(r"^Moved "))).to_be_visible()
+    expect(dialog.get_by_label("Somebody else has deleted the key")).to_have_text("race/old/b → race/new/b")
     assert keys(agent) == ["old/a", "old/c"]
-    expect(site.page.get_by_text("Moved 0 keys, 1 failure")).to_be_visible()
 
 
 @pytest.mark.gate
@@ -87,7 +85,8 @@ def test_deleting_a_folder_skips_and_reports_a_key_that_was_overwritten_meanwhil
     dialog = open_dialog(site, "old/", "Delete", "3 keys")
     put(agent, "race/old/b", b"newer")
     dialog.get_by_role("button", name="Delete 3 keys").click()
-    expect(site.page.get_by_text("Deleted 2 keys, 1 failure")).to_be_visible()
+    expect(dialog.get_by_role("region", name="Changed meanwhile")).to_have_text("race/old/b")
+    expect(dialog).to_contain_text("Deleted 2 of 3 keys")
     assert keys(agent) == ["old/b"]
 
 

@@ -112,10 +112,10 @@ def test_import_previews_differences_before_writing(site: BrowserTab, seeded: Cl
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("File").set_input_files(tmp_path / "import.json")
     expect(dialog).to_contain_text("1 new, 1 changed, 1 the same.")
-    expect(dialog).to_contain_text("1 entry of the file are repeated later in it")
+    expect(dialog).to_contain_text("1 entry of the file is repeated later in it")
     dialog.get_by_role("region", name="Values that differ").get_by_text("in/differs").click()
     expect(dialog.get_by_text("Flags: 0 becomes 7")).to_be_visible()
-    shown = dialog.get_by_label("Stored and new value of in/differs")
+    shown = dialog.get_by_label("Old and new value of in/differs")
     expect(shown).to_contain_text("removed: − two")
     expect(shown).to_contain_text("added: + three")
     assert get(agent, "in/differs")["Value"] == b"one\ntwo\n"  # type: ignore[index]
@@ -212,24 +212,41 @@ def test_value_over_the_transaction_size_limit_can_be_renamed_deleted_and_restor
     call_api(agent, "DELETE", "/v1/kv/long/?recurse")
 
 
-def test_import_uses_the_chosen_prefix_even_if_an_outdated_preview_finishes_last(
-    site: BrowserTab, seeded: Cluster
-) -> None:
+def test_import_drops_a_preview_that_was_begun_before_the_prefix_was_chosen(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "restore/x", b"1")
     page = site.open("dc1/kv/restore/")
-    held: list[Any] = []
-    page.route("**/v1/kv/?*recurse=*", held.append)
     page.get_by_role("button", name="Import").click()
     dialog = page.get_by_role("dialog")
     text = json.dumps([{"key": key, "flags": 0, "value": "MQ=="} for key in ("alpha", "beta")])
     dialog.get_by_label("or its text").fill(text)
-    dialog.get_by_label("Put the keys below restore/").click()
+    with site.held_back("**/v1/kv/?*recurse=*"):
+        dialog.get_by_role("button", name="Check").click()
+        dialog.get_by_label("Put the keys below restore/").click()
+    dialog.get_by_role("button", name="Check").click()
     expect(dialog).to_contain_text("new: restore/alpha")
-    with page.expect_event("requestfinished", lambda request: request == held[0].request):
-        held[0].continue_()
     dialog.get_by_role("button", name="Import 2 keys").click()
     expect(page.get_by_text("Imported 2 keys")).to_be_visible()
     assert call_api(agent, "GET", "/v1/kv/restore/?keys") == ["restore/alpha", "restore/beta", "restore/x"]
     assert get(agent, "alpha") is None
     call_api(agent, "DELETE", "/v1/kv/restore/?recurse")
+
+
+def test_import_never_writes_a_text_that_was_edited_after_its_preview(site: BrowserTab, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    for name in "xy":
+        put(agent, f"imp/{name}", b"stored")
+    page = site.open("dc1/kv/imp/")
+    page.get_by_role("button", name="Import").click()
+    dialog = page.get_by_role("dialog")
+    text, submit = dialog.get_by_label("or its text"), dialog.locator(".dialog-actions .primary")
+    text.fill(json.dumps([{"key": "imp/x", "value": "bmV3"}]))
+    submit.click()
+    dialog.get_by_label("Overwrite").check()
+    text.fill(json.dumps([{"key": "imp/y", "value": "bmV3"}]))
+    expect(dialog.get_by_role("region", name="Values that differ")).to_have_count(0)
+    submit.click(delay=300)
+    expect(dialog.get_by_role("region", name="Values that differ")).to_have_text("imp/y")
+    expect(dialog.get_by_label("Overwrite")).not_to_be_checked()
+    assert site.writes == []
+    call_api(agent, "DELETE", "/v1/kv/imp/?recurse")

@@ -67,6 +67,9 @@ def test_deleted_keys_of_a_folder_can_be_restored_singly_or_all_at_once(site: Br
     site.open("dc1/kv/lost/")
     expect(rows).to_have_count(3)  # a folder that is gone as a whole says so by itself
     page.get_by_role("button", name="Restore all").click()
+    expect(page.get_by_role("dialog")).to_contain_text("Keys that were moved or renamed are among them")
+    expect(page.get_by_label("Keys to restore")).to_contain_text("lost/deep/gone")
+    page.get_by_role("button", name="Restore 3 keys").click()
     expect(page.get_by_text("Restored 3 keys")).to_be_visible()
     assert sorted(call_api(agent, "GET", "/v1/kv/lost/?keys")) == ["lost/deep/gone", "lost/gone", "lost/kept"]
     call_api(agent, "DELETE", "/v1/kv/lost/?recurse")
@@ -88,6 +91,7 @@ def test_restore_all_brings_back_the_last_value_of_a_busy_key_and_no_ended_lock(
     page = site.open("dc1/kv/ended/?deleted=1")
     expect(page.get_by_role("table", name="Deleted keys").locator("[data-row]")).to_have_text(["plain", "busy"])
     page.get_by_role("button", name="Restore all").click()
+    page.get_by_role("button", name="Restore 2 keys").click()
     expect(page.get_by_text("Restored 2 keys")).to_be_visible()
     assert call_api(agent, "GET", "/v1/kv/ended/?keys") == ["ended/busy", "ended/plain"]
     assert get(agent, "ended/busy")["Value"] == b"7"  # type: ignore[index]
@@ -117,10 +121,12 @@ def test_over_1000_deleted_keys_can_be_restored_in_batches(site: BrowserTab, see
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"many-lost/{number:04}", "Value": "eA=="} for number in range(1003)])
     call_api(agent, "DELETE", "/v1/kv/many-lost/?recurse")
-    page = site.open("dc1/kv/many-lost/?deleted=1")
+    page = site.open("dc1/kv/many-lost/")
     page.get_by_role("button", name="Restore these").click()
+    page.get_by_role("button", name="Restore 1 000 keys").click()
     expect(page.get_by_role("heading", name="3 deleted keys")).to_be_visible()
     page.get_by_role("button", name="Restore all").click()
+    page.get_by_role("button", name="Restore 3 keys").click()
     expect(page.get_by_text("Restored 3 keys")).to_be_visible()
     assert len(call_api(agent, "GET", "/v1/kv/many-lost/?keys")) == 1003
     call_api(agent, "DELETE", "/v1/kv/many-lost/?recurse")
@@ -192,7 +198,7 @@ def test_delete_and_forget_is_refused_if_the_folder_changed_since_the_dialog_ope
     confirm.click()
     expect(page.get_by_role("dialog")).to_contain_text("wiped/ was changed meanwhile")
     assert site.writes == []
-    page.get_by_role("button", name="Cancel").click()
+    page.get_by_role("button", name="Close").last.click()
     ask_to_forget(page).click()
     expect(page.get_by_text("Deleted and forgot 2 keys")).to_be_visible()
     assert call_api(agent, "GET", "/v1/kv/wiped?keys") == ["wiped-not"]
@@ -215,9 +221,9 @@ def test_delete_and_forget_keeps_the_key_if_its_history_cannot_be_erased(site: B
     confirm = ask_to_forget(page)
     page.route("**/v1/erase/**", lambda route: route.fulfill(status=404), times=1)
     confirm.click()
-    expect(page.get_by_role("dialog")).to_contain_text("Nothing was deleted")
+    expect(page.get_by_role("dialog")).to_contain_text("This agent cannot delete and forget in one step")
     put(agent, "stays/a/b", b"changed")
-    confirm.click()
+    page.get_by_role("button", name="Try again").click()
     expect(page.get_by_role("dialog")).to_contain_text("stays/a/b was changed meanwhile")
     assert (
         set(call_api(agent, "GET", "/v1/kv/stays/?keys")) == remembered(agent, "stays/") == {"stays/a//b", "stays/a/b"}
@@ -231,7 +237,8 @@ def test_deleting_a_key_with_a_non_utf8_name_is_reported_as_a_failure(site: Brow
     page = site.open("dc1/kv/not-utf8/")
     page.get_by_role("button", name="Delete", exact=True).click()
     page.get_by_role("button", name="Delete 1 key").click()
-    expect(page.get_by_text("Deleted 0 keys, 1 failure")).to_be_visible()
+    expect(page.get_by_role("button", name="Try again")).to_be_visible()
+    expect(page.get_by_text("Deleted 0 of 1 key")).to_be_visible()
     call_api(agent, "DELETE", "/v1/kv/not-utf8/?recurse")
 
 
@@ -292,3 +299,57 @@ def test_forget_history_erases_a_deleted_keys_history_unless_the_key_was_recreat
     page.get_by_role("button", name="Forget its history").click()
     page.get_by_role("button", name="Forget", exact=True).click()
     expect(page.get_by_text("No change of this key is remembered")).to_be_visible()
+
+
+def test_a_link_to_a_change_beyond_the_first_page_of_the_history_opens_that_change(
+    site: BrowserTab, seeded: Cluster
+) -> None:
+    agent = seeded.agents[0]
+    put(agent, "linked", b"oldest")
+    index = call_api(agent, "GET", "/v1/kv/linked")[0]["ModifyIndex"]
+    for value in (b"middle", b"newest"):
+        put(agent, "linked", value)
+    page = site.page
+    page.route(
+        re.compile(r"/v1/history/linked\?.*limit=50"),
+        lambda route: route.continue_(url=route.request.url.replace("limit=50", "limit=2")),
+    )
+    site.open(f"dc1/kv/linked/edit?view=history&index={index}")
+    expect(page.get_by_label("After the change")).to_contain_text("oldest")
+    site.open("dc1/kv/linked/edit?view=history&index=1")
+    expect(page.get_by_text("The servers have forgotten this change")).to_be_visible()
+    call_api(agent, "DELETE", "/v1/kv/linked")
+
+
+def test_restore_writes_the_last_value_of_a_key_that_was_saved_many_times(site: BrowserTab, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    for number in range(10):
+        put(agent, "often/key", b"%d" % number)
+    call_api(agent, "DELETE", "/v1/kv/often/key")
+    for value in (b"9", b"FINAL"):
+        put(agent, "often/key", value)
+    call_api(agent, "DELETE", "/v1/kv/often/key")
+    page = site.open("dc1/kv/often/?deleted=1")
+    page.get_by_role("button", name="Restore", exact=True).click()
+    expect(page.get_by_text("Restored often/key")).to_be_visible()
+    assert agent.kv_get("often/key") == b"FINAL"
+    call_api(agent, "DELETE", "/v1/kv/often/key")
+
+
+def test_restore_is_refused_if_the_key_was_written_and_deleted_again_since_it_was_listed(
+    site: BrowserTab, seeded: Cluster
+) -> None:
+    agent = seeded.agents[0]
+    put(agent, "twice/key", b"first")
+    call_api(agent, "DELETE", "/v1/kv/twice/key")
+    page = site.page
+    page.route(re.compile(r"/v1/kv/twice/\?.*index="), lambda route: None)  # The page learns of no later write.
+    site.open("dc1/kv/twice/?deleted=1")
+    restore = page.get_by_role("button", name="Restore", exact=True)
+    expect(restore).to_be_visible()
+    put(agent, "twice/key", b"second")
+    call_api(agent, "DELETE", "/v1/kv/twice/key")
+    restore.click()
+    expect(page.get_by_text(re.compile("^Restored "))).to_be_visible()
+    assert get(agent, "twice/key") is None
+    expect(page.get_by_role("dialog")).to_contain_text("The history of the key has changed")

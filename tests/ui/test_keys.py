@@ -292,8 +292,8 @@ def test_folders_and_selected_keys_are_moved_without_overwriting_existing_keys(
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("To the folder").fill("to")
     dialog.get_by_role("button", name="Move 2 keys").click()
-    expect(dialog).to_contain_text("2 of 2, 1 failed")
-    expect(dialog.get_by_role("listitem").last).to_contain_text("to/001")
+    expect(dialog).to_contain_text("Moved 1 of 2 keys")
+    expect(dialog.get_by_label("A key of the new name exists already")).to_have_text("from/001 → to/001")
     assert get(agent, "from/001") is not None and get(agent, "from/000") is None
     entry = get(agent, "to/001")
     assert entry is not None and entry["Value"] == b"in the way" and get(agent, "to/000") is not None

@@ -91,7 +91,7 @@ def test_every_kv_list_request_of_the_ui_is_paginated(site: BrowserTab, agent: A
     press(page, "Import")
     text = json.dumps([{"key": key, "value": ""} for key in ("a", "huge/000000", "huge/100000", "z")])
     page.get_by_label("or its text").fill(text)
-    page.get_by_label("or its text").blur()
+    press(page, "Check")
     expect(page.get_by_role("dialog")).to_contain_text("2 new, 0 changed, 2 the same")
     assert sum("/kv/?" in each and "recurse=" in each for each in lists) <= 4, "the keys between are skipped"
     assert [each for each in lists if "page-size=" not in each] == []

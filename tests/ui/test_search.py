@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
 from tests.kit.processes import Cluster, call_api
 from tests.ui.accessibility import violations
-from tests.ui.seeding import put_many, register_service
+from tests.ui.seeding import put, put_many, register_service
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import write
 
@@ -74,3 +75,22 @@ def test_search_finds_instances_without_reloading_the_catalog_for_each_query(sit
     rows.click()
     expect(page.locator("h1")).to_contain_text("stall-4")
     write(agent, "catalog/deregister", {"Node": "market"})
+
+
+@pytest.mark.parametrize(
+    ("typed", "found"),
+    [("meta.name: foo", "yaml"), ("buried", "binary"), ("zz/java", "java"), ('"-Xmx512m"', "java")],
+)
+def test_the_search_of_keys_finds_plain_text_binary_values_and_whole_paths(
+    site: BrowserTab, seeded: Cluster, typed: str, found: str
+) -> None:
+    for name, value in (("java", b"java -Xmx512m"), ("yaml", b"meta.name: foo"), ("binary", b"\0\xffburied\0")):
+        put(seeded.agents[0], f"zz/{name}", value)
+    page = site.open(f"dc1/kv/zz/?below=1&values=1&q={quote(typed)}")
+    expect(page.locator("[data-row]")).to_have_text([found])
+    call_api(seeded.agents[0], "DELETE", "/v1/kv/zz/?recurse")
+
+
+def test_the_search_of_keys_explains_a_leading_minus(site: BrowserTab) -> None:
+    page = site.open("dc1/kv/app/?below=1&q=-Xmx512m")
+    expect(page.get_by_text("A minus leaves out")).to_contain_text('"-xmx512m"')

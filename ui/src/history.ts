@@ -36,8 +36,6 @@ export interface Past {
   more: boolean;
   /** The parts that are not recorded, begin later or were lost, as sentences. */
   warnings: string[];
-  /** Keys that the token may not read may be missing. */
-  partial?: boolean;
   /** Why the agent does not show it to this token. */
   refusal?: string;
 }
@@ -70,7 +68,7 @@ async function readPast(prefix: string, query: Query, again = (tries: number) =>
   const wanted = plain ? query : { ...query, recurse: "", limit: CHANGES_MAX };
   for (let tries = 1; ; tries++) {
     const stale = Date.now() < forgottenAt.peek() + BEHIND_MS ? undefined : "";
-    const { data, status, warnings, partial } = await call<{ Changes: Change[]; Next: string }>(
+    const { data, status, warnings } = await call<{ Changes: Change[]; Next: string }>(
       "GET", keyUrl(addressablePart(prefix), "history"), { query: { stale, ...wanted }, accept: [404, 429, 501] },
     );
     historyUnsupported.value = status === 501;
@@ -78,7 +76,7 @@ async function readPast(prefix: string, query: Query, again = (tries: number) =>
     if (status === 404) return warnings.length > 0 ? { changes: [], more: false, warnings } : null;
     if (status === 200) {
       const changes = data.Changes.filter(({ Key }) => ("recurse" in query ? Key.startsWith(prefix) : Key === prefix));
-      return { changes, more: data.Next !== "", warnings, partial };
+      return { changes, more: data.Next !== "", warnings };
     }
     await new Promise((resolve) => setTimeout(resolve, Math.min(BUSY_PAUSE_MS * 2 ** (tries - 1), BUSY_PAUSE_MAX_MS)));
     if (!again(tries)) throw new HttpError(status, "The agent has too many requests. Try again later");

@@ -14,6 +14,7 @@ import { restoring, startJob, undoing } from "../jobs";
 import { formatJson, jsonProblem } from "../json";
 import { type RawEntry, isOwn, isSame, putKey, readKey } from "../kv";
 import { keyPath } from "../paths";
+import { may } from "../permissions";
 import { isElsewhere, location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { toast } from "../toasts";
@@ -256,7 +257,7 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
   return (
     <section aria-label="Deleted keys">
       <Gaps past={past} />
-      {deletions.length === 0 ? <None title="No deletion is remembered here" what="deleted keys here" hidden={past.partial === true} /> : (
+      {deletions.length === 0 ? <None title="No deletion is remembered here" what="deleted keys here" hidden={!may("key:read", prefix)} /> : (
         <>
           <h2>
             {plural(deletions.length, "deleted key")}{" "}
