@@ -321,7 +321,7 @@ def test_a_value_from_before_the_tokens_time_is_called_withheld_and_is_not_resto
     assert violations(page) == []
     site.open("dc1/kv/docker/old/?deleted=1")
     page.get_by_role("button", name="Restore", exact=True).click()
-    expect(page.get_by_text("1 key could not be restored: former values are withheld")).to_contain_text('acl = "write"')
+    expect(page.get_by_role("dialog").get_by_text("former values are withheld")).to_contain_text('acl = "write"')
     expect(page.get_by_text("not kept")).to_have_count(0)
     assert site.writes == []
     ask(guarded, "DELETE", f"/v1/acl/token/{token['AccessorID']}")

@@ -126,6 +126,7 @@ def test_log_out_ends_the_login_and_its_drafts_in_other_tabs(site: BrowserTab, k
     page = site.open("dc1/kv/secret/key/edit")
     log_in(page, MANAGEMENT, keep=keep)
     type_draft(page)
+    page.on("dialog", lambda question: question.dismiss())  # Nobody can choose to stay on the old page.
     other = another_tab(site)
     if not keep:
         log_in(other, MANAGEMENT)
@@ -190,8 +191,10 @@ def test_log_out_drops_recent_names_undo_and_what_back_would_draw(site: BrowserT
 )
 def test_logging_in_again_keeps_what_was_typed(site: BrowserTab, agent: AgentProcess, path: str, label: str) -> None:
     token = new_manager(agent, "ends while typing")
-    page = open_as(site, token["SecretID"], path)
+    page = open_as(site, MANAGEMENT, path)
     page.get_by_label(label).fill(RULES)
+    log_in(page, token["SecretID"])
+    expect(page.get_by_label(label)).to_have_value(RULES)
     delete(agent, token)
     page.get_by_role("button", name="Live").click()  # Following again reads at once, and so meets the refusal.
     page.get_by_role("button", name="Follow again").click()

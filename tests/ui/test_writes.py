@@ -96,20 +96,32 @@ def test_a_name_that_was_typed_but_not_added_is_saved(site: BrowserTab, agent: A
     assert token["ServiceIdentities"] == [{"ServiceName": "shop"}, {"ServiceName": "shop2"}]
 
 
-def test_a_double_click_fires_one_event_and_the_button_is_busy_meanwhile(site: BrowserTab) -> None:
+def begin_event(site: BrowserTab, name: str, payload: str = "") -> Any:
     page = open_as(site, MANAGEMENT, "dc1/events")
     button(page, "Fire an event").click()
-    page.get_by_label("Name").fill("   ")
-    expect(button(page, "Fire")).to_be_disabled()
-    page.get_by_label("Name").fill("once")
-    page.get_by_label("Payload").fill("long " * 50 + "end")
+    page.get_by_label("Name").fill(name)
+    page.get_by_label("Payload").fill(payload)
+    return page
+
+
+def test_a_double_click_fires_one_event(site: BrowserTab) -> None:
+    page = begin_event(site, "once")
     with site.held_back("**/v1/event/fire/*"):
         button(page, "Fire").dblclick()
         page.keyboard.press("Enter")
-        expect(page.locator("[aria-busy]")).to_be_focused()
-    button(page, "Open the payload of once").click()
-    expect(page.get_by_role("dialog")).to_contain_text("long end")
+    expect(page.get_by_role("table")).to_contain_text("once")
     assert len(site.writes) == 1
+
+
+def test_an_event_needs_a_name_shows_that_it_is_being_fired_and_can_be_read_whole(site: BrowserTab) -> None:
+    page = begin_event(site, "   ", "long " * 50 + "end")
+    expect(button(page, "Fire")).to_be_disabled()
+    page.get_by_label("Name").fill("long")
+    with site.held_back("**/v1/event/fire/*"):
+        button(page, "Fire").click()
+        expect(page.locator("[aria-busy]")).to_be_focused()
+    button(page, "Open the payload of long").click()
+    expect(page.get_by_role("dialog")).to_contain_text("long end")
 
 
 @pytest.mark.parametrize("repetition", ["second click", "held key"])
@@ -163,10 +175,7 @@ def test_a_write_whose_answer_is_lost_says_that_it_may_have_happened(site: Brows
 
 
 def test_a_failure_is_shown_after_its_dialog_was_closed(site: BrowserTab) -> None:
-    page = open_as(site, MANAGEMENT, "dc1/events")
-    button(page, "Fire an event").click()
-    page.get_by_label("Name").fill("too-large")
-    page.get_by_label("Payload").fill("x" * 20_000)
+    page = begin_event(site, "too-large", "x" * 20_000)
     with site.held_back("**/v1/event/fire/*"):
         button(page, "Fire").click()
         page.keyboard.press("Escape")
