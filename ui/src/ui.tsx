@@ -64,14 +64,15 @@ export const isPermitted = (writes: true | Permission): boolean => (writes === t
 export function Button({ icon, children, onClick, kind = "plain", iconOnly, writes, disabled, busy, title, pressed, id }: ButtonProps): JSX.Element | null {
   if (writes && !isPermitted(writes)) return null;
   const reason = writes ? readOnlyReason.value : "";
+  const off = disabled || busy || reason !== "";
   return (
     <button
       type="button"
       id={id}
       class={`button ${kind} ${iconOnly ? "icon-only" : ""}`}
       onClick={onClick}
-      disabled={(disabled && busy === undefined) || reason !== ""}
-      aria-disabled={disabled || busy || undefined}
+      disabled={off && busy === undefined}
+      aria-disabled={off || undefined}
       aria-busy={busy || undefined}
       title={reason || title}
       aria-pressed={pressed}
