@@ -50,10 +50,10 @@ def session(agent: AgentProcess, ttl: str = "1h", behavior: str = "delete", name
     return str(call_api(agent, "PUT", "/v1/session/create", body)["ID"])
 
 
-def register_engine(agent: AgentProcess, address: str, ttl: str = "1h") -> str:
+def register_engine(agent: AgentProcess, address: str, ttl: str = "1h", folder: str = "docker/nodes/") -> str:
     """What an engine does when it starts; returns the session."""
     held_by = session(agent, ttl)
-    key = f"docker/nodes/{address}"
+    key = folder + address
     put(agent, key, address.encode(), f"?flags={LOCK_FLAGS}&acquire={held_by}")
     return held_by
 

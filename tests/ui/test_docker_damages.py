@@ -65,7 +65,7 @@ def test_a_repair_of_keys_that_changed_meanwhile_does_nothing(site: BrowserTab, 
     put(damaged, COUNT, b'{"Count":2}')
     dialog = page.get_by_role("dialog")
     dialog.get_by_role("button", name="Make this change").click()
-    expect(dialog).to_contain_text("Somebody else has changed its keys meanwhile")
+    expect(dialog).to_contain_text("Its keys have changed since they were shown")
     count = get(damaged, COUNT)
     assert count is not None and count["Value"] == b'{"Count":2}'
 
@@ -84,3 +84,36 @@ def test_docker_repair_page_and_dialog_have_no_accessibility_violations(
         page.keyboard.press("Escape")
         expect(page.get_by_role("button", name="Cure all 2")).to_be_focused()
         assert violations(page) == []
+
+
+def test_a_second_attempt_to_cure_all_makes_only_the_cures_that_are_left(
+    site: BrowserTab, damaged: AgentProcess
+) -> None:
+    sent: list[Any] = []
+
+    def fail_the_second(route: Any) -> None:
+        sent.append(route)
+        if len(sent) == 2:
+            route.fulfill(status=500, body="No cluster leader")
+        else:
+            route.continue_()
+
+    page = site.open("dc1/docker")
+    page.route("**/v1/txn", fail_the_second)
+    page.get_by_role("button", name="Cure all 2").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_role("button", name="Make these 2 changes").click()
+    expect(dialog).to_contain_text("Already cured: 1 of 2.")
+    dialog.get_by_role("button", name="Make this change").click()
+    expect(page.get_by_text("Cured 2 damages")).to_be_visible()
+    count = get(damaged, COUNT)
+    assert count is not None and count["Value"] == b'{"Count":0}'
+
+
+def test_networks_are_not_shown_as_sound_if_the_check_fails(site: BrowserTab) -> None:
+    site.page.route("**/docker-damages*", lambda route: route.fulfill(status=500, body="out of memory"))
+    page = site.open("dc1/docker")
+    expect(page.locator(".notice").filter(has_text="could not be checked for damage")).to_contain_text("out of memory")
+    expect(page.get_by_role("table", name="Networks")).to_contain_text("not checked for damage")
+    page.get_by_role("link", name="Overview").click()
+    expect(page.locator("section").filter(has_text="3 engines")).to_contain_text("not checked for damage")

@@ -53,9 +53,16 @@ def test_overview_reports_a_dead_server_removed_by_autopilot_until_it_is_replace
         with BrowserTab(browser, client.http_url, DESKTOP) as site:
             verdict = site.open("dc1/overview").locator("#verdict")
             expect(verdict).to_contain_text(f"Degraded. {dead.name} has left, or was removed after a failure.")
+            expect(site.open("dc1/nodes").get_by_role("row").filter(has_text=dead.name)).to_contain_text("or removed")
         with BrowserTab(browser, watched.http_url, DESKTOP) as site:
             verdict = site.open("dc1/overview").locator("#verdict")
             expect(verdict).to_contain_text(f"Degraded. {dead.name} has failed, and was removed. The cluster works")
+            expect(site.page.locator(".figure").filter(has_text="Services")).to_contain_text(
+                "not counting lost servers"
+            )
+            row = site.open("dc1/nodes").get_by_role("row").filter(has_text=dead.name)
+            expect(row).to_contain_text("failed, removed")
+            site.open("dc1/overview")
             cluster.add(cluster.new_agent(4, ["-retry-join", watched.address])).start()
             expect(verdict).to_contain_text("Healthy. All 3 servers are alive")
 

@@ -275,6 +275,9 @@ def test_search_terms_match_the_text_and_fields_of_a_row(logic: Any) -> None:
         ('"words two"', False),
         ("tag:v1", True),
         ("tag:green", False),
+        ("tag:v", False),
+        ("tag:", True),
+        ("meta.name:", False),
         ("-tag:green status:crit", True),
         ("http://x", False),
     ):

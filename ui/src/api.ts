@@ -47,6 +47,8 @@ export interface CallOptions {
   token?: string;
   /** Asks the agent's own datacenter, whichever is shown. */
   local?: boolean;
+  /** The page does not show its answer, so nothing is hidden from the page if the answer is `partial`. */
+  aside?: boolean;
 }
 
 /** A read whose answer does not begin for so long is given up. Writes are not: they may still happen. */
@@ -107,7 +109,7 @@ let probing: Promise<boolean> | null = null;
 
 /** Whether the agent itself answers. The probe outlasts earlier reads, which may hold all of the browser's connections. */
 function probe(): Promise<boolean> {
-  probing ??= send("GET", PROBE, { token: "", takesSeconds: 1 }).then(() => true, () => false).finally(() => (probing = null));
+  probing ??= send("GET", PROBE, { token: "", takesSeconds: 1, aside: true }).then(() => true, () => false).finally(() => (probing = null));
   return probing;
 }
 
@@ -151,8 +153,8 @@ async function send(
     const filtered = response.headers.get("X-Consul-Results-Filtered-By-ACLs") === "true";
     const policy = response.headers.get("X-Consul-Default-ACL-Policy");
     if (policy === "allow" || policy === "deny") defaultPolicy.value = policy;
-    const partial = path !== PROBE && (filtered || (!secret && policy === "deny"));
-    if (partial) partly.value = true;
+    const partial = filtered || (!secret && policy === "deny");
+    if (partial && !options.aside) partly.value = true;
     unreachableSince.value = null;
     lastAnswerAt.value = Date.now();
     return { text, response, partial };

@@ -224,7 +224,7 @@ function LeaderlessBanner({ since }: { since: number }): JSX.Element {
 /** The cluster works, but something on this page cannot be read again. */
 function OutdatedBanner(): JSX.Element | null {
   const [first] = failedUpdates.value;
-  if (!first) return null;
+  if (!first || leaderlessSince.value !== null) return null;
   const [live, error] = first;
   return <Banner level="bad">Some of the data below is from {formatTime(live.at.value)}, and cannot be updated: {error.message}</Banner>;
 }

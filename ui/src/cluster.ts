@@ -79,6 +79,7 @@ function silence(text: string): Leaderless {
 }
 
 async function askForLeader(): Promise<void> {
+  const askedAt = Date.now();
   let failure: HttpError | undefined;
   const found = await ofServers("status/leader", (error) => {
     failure = error;
@@ -87,7 +88,7 @@ async function askForLeader(): Promise<void> {
   if (found) leaderlessSince.value = null;
   else if (leaderlessSince.value === null) {
     changing = leader.value !== null;
-    leaderlessSince.value = changing ? Date.now() : 0;
+    leaderlessSince.value = changing ? askedAt : 0;
     if (!changing) void askLastLeaderSeen();
   }
   leader.value = found;

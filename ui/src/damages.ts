@@ -27,12 +27,12 @@ const POLL_MS = 5000;
 /** No two damages concern the same key. */
 export const idOf = ({ Changes: [first] }: Damage): string => first.Key;
 
-export function useDamages(): Live<Damage[]> {
-  return useLive<Damage[]>("internal/ui/docker-damages", { every: POLL_MS, query: { prefix: prefixInUse.value, stale: undefined }, permission: ["key:read", prefixInUse.value] });
+export function useDamages(wanted = true): Live<Damage[]> {
+  return useLive<Damage[]>(wanted ? "internal/ui/docker-damages" : null, { every: POLL_MS, query: { prefix: prefixInUse.value, stale: undefined }, permission: ["key:read", prefixInUse.value] });
 }
 
-/** Each is cured whole or not at all. Those that are cured leave the list at once. */
-export async function cure(wanted: Damage[], live: Live<Damage[]>): Promise<void> {
+/** Each is cured whole or not at all. Those that are cured leave the list at once, and are told to `onCured`. */
+export async function cure(wanted: Damage[], live: Live<Damage[]>, onCured: (damage: Damage) => void): Promise<void> {
   for (const damage of wanted) {
     try {
       await transaction(damage.Changes.map(({ Key: key, Flags: flags, Index: index, After }) =>
@@ -40,9 +40,10 @@ export async function cure(wanted: Damage[], live: Live<Damage[]>): Promise<void
     } catch (error) {
       live.refresh();
       if (!(error instanceof TransactionError)) throw error;
-      throw new Error(`Not cured: ${damage.What}. Somebody else has changed its keys meanwhile, so they were left alone. Close this and look again.`);
+      throw new Error(`Not cured: ${damage.What}. Its keys have changed since they were shown, so they were left alone. Close this and look again.`);
     }
     live.data.value = live.data.value?.filter((each) => idOf(each) !== idOf(damage));
+    onCured(damage);
   }
   live.refresh();
 }

@@ -1,19 +1,19 @@
 // What Docker engines keep in the store, decoded: engines, overlay networks, endpoints. What is damaged the agent tells
 // (damages.ts). Shapes: pyconsul/docker/scan.py. A value of an unknown shape becomes a problem of its row.
 //
-// An engine registers as docker/nodes/HOST:PORT, and is alive while a session holds that key.
+// An engine registers as HOST:PORT in a folder, usually docker/nodes/, and is alive while a session holds that key.
 import { computed, effect, signal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
+import { useEffect, useMemo } from "preact/hooks";
 import { call } from "./api";
-import { leader } from "./cluster";
+import { leader, now } from "./cluster";
 import { asText, fromBase64 } from "./bytes";
-import { USUAL, foundPrefix, prefixInUse } from "./docker-prefix";
+import { locateDocker } from "./docker-location";
+import { ENGINE_KEYS, NETWORK_KEYS, USUAL, chosenPrefix, enginesFolder, foundLocation, prefixInUse } from "./docker-prefix";
 import { formatNumber } from "./format";
-import type { RawEntry } from "./kv";
-import { justBefore, keyUrl, positionOf } from "./kv";
-import { readPage } from "./listing";
-import { useLive } from "./live";
-import { dockerPrefix, token } from "./settings";
+import { type RawEntry, justBefore, keyUrl } from "./kv";
+import { paused, useLive, visible } from "./live";
+import { may } from "./permissions";
+import { token } from "./settings";
 import { unfold } from "./json";
 
 export interface Engine {
@@ -77,7 +77,10 @@ export interface Docker {
   /** Endpoints whose network is unknown. */
   strays: Endpoint[];
   pools: Pool[];
+  /** There is no engine and no network. */
   empty: boolean;
+  /** Also without a network, its other keys may be left, and be damaged. */
+  hasKeys: boolean;
 }
 
 type Json = Record<string, unknown>;
@@ -115,7 +118,7 @@ function bitSet(sequence: string): { total: number; used: number } | null {
   }
 }
 
-export function decodeDocker(entries: RawEntry[], prefix: string): Docker {
+export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = prefix + ENGINE_KEYS): Docker {
   const engines: Engine[] = [];
   const networks = new Map<string, Network>();
   const endpoints: Endpoint[] = [];
@@ -125,8 +128,9 @@ export function decodeDocker(entries: RawEntry[], prefix: string): Docker {
   for (const entry of entries) {
     const path = entry.Key.slice(prefix.length);
     const parts = path.split("/");
-    if (path.startsWith("nodes/") && path !== "nodes/") engines.push(engineOf(entry, path.slice(6)));
-    if (!path.startsWith("network/v1.0/")) continue;
+    const name = entry.Key.slice(ofEngines.length);
+    if (entry.Key.startsWith(ofEngines) && /^[^/]+$/.test(name)) engines.push(engineOf(entry, name));
+    if (!entry.Key.startsWith(prefix + NETWORK_KEYS)) continue;
     const [, , kind, ...rest] = parts;
     const value = () => readJson(entry);
     if (kind === "network" && rest[0]) networks.set(rest[0], networkOf(entry, rest[0], value()));
@@ -157,6 +161,7 @@ export function decodeDocker(entries: RawEntry[], prefix: string): Docker {
     strays: endpoints.filter(({ networkId }) => !networks.has(networkId)),
     pools,
     empty: engines.length === 0 && networks.size === 0,
+    hasKeys: entries.length > 0,
   };
 }
 
@@ -234,30 +239,13 @@ function endpointOf(entry: RawEntry, networkId: string, id: string, value: unkno
 
 // Where the keys are
 
-let looked = false;
-
-const LOOK_PAGES = 5;
 /** A folder with more is not read: a part of Docker's keys would look like damage. */
 const KEYS_MAX = 100_000;
-
-/** Engines that were started with a path keep everything below it: looks once at a few pages of names. */
-async function lookForPrefix(): Promise<void> {
-  if (looked) return;
-  looked = true;
-  for (let page = 0, after = ""; page < LOOK_PAGES; page++) {
-    const [names, next] = await readPage<string>("", { keys: "", stale: "" }, after);
-    const key = names.find((name) => /(^|\/)docker\/(nodes\/.|network\/v1\.0\/)/.test(name));
-    if (key) foundPrefix.value = key.slice(0, key.search(/(^|\/)docker\/(nodes\/|network\/)/) + (key.startsWith("docker/") ? 7 : 8));
-    if (key || !next) return;
-    // A top folder that fills a whole page is skipped.
-    const top = `${positionOf(names[0] ?? "").split("/")[0]}/`;
-    after = next.startsWith(top) ? `${top}\xff` : next;
-  }
-}
 
 /** The folder of networks that engines share by pyconsul's plugin. */
 export const SHARED = "docker-network/";
 const LOOK_MS = 2000;
+const MENU_LOOK_MS = 10_000;
 const seen = signal<readonly string[]>([]);
 
 /** Asks for the one name at the top that is this folder, if it exists. */
@@ -268,22 +256,26 @@ export function useThere(folder: string): { there: boolean | null; error: Error 
   const known = seen.value.includes(folder);
   const names = useLive<string[]>(known ? null : "kv/", { every: LOOK_MS, query: queryFor(folder) });
   const listed = names.data.value?.includes(folder) ?? false;
+  // A token that may not list the top may still read the folder.
+  const mayBeThere = names.status.value === 403 && may("key:read", folder) === true;
   useEffect(() => {
     if (listed) seen.value = [...seen.value, folder];
   }, [listed]);
-  return { there: known || (names.at.value > 0 ? listed : null), error: names.error.value };
+  return { there: known || mayBeThere || (names.at.value > 0 ? listed : null), error: names.error.value };
 }
 
 /** Whether something of Docker is in the store, as far as this tab has seen. */
-export const dockerThere = computed(() => prefixInUse.value !== USUAL || seen.value.length > 0);
+export const dockerThere = computed(() => prefixInUse.value !== USUAL || foundLocation.value !== null || seen.value.length > 0);
 
-/** For the menu of pages that do not show Docker: looks with every leader and token that is new. */
+/** For the menu of pages that do not show Docker: looks until it is there. */
 export function startLookingForDocker(): void {
+  const round = computed(() => (paused.value ? 0 : Math.floor(now.value / MENU_LOOK_MS)));
+  const readable = computed(() => [USUAL, SHARED].filter((folder) => may("key:read", folder)));
   effect(() => {
-    void token.value;
+    void round.value;
     if (!leader.value || dockerThere.peek()) return;
-    for (const folder of [USUAL, SHARED]) {
-      call<string[]>("GET", "kv/", { query: queryFor(folder) }).then(
+    for (const folder of readable.value) {
+      call<string[]>("GET", "kv/", { query: queryFor(folder), aside: true }).then(
         ({ data }) => { if (data.includes(folder)) seen.value = [...seen.value, folder]; },
         () => undefined, // refused, or the agent is gone: then the pages say so
       );
@@ -291,32 +283,42 @@ export function startLookingForDocker(): void {
   });
 }
 
+/** While no engine is registered where the page reads, looks for them elsewhere: at once, and then every so many ms. */
+function useLocating(wanted: boolean, everyMs: number): void {
+  const chosen = chosenPrefix.value;
+  useEffect(() => {
+    if (!wanted) return;
+    const look = () => locateDocker(chosen).then(
+      (found) => {
+        // Engines that are down for a while have not moved.
+        if (found && (found.hasEngines || !foundLocation.peek())) foundLocation.value = found;
+      },
+      () => undefined, // refused, or the agent is gone: the page's own reads meet that too, and say so
+    );
+    void look();
+    const timer = setInterval(() => visible.peek() && !paused.peek() && look(), everyMs);
+    return () => clearInterval(timer);
+  }, [wanted, chosen, token.value]);
+}
+
 export interface LiveDocker {
   docker: Docker | null;
   error: Error | null;
 }
 
-let decoded: { from: RawEntry[] | undefined; prefix: string; docker: Docker } | null = null;
-
-export function useDocker(): LiveDocker {
-  const prefix = prefixInUse.value;
+/** `locateEveryMs`: see `useLocating`. */
+export function useDocker(locateEveryMs: number): LiveDocker {
+  const [prefix, ofEngines] = [prefixInUse.value, enginesFolder.value];
   const known = useThere(USUAL);
   const there = prefix !== USUAL || known.there;
-  const live = useLive<RawEntry[]>(there ? keyUrl(prefix) : null, { query: { recurse: "", "page-size": KEYS_MAX } });
-  const data = live.data.value;
+  const query = { recurse: "", "page-size": KEYS_MAX };
+  const live = useLive<RawEntry[]>(there ? keyUrl(prefix) : null, { query });
+  const isApart = !ofEngines.startsWith(prefix);
+  const apart = useLive<RawEntry[]>(isApart ? keyUrl(ofEngines) : null, { query, every: LOOK_MS });
+  const [entries, engines] = [live.data.value, apart.data.value];
+  const docker = useMemo(() => decodeDocker([...(entries ?? []), ...(engines ?? [])], prefix, ofEngines), [entries, engines, prefix, ofEngines]);
+  const isRead = there !== null && (!there || live.at.value > 0) && (!isApart || apart.at.value > 0);
+  useLocating(isRead && docker.engines.length === 0, locateEveryMs);
   if (live.next.value) return { docker: null, error: new Error(`${prefix} has more than ${formatNumber(KEYS_MAX)} keys.`) };
-  if (there === null || (there && live.at.value === 0)) return { docker: null, error: known.error ?? live.error.value };
-  if (!decoded || decoded.from !== data || decoded.prefix !== prefix) {
-    decoded = { from: data, prefix, docker: decodeDocker(data ?? [], prefix) };
-  }
-  if (decoded.docker.empty && !dockerPrefix.value) {
-    lookForPrefix().catch(() => {
-      looked = false; // looked again with the next change
-    });
-  }
-  return { docker: decoded.docker, error: null };
+  return isRead ? { docker, error: null } : { docker: null, error: live.error.value ?? apart.error.value ?? known.error };
 }
-
-effect(() => {
-  if (dockerPrefix.value) looked = false;
-});

@@ -4,7 +4,7 @@
 // What was read stays, so that a page that comes back shows it at once, also while the agent is gone.
 import { type Signal, batch, computed, effect, signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { type Answer, HttpError, call, lastWriteAt, unreachableSince } from "./api";
+import { type Answer, type CallOptions, HttpError, call, lastWriteAt, unreachableSince } from "./api";
 import { type Permission, may, tokenUnknown } from "./permissions";
 import { liveDefault, token } from "./settings";
 
@@ -15,6 +15,8 @@ const PACE_MAX_MS = 2000;
 const PAUSE_MIN_MS = 20;
 const RETRY_MIN_MS = 1000;
 const RETRY_MAX_MS = 10_000;
+/** Fewer in a row come with each change of leaders. */
+const FAILURES_TO_TELL = 3;
 const KEPT_MAX = 40;
 const REST_MAX_MS = 60_000;
 /** An older cursor is not used: meanwhile another cluster may have begun at this address, with the same indexes. */
@@ -23,7 +25,7 @@ const CURSOR_MAX_MS = 15_000;
 export interface LiveOptions<T = unknown> {
   /** Repeat every so many ms, instead of blocking. */
   every?: number;
-  query?: Record<string, string | number | undefined>;
+  query?: CallOptions["query"];
   accept?: number[];
   /** Of a measurement: how long it takes. A paused page never starts one. */
   takesSeconds?: number;
@@ -186,7 +188,7 @@ class Watch<T> implements Live<T> {
         if (error instanceof HttpError) {
           this.status.value = error.status;
           if (error.status === 403) this.refuse(error);
-          else if (failures > 1 && this.at.peek() > 0) this.noteFailure(error);
+          else if (failures >= FAILURES_TO_TELL && this.at.peek() > 0) this.noteFailure(error);
         }
         await this.pause(Math.min(RETRY_MIN_MS * 2 ** (failures - 1), RETRY_MAX_MS), abort.signal);
       }

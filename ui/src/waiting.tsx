@@ -60,7 +60,7 @@ export function Waiting({ what, error }: { what: string; error: Error | null }):
 }
 
 /** The address stays, so that the page appears once a token allows it. */
-function Refused({ what, text }: { what: string; text: string }): JSX.Element {
+export function Refused({ what, text }: { what: string; text: string }): JSX.Element {
   return (
     <Notice level="warn" title={`You may not see ${what}`}>
       <p>{text.replace(/\.$/, "")}.</p>

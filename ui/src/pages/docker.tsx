@@ -6,17 +6,18 @@ import { type Damage, useDamages } from "../damages";
 import { type Docker, type Endpoint, type Engine, type Network, hostOf, useDocker } from "../docker";
 import { useChanged } from "../changed";
 import { followDocker } from "../feed";
-import { ListTools } from "../facets";
+import { ListTools, NothingFound } from "../facets";
 import { matcher } from "../filter";
 import { formatDuration, formatNumber, plural, shorten } from "../format";
 import type { Live } from "../live";
-import { type Member, statusWord, useMembers } from "../members";
+import { ALIVE, type Member, statusPhrase, useMembers } from "../members";
 import { folderPath, keyPath, paths } from "../paths";
+import { may } from "../permissions";
 import { type Session, timeLeft, useSessions } from "../sessions";
 import { useSharedNetworks } from "../shared-networks";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Button, Command, CopyButton, Facts, Link, Notice, PageHead, Status } from "../ui";
-import { Empty, Waiting } from "../waiting";
+import { Empty, Loading, Missing, Refused, Waiting } from "../waiting";
 import { location_ } from "../router";
 import { Damages } from "./docker-damages";
 import { SharedNetworks } from "./docker-shared";
@@ -24,6 +25,8 @@ import { expectedCount } from "./overview";
 import { ValueView } from "./kv-value";
 import { fromText } from "../bytes";
 import { unfold } from "../json";
+
+const LOCATE_MS = 10_000;
 
 interface Context {
   dc: string;
@@ -35,7 +38,7 @@ interface Context {
 }
 
 export function DockerPage({ dc, network, engine }: { dc: string; network?: string; engine?: string }): JSX.Element {
-  const { docker, error } = useDocker();
+  const { docker, error } = useDocker(LOCATE_MS);
   const sessions = useSessions();
   const members = useMembers();
   const damages = useDamages();
@@ -69,7 +72,7 @@ function onHost(docker: Docker, host: string): Endpoint[] {
 }
 
 function DockerOverview(context: Context): JSX.Element {
-  const { docker, sessions, readAt, members } = context;
+  const { docker, readAt, members } = context;
   const shared = useSharedNetworks();
   const filter = location_.value.query.get("filter") ?? "";
   const match = matcher(filter, ["network", "host", "address"]);
@@ -79,7 +82,15 @@ function DockerOverview(context: Context): JSX.Element {
   const newEngines = useChanged(docker.engines, ({ address }) => address, ({ entry }) => entry.Session || "none");
   const newNetworks = useChanged(docker.networks, ({ id }) => id, ({ raw, endpoints: own }) => `${raw} ${own.length}`);
   const newEndpoints = useChanged(docker.endpoints, ({ key }) => key, ({ name, address, host }) => `${name} ${address} ${host}`);
-  if (docker.empty) return shared ? <><PageHead title="Docker" count={plural(shared.hosts.length, "host")} /><SharedNetworks shared={shared} /></> : <NoDocker members={members} />;
+  if (docker.empty) {
+    return (
+      <>
+        <PageHead title="Docker" count={shared ? plural(shared.hosts.length, "host") : undefined} />
+        {docker.hasKeys && <Damages live={context.damages} />}
+        {shared ? <SharedNetworks shared={shared} /> : <NoDocker prefix={docker.prefix} members={members} />}
+      </>
+    );
+  }
   const problems = problemsOf(context);
   return (
     <>
@@ -107,11 +118,11 @@ function DockerOverview(context: Context): JSX.Element {
       ) : (
         <>
           <ListTools label="Filter endpoints" shown={endpoints.length} total={docker.endpoints.length} />
-          <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={endpoints} rowKey={({ key }) => key} defaultSort="name:asc" changed={newEndpoints} />
+          {endpoints.length === 0 ? <NothingFound what="endpoints" /> : <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={endpoints} rowKey={({ key }) => key} defaultSort="name:asc" changed={newEndpoints} />}
         </>
       )}
       {shared && <SharedNetworks shared={shared} />}
-      <p class="hint">Read from <Link to={folderPath(context.dc, docker.prefix)}>{docker.prefix}</Link>; time left of sessions as of {readAt ? "a moment ago" : "–"}. {sessions.length === 0 && "No session exists."}</p>
+      <p class="hint">Read from <Link to={folderPath(context.dc, docker.prefix)}>{docker.prefix}</Link>; time left of sessions as of {readAt ? "a moment ago" : "–"}.</p>
     </>
   );
 }
@@ -123,7 +134,7 @@ function problemsOf({ docker, sessions, readAt, members }: Context): string[] {
   for (const host of docker.silentHosts) {
     const member = memberOf(host, members);
     const name = member ? `${member.Name} (${host})` : host;
-    const why = member && statusWord(member) !== "alive" ? `, for its agent has ${statusWord(member)}` : "";
+    const why = member && member.Status !== ALIVE ? `, for its agent ${statusPhrase(member)}` : "";
     problems.push(`The engine on ${name} is not registered${why}. ${plural(onHost(docker, host).length, "container")} there may still run`);
   }
   for (const engine of docker.engines) {
@@ -184,6 +195,7 @@ function networkColumns({ dc, docker, damages }: Context): Column<Network>[] {
         <span class="stack">
           <Link class="row-link" data-row to={paths.network(dc, network.id)}>{network.name}</Link>
           <Problems problems={[...(damages.data.value ?? []).filter(({ Network: id }) => id === network.id).map(() => "damaged, see above"), ...network.problems]} />
+          {damages.error.value && <span class="hint">not checked for damage</span>}
         </span>
       ),
     },
@@ -251,7 +263,8 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
     return (
       <>
         <PageHead title={shorten(wanted)} above={above} />
-        <Notice level="warn" title="There is no such network in the store (any more)." />
+        <Damages live={context.damages} network={wanted} />
+        <Missing what="network in the store" hidden={may("key:read", docker.prefix) === false} />
         {strays.length > 0 && <DataTable label="Endpoints left behind" columns={endpointColumns(context, false)} rows={strays} rowKey={({ key }) => key} />}
       </>
     );
@@ -359,19 +372,18 @@ function DockerCrumbs({ dc, children }: { dc: string; children: ComponentChildre
   );
 }
 
-function NoDocker({ members }: { members: Member[] }): JSX.Element {
+function NoDocker({ prefix, members }: { prefix: string; members: Member[] }): JSX.Element {
+  const mayRead = may("key:read", prefix);
+  if (!mayRead) return mayRead === false ? <Refused what="Docker's keys" text={`This needs the permission key:read on ${prefix}`} /> : <Loading what="Docker's keys" />;
   const [address] = [...members.map(({ Addr }) => Addr), window.location.hostname];
   const options = `dockerd --cluster-store=consul://127.0.0.1:${window.location.port || "8500"} --cluster-advertise=eth0:2375`;
   return (
-    <>
-      <PageHead title="Docker" />
-      <Empty title="No Docker engine has registered here yet">
-        <p>This page fills by itself when an engine is started with these options (Docker 20.10 and older; the interface is the one that the hosts reach each other by):</p>
-        <p><Command text={options} /></p>
-        <p>If no agent listens at 127.0.0.1 on the engine's host, use an agent's address instead, such as {address}.</p>
-        <p>Engines of any age share networks by a plugin, which each host gets with <code>pyconsul docker-network install</code>.</p>
-        <p class="hint">Engines that were started with a path behind the address are found too. {leader.value === "" && "The cluster has no leader at the moment, so engines cannot register."}</p>
-      </Empty>
-    </>
+    <Empty title="No Docker engine has registered here yet">
+      <p>This page fills by itself when an engine is started with these options (Docker 20.10 and older; the interface is the one that the hosts reach each other by):</p>
+      <p><Command text={options} /></p>
+      <p>If no agent listens at 127.0.0.1 on the engine's host, use an agent's address instead, such as {address}.</p>
+      <p>Engines of any age share networks by a plugin, which each host gets with <code>pyconsul docker-network install</code>.</p>
+      <p class="hint">Engines that were started with a path behind the address are found too. {leader.value === "" && "The cluster has no leader at the moment, so engines cannot register."}</p>
+    </Empty>
   );
 }

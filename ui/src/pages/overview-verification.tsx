@@ -1,12 +1,12 @@
 // The servers' last comparison of their replicated state, as the overview shows it.
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { call, errorText } from "../api";
+import { ActionButton } from "../action";
+import { call } from "../api";
 import { now } from "../cluster";
 import { formatSpan, joinWords } from "../format";
 import { type Live, useLive } from "../live";
 import { toast } from "../toasts";
-import { Button, Status } from "../ui";
+import { Status } from "../ui";
 
 interface ServerVerdict {
   ID: string;
@@ -41,24 +41,17 @@ export function differences(result: Verification | undefined): string {
 
 /** When the servers were last compared, and the button that compares them now. */
 export function LastVerification({ live }: { live: Live<Verification> }): JSX.Element | null {
-  const [running, setRunning] = useState(false);
   const result = live.data.value;
   if (!result) return null;
   const verify = async () => {
-    setRunning(true);
-    try {
-      await call("POST", PATH);
-      toast("The verification has ended", "none"); // a result here would outlast a quick repair
-      live.refresh();
-    } catch (error) {
-      toast(`Cannot verify: ${errorText(error)}`, "bad");
-    }
-    setRunning(false);
+    await call("POST", PATH);
+    toast("The verification has ended", "none"); // a result here would outlast a quick repair
+    live.refresh();
   };
   return (
     <p id="verification" class="below-cards">
       {result.Time ? `The servers compared their state ${formatSpan(now.value - Date.parse(result.Time))} ago.` : "The servers have not compared their state yet."}{" "}
-      <Button kind="small" writes={["operator:write"]} disabled={running} onClick={() => void verify()}>{running ? "Verifying …" : "Verify now"}</Button>
+      <ActionButton kind="small" writes={["operator:write"]} run={verify}>Verify now</ActionButton>
     </p>
   );
 }

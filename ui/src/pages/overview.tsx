@@ -1,10 +1,10 @@
 // Is anything wrong, and where? One sentence, then the affected services and the failing checks, then the servers.
 import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
-import { HttpError, errorText, unreachableSince } from "../api";
+import { HttpError, errorText } from "../api";
 import { useCatalog } from "../catalog";
-import { datacenters, leader, noLeader, now } from "../cluster";
-import { useDamages } from "../damages";
+import { datacenters, isOutdated, leader, leaderlessSince, noLeader, now } from "../cluster";
+import { type Damage, useDamages } from "../damages";
 import { type Docker, useDocker } from "../docker";
 import { followDocker, followMembers } from "../feed";
 import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural } from "../format";
@@ -29,6 +29,7 @@ import { Effects, effectSentences } from "./overview-effects";
 import { LastVerification, VerdictFacts, differences, useVerification } from "./overview-verification";
 
 const SNAPSHOT_SERVICE = "consul-snapshot";
+const LOCATE_DOCKER_MS = 60_000;
 
 interface Verdict {
   level: Level;
@@ -47,6 +48,8 @@ interface Facts {
   unknown: string;
   docker: Docker | null;
   expected: number;
+  /** How many damages Docker's networks have. */
+  damaged: number;
   /** The servers that autopilot calls unhealthy. */
   sick: ServerHealth[];
   /** Sentences about dead servers that are no longer among `servers`. */
@@ -59,8 +62,8 @@ const LOOPBACK = /^(127\.|\[::1\])/;
 
 /** Of a cluster that the web UI reaches and that has a leader: else a banner says what is wrong. */
 function verdict(facts: Facts): Verdict | null {
-  if (unreachableSince.value !== null || noLeader.value) return null;
-  const { servers, members, counts, summary, docker, expected, unknown } = facts;
+  if (isOutdated.value) return null;
+  const { servers, members, counts, summary, docker, expected, damaged, unknown } = facts;
   // A server that the token may not see is not lost.
   const seen = !unknown || (servers.some(({ Leader }) => Leader) && servers.every(({ Node }) => members.some(({ Name }) => Name === Node)));
   const state = seen ? stateOf(facts) : null;
@@ -72,6 +75,7 @@ function verdict(facts: Facts): Verdict | null {
   const troubles = [outages, degraded, flapping, critical, rest && failing(rest, "warning")];
   const engines = docker?.engines.length ?? 0;
   if (docker && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
+  if (damaged > 0) troubles.push(`Docker's networks have ${plural(damaged, "damage")}.`);
   const sentences = (...parts: (string | false | null | undefined)[]) => parts.filter(Boolean).join(" ");
   if (state?.level === "bad") return { ...state, text: sentences(state.text, ...troubles, unknown) };
   const more = state && state.level !== "ok" && !state.alone && `${state.word}. ${state.text}`;
@@ -157,7 +161,9 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
     [dc, catalog, summary],
   );
   const sessions = useSessionList();
-  const { docker } = useDocker();
+  const { docker } = useDocker(LOCATE_DOCKER_MS);
+  const damages = useDamages(docker?.hasKeys ?? false);
+  const damaged = damages.data.value?.length ?? 0;
   const shared = useSharedNetworks();
   useEffect(() => {
     if (docker) followDocker(docker);
@@ -185,12 +191,13 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const warned = (health.data.value?.Servers ?? []).filter(({ Warnings }) => Warnings);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
-  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, sick, removed, dev }) : null);
+  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, damaged, sick, removed, dev }) : null);
   // A client agent has no part in Raft: then autopilot's word for it.
   const term = stats.term ?? health.data.value?.Servers?.find((each) => each.Leader)?.LastTerm;
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
   const serverMembers = list.filter(isServer);
-  const leadingNode = servers.find((server) => server.Leader) ?? servers.find(({ Address }) => Address === leader.value);
+  const leadingNode = leader.value ? (servers.find((server) => server.Leader) ?? servers.find(({ Address }) => Address === leader.value)) : undefined;
+  const noneFailing = isOutdated.value || error ? "as last known" : catalog?.partial ? "that you may see" : removed.length > 0 ? "not counting lost servers" : "none is failing";
   return (
     <>
       <PageHead title="Overview" />
@@ -212,7 +219,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       {counts && (
         <dl class="figures">
           {([["Services", counts.services], ["Instances", counts.instances], ["Nodes", counts.nodes]] as const).map(([term, each]) => (
-            <Figure key={term} term={term} value={formatNumber(totalOf(each))} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={(term === "Services" && summary?.Services.length ? `${formatNumber(summary.Services.length)} affected` : exceptions(each)) || (catalog?.partial ? "that you may see" : "none is failing")} />
+            <Figure key={term} term={term} value={formatNumber(totalOf(each))} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={(term === "Services" && summary?.Services.length ? `${formatNumber(summary.Services.length)} affected` : exceptions(each)) || noneFailing} />
           ))}
         </dl>
       )}
@@ -221,11 +228,11 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
 
       <h2>Servers</h2>
       <dl class="figures">
-        <Figure term="Leader" value={leader.value ? (leadingNode?.Node ?? leader.value) : "none"} detail={leader.value || "no election has been won"} />
+        <Figure term="Leader" value={leader.value ? (leadingNode?.Node ?? leader.value) : "none"} detail={leader.value || "this agent knows of none"} />
         <Figure term="Voters" value={String(servers.filter(({ Voter }) => Voter).length)} detail={`of ${plural(servers.length, "server")}`} />
         <Figure term="Term" value={term === undefined ? "–" : String(term)} detail="of the election" />
         <Figure term="Commit index" value={stats.commit_index ? formatNumber(Number(stats.commit_index)) : tip > 0 ? formatNumber(tip) : "–"} detail={commitDetail(stats)} />
-        <Figure term="Data age" value={members.at.value ? formatSpan(now.value - members.at.value) : "–"} detail={`read from ${self.data.value?.Config.NodeName ?? window.location.host}`} />
+        <Figure term="Data age" value={dataAge(members.at.value)} detail={`read from ${self.data.value?.Config.NodeName ?? window.location.host}`} />
       </dl>
       <ul class="cards">
         {servers.map((server) => {
@@ -260,10 +267,11 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       <LastVerification live={verification} />
 
       <div class="columns">
-        {(docker?.empty === false || shared) && (
+        {(docker?.empty === false || shared || damaged > 0) && (
           <section>
             <h2>Docker</h2>
             <DockerStrip dc={dc} docker={docker} shared={shared} expected={expected} />
+            <DamageCount dc={dc} live={damages} />
           </section>
         )}
         <section>
@@ -321,6 +329,12 @@ function Datacenters({ dc }: { dc: string }): JSX.Element | null {
   );
 }
 
+/** `readAt`: when the agent last answered for this page. Without a leader, that answer was old already. */
+function dataAge(readAt: number): string {
+  const currentAt = Math.min(readAt, noLeader.value ? (leaderlessSince.value ?? 0) : Infinity);
+  return currentAt > 0 ? formatSpan(now.value - currentAt) : "unknown";
+}
+
 function commitDetail(stats: Record<string, string>): string {
   if (!stats.commit_index) return "the leader's log";
   const waiting = Number(stats.commit_index) - Number(stats.applied_index);
@@ -365,9 +379,7 @@ function LastSnapshot({ dc, catalog, recorded }: { dc: string; catalog: Catalog 
 }
 
 function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Docker | null; shared: Shared | null; expected: number }): JSX.Element {
-  const damages = useDamages();
-  if (!docker) return <p class="hint">Loading …</p>;
-  if (docker.empty && shared) {
+  if (shared && docker?.empty !== false) {
     const [first] = shared.problems;
     return (
       <>
@@ -376,17 +388,22 @@ function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Doc
       </>
     );
   }
+  if (!docker) return <p class="hint">Loading …</p>;
   const count = docker.engines.length;
   const problems = [...docker.networks, ...docker.endpoints].filter((each) => each.problems.length > 0).length;
-  const damaged = damages.data.value?.length ?? 0;
   return (
     <>
-      <p><Status level={count >= expected ? "ok" : "warn"}>{count > expected ? plural(count, "engine") : `${count} of ${plural(expected, "engine")}`}: {joinWords(docker.engines.map(({ address }) => address)) || "none"}</Status></p>
+      <p><Status level={count < expected ? "warn" : count === 0 || isOutdated.value ? "none" : "ok"}>{count > expected ? plural(count, "engine") : `${count} of ${plural(expected, "engine")}`}: {joinWords(docker.engines.map(({ address }) => address)) || "none"}</Status></p>
       <p><Link to={paths.docker(dc)}>{plural(docker.networks.length, "network")}, {plural(docker.endpoints.length, "endpoint")}</Link></p>
-      {damaged > 0 && <p><Status level="bad">{plural(damaged, "damage")}: <Link to={paths.docker(dc)}>what it means, and the cure</Link></Status></p>}
       {problems > 0 && <p><Status level="warn">{plural(problems, "problem")}</Status></p>}
     </>
   );
+}
+
+function DamageCount({ dc, live }: { dc: string; live: Live<Damage[]> }): JSX.Element | null {
+  const count = live.data.value?.length ?? 0;
+  if (count > 0) return <p><Status level="bad">{plural(count, "damage")}: <Link to={paths.docker(dc)}>what it means, and the cure</Link></Status></p>;
+  return live.error.value && <p><Status level="none">not checked for damage</Status></p>;
 }
 
 function Checklist({ servers, members, docker, expected }: { servers: RaftServer[]; members: Member[]; docker: Docker | null; expected: number }): JSX.Element | null {
