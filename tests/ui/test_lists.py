@@ -248,5 +248,6 @@ def test_landing_page_can_be_changed_in_the_settings_and_reset(site: BrowserTab,
     expect(page).to_have_url(f"{site.base}/ui/dc1/services")
     site.open("settings")
     page.get_by_role("button", name="Reset all settings").click()
+    page.get_by_role("dialog").get_by_role("button", name="Reset", exact=True).click()
     site.open("")
     expect(page).to_have_url(f"{site.base}/ui/dc1/overview")

@@ -1,9 +1,9 @@
 // What changed while this tab was open, with what can be undone.
 import type { JSX } from "preact";
+import { ActionButton } from "../action";
 import { feed } from "../feed";
 import { formatTime } from "../format";
 import { perform } from "../toasts";
-import { Button } from "../ui";
 
 export function FeedList({ max = Infinity }: { max?: number }): JSX.Element {
   if (feed.value.length === 0)
@@ -12,7 +12,7 @@ export function FeedList({ max = Infinity }: { max?: number }): JSX.Element {
     <ul class="feed">
       {feed.value.slice(0, max).map(({ id, at, text, action }) => (
         <li key={id}>
-          <time>{formatTime(at)}</time> {text} {action && <Button kind="small" onClick={() => perform(action)}>{action.label}</Button>}
+          <time>{formatTime(at)}</time> {text} {action && <ActionButton kind="small" run={() => perform(action)}>{action.label}</ActionButton>}
         </li>
       ))}
     </ul>
