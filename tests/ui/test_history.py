@@ -237,7 +237,7 @@ def test_deleting_a_key_with_a_non_utf8_name_is_reported_as_a_failure(site: Brow
     page = site.open("dc1/kv/not-utf8/")
     page.get_by_role("button", name="Delete", exact=True).click()
     page.get_by_role("button", name="Delete 1 key").click()
-    expect(page.get_by_role("button", name="Try again")).to_be_visible()
+    expect(page.get_by_text("The name is not valid UTF-8")).to_be_visible()
     expect(page.get_by_text("Deleted 0 of 1 key")).to_be_visible()
     call_api(agent, "DELETE", "/v1/kv/not-utf8/?recurse")
 

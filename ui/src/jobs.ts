@@ -126,7 +126,7 @@ export class Job {
     const fits = entries.reduce((sum, { Value }) => sum + valueSize(Value), 0) <= UNDO_BYTES_MAX;
     // The values that an undo has not restored may exist only here, so they stay on offer.
     const open = failed.filter(({ final, change, step }) => !final && !change && !step.source).map(({ step }) => step);
-    const action = offer("Undo", restoring(fits ? entries.map((target) => ({ target })) : [])) ?? offer("Try again", { ...this.plan, steps: open, failed: [] });
+    const action = offer("Undo", restoring(fits ? entries.map((target) => ({ target })) : [])) ?? offer("Try again", { ...this.plan, steps: open, failed: [], success: undefined });
     this.remove();
     toast((failed.length === 0 && success) || this.summary(), failed.length === 0 ? "ok" : "warn", action);
     if (failed.length === 0) onSuccess?.();

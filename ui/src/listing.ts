@@ -41,7 +41,7 @@ export async function* pagesOfKeys(keys: string[], signal?: AbortSignal): AsyncG
 export async function* pagesOfPaths(paths: string[], alone?: boolean, signal?: AbortSignal): AsyncGenerator<Page<RawEntry>> {
   const isFolder = (path: string) => !alone && (path === "" || path.endsWith("/"));
   const keys = paths.filter((path) => !isFolder(path));
-  if (keys.length > ONE_BY_ONE_MAX) yield* pagesOfKeys(keys, signal);
+  if (keys.length > ONE_BY_ONE_MAX || keys.some(isInexact)) yield* pagesOfKeys(keys, signal);
   else {
     for (const key of keys) {
       const entry = await readKey(key);
