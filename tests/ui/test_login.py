@@ -164,6 +164,21 @@ def test_a_tab_that_was_on_another_page_comes_back_logged_out(site: BrowserTab, 
     assert "draft" not in page.evaluate(STORED)
 
 
+def test_a_page_that_the_browser_restores_from_memory_is_logged_out(site: BrowserTab) -> None:
+    """The test browser has no back/forward cache, so the test makes the record of a logout and the event itself."""
+    page = open_as(site, MANAGEMENT, "dc1/kv/secret/key/edit")
+    expect(page.get_by_label("Value as text")).to_have_text("hunter2")
+    drawn = page.evaluate(
+        """() => {
+            localStorage.setItem('pyconsul:logout', '1');
+            dispatchEvent(new PageTransitionEvent('pageshow', { persisted: true }));
+            return document.body.textContent;
+        }"""
+    )
+    assert drawn == ""
+    expect(page.get_by_text("You may not see this key")).to_be_visible()
+
+
 def test_log_out_drops_recent_names_undo_and_what_back_would_draw(site: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "secret/old", b"former")
     page = open_as(site, MANAGEMENT, "dc1/kv/secret/old/edit")

@@ -1,7 +1,9 @@
 // Logging out. Every tab of the login drops what it has stored and loads the page anew, so that nothing that was read,
 // typed or offered for undo remains, wherever the page holds it.
 import { forgetFirstPage } from "./first-page";
+import { jobs } from "./jobs";
 import { recent } from "./places";
+import { setGuard } from "./router";
 import { LAST_LOGOUT, TOKEN, load, local, save, session, token } from "./settings";
 
 /** Open tabs are told which tokens were logged out, so that a tab with another token can go on. */
@@ -29,7 +31,8 @@ function endLogin(): void {
 function reload(): void {
   document.body.replaceChildren();
   // No question about unsaved work may keep the old page alive.
-  window.addEventListener("beforeunload", (event) => event.stopImmediatePropagation(), { capture: true });
+  setGuard(null);
+  jobs.value = [];
   window.location.reload();
 }
 
