@@ -46,7 +46,8 @@ def conflict_with(page: Any, agent: AgentProcess, theirs: bytes, query: str = ""
 
 
 def expect_first_difference_in_sight(pane: Any) -> None:
-    offset = "pane => pane.querySelector('.diff-gone, .diff-new').offsetTop - pane.offsetTop - pane.scrollTop"
+    offset = """pane => pane.querySelector('.diff-gone, .diff-new').getBoundingClientRect().top
+        - pane.getBoundingClientRect().top"""
     expect(pane).to_contain_text("line 299")
     assert 0 <= pane.evaluate(offset) < pane.evaluate("pane => pane.clientHeight")
 

@@ -250,3 +250,33 @@ def test_import_never_writes_a_text_that_was_edited_after_its_preview(site: Brow
     expect(dialog.get_by_label("Overwrite")).not_to_be_checked()
     assert site.writes == []
     call_api(agent, "DELETE", "/v1/kv/imp/?recurse")
+
+
+def test_a_key_is_edited_deleted_and_brought_back_by_keyboard_alone(site: BrowserTab, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    put(agent, "by-keyboard/key", b"")
+    page = site.open("dc1/kv/by-keyboard/key/edit")
+
+    def press(name: str) -> None:
+        button = page.get_by_role("button", name=name, exact=True).last
+        expect(button).to_be_enabled()
+        for _ in range(60):
+            if button.evaluate("button => button === document.activeElement"):
+                break
+            page.keyboard.press("Tab")
+        expect(button).to_be_focused()
+        page.keyboard.press("Enter")
+
+    press("Edit")
+    expect(page.get_by_role("textbox", name="Value of")).to_be_focused()
+    page.keyboard.type("typed")
+    press("Save and close")
+    expect(page.get_by_role("button", name="Edit", exact=True)).to_be_focused()
+    press("Delete")
+    expect(page.get_by_role("dialog")).to_contain_text("This deletes the key")
+    press("Delete")
+    expect(page.get_by_text("Deleted by-keyboard/key")).to_be_visible()
+    press("Undo")
+    expect(page.get_by_text("Restored by-keyboard/key")).to_be_visible()
+    assert agent.kv_get("by-keyboard/key") == b"typed"
+    call_api(agent, "DELETE", "/v1/kv/by-keyboard/key")

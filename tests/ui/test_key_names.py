@@ -28,7 +28,7 @@ def agent(seeded: Cluster) -> Iterator[AgentProcess]:
     [
         ("", "/lead/key", "must not begin with a slash"),
         ("named/", "/inner", "two slashes in a row"),
-        ("named/", "../up", ". or .. as a part"),
+        ("named/", "../up", "No part of a name may be"),
         ("named/", "a\u200bb", "invisible characters"),
     ],
 )

@@ -33,8 +33,6 @@ function dismiss(id: number): void {
 export function perform(action: Action): unknown {
   toasts.value = toasts.value.filter((each) => each.action !== action);
   withdraw(action);
-  // The button that had the focus is gone.
-  document.querySelector<HTMLElement>("main")?.focus({ preventScroll: true });
   return action.run();
 }
 
