@@ -216,3 +216,13 @@ def test_logging_in_again_keeps_what_was_typed(site: BrowserTab, agent: AgentPro
     expect(page.locator("#account")).to_have_text("Log in")
     log_in(page, MANAGEMENT)
     expect(page.get_by_label(label)).to_have_value(RULES)
+
+
+@pytest.mark.parametrize("path", ["dc1/search?q=hunter&values=1", "dc1/kv/secret/?below=1&q=hunter&values=1"])
+def test_search_results_leave_the_screen_when_the_token_ends(site: BrowserTab, agent: AgentProcess, path: str) -> None:
+    token = new_manager(agent, "ends after a search")
+    page = open_as(site, token["SecretID"], path)
+    expect(page.get_by_role("main")).to_contain_text("hunter2")
+    delete(agent, token)
+    page.locator("#account").click()  # The dialog asks the agent for the token at once.
+    expect(page.locator("main")).not_to_contain_text("hunter2")
