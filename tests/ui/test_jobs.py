@@ -271,9 +271,11 @@ def test_work_is_finished_after_the_leader_was_killed_during_it(
         again = page.get_by_role("dialog").get_by_role("button", name=TRY_AGAIN)
         success = page.locator(".toast", has_text="Restored 300" if verb == "Undo" else "300 keys")
         # A follower holds requests during the election, so the work may end without a report.
-        expect(again if served_by == "the leader" else again.or_(success)).to_be_visible()
-        leader.start()
-        mortal.wait_until_whole()
+        try:
+            expect(again if served_by == "the leader" else again.or_(success)).to_be_visible()
+        finally:
+            leader.start()
+            mortal.wait_until_whole()
         if again.is_visible():
             report = page.get_by_role("dialog").get_by_role("status").inner_text()
             sure, _, *perhaps = map(int, re.findall(r"\d+", report))
