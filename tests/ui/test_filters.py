@@ -9,7 +9,7 @@ from urllib.parse import quote
 import pytest
 
 from tests.kit.processes import AgentProcess, Cluster
-from tests.support.browser_settings import DESKTOP
+from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.seeding import check, register
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import write
@@ -86,3 +86,15 @@ def test_the_global_search_names_a_list_that_it_cannot_read(tab: BrowserTab) -> 
     page = tab.open("dc1/search?q=nowhere")
     expect(page.get_by_text("Services are not searched: out of memory.")).to_be_visible()
     expect(page.get_by_text("No service,")).to_have_count(0)
+
+
+def test_a_long_name_among_the_search_results_fits_a_phone(tab: BrowserTab, agent: AgentProcess) -> None:
+    name = "lengthy" * 16
+    register(agent, name)
+    try:
+        tab.page.set_viewport_size(PHONE)
+        page = tab.open("dc1/search?q=lengthy")
+        expect(page.locator("[data-row]")).to_have_text([name])
+        assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+    finally:
+        write(agent, "catalog/deregister", {"Node": name})

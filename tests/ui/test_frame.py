@@ -1,4 +1,4 @@
-"""The header and the menu on a phone."""
+"""The menu and the width of pages on a phone."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ def test_the_menu_opens_in_sight_on_a_scrolled_page_and_closes_with_escape(phone
     expect(button).to_be_focused()
 
 
-def test_the_header_fits_a_phone_with_text_of_twice_the_size(phone: BrowserTab) -> None:
-    page = phone.open("dc1/services")
+@pytest.mark.parametrize("path", ["dc1/overview", "dc1/services", "dc1/search?q=web"])
+def test_a_page_fits_a_phone_with_text_of_twice_the_size(phone: BrowserTab, path: str) -> None:
+    page = phone.open(path)
+    expect(page.locator(".card, [data-row]").first).to_be_visible()
     page.evaluate("document.documentElement.style.fontSize = '30px'")
-    assert page.locator("header").evaluate("header => header.scrollWidth") <= PHONE["width"]
+    assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
