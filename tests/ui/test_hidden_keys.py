@@ -67,5 +67,21 @@ def test_a_move_to_a_forbidden_folder_is_reported_as_refused(site: BrowserTab, a
     page.get_by_role("button", name="Move", exact=True).click()
     page.get_by_label("To the folder").fill("secret/new/")
     page.keyboard.press("Enter")
-    expect(page.get_by_role("dialog").get_by_label("Permission denied")).to_have_text("open/key → secret/new/key")
+    expect(page.get_by_role("dialog").get_by_label("Your token may not")).to_have_text("open/key → secret/new/key")
     assert agent.kv_get("open/key") == b"value"
+
+
+def test_a_refused_import_lists_its_keys_under_one_reason_and_keeps_its_text(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
+    text = '[{"key": "secret/a", "value": ""}, {"key": "secret/b", "value": ""}]'
+    page = open_as(site, token_with(agent, OTHER_KEYS), "dc1/kv/open/")
+    page.get_by_role("button", name="Import").click()
+    page.get_by_label("or its text").fill(text)
+    page.get_by_role("button", name="Check").click()
+    page.get_by_role("button", name="Import 2 keys").click()
+    report = page.get_by_role("dialog", name="Import 2 keys")
+    expect(report.get_by_label("Your token may not")).to_have_text("secret/a secret/b")
+    page.keyboard.press("Escape")
+    expect(report).to_have_count(0)
+    expect(page.get_by_label("or its text")).to_have_value(text)

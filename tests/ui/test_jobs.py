@@ -285,3 +285,14 @@ def test_work_is_finished_after_the_leader_was_killed_during_it(
             expect_finished(page, follower, verb)
         assert names_in(follower, "old") == (NAMES if verb == "Undo" else [])
         assert names_in(follower, "new") == (NAMES if verb == "Move" else [])
+
+
+def test_a_second_enter_does_not_stop_a_move_that_shows_its_progress(site: BrowserTab, agent: AgentProcess) -> None:
+    page, start, held = site.page, prepare(site, "Move"), []
+    at_transaction(page, 2, held.append)
+    start.click()
+    expect(page.get_by_role("progressbar")).to_be_visible()
+    expect(page.locator("dialog :focus")).to_have_count(1)
+    page.keyboard.press("Enter")
+    held[0].continue_()
+    expect_finished(page, agent, "Move")

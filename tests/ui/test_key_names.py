@@ -29,7 +29,7 @@ def agent(seeded: Cluster) -> Iterator[AgentProcess]:
         ("", "/lead/key", "must not begin with a slash"),
         ("named/", "/inner", "two slashes in a row"),
         ("named/", "../up", "No part of a name may be"),
-        ("named/", "a\u200bb", "invisible characters"),
+        ("named/", "a\u200bb", "invisible character U+200B"),
     ],
 )
 def test_a_new_key_cannot_get_a_name_that_the_command_line_could_not_read(
@@ -41,6 +41,16 @@ def test_a_new_key_cannot_get_a_name_that_the_command_line_could_not_read(
     page.keyboard.press("Enter")
     page.keyboard.press("Control+s")
     expect(page.get_by_role("button", name="Create the key")).to_be_disabled()
+    assert site.writes == []
+
+
+@pytest.mark.usefixtures("agent")
+def test_a_key_cannot_be_renamed_to_an_empty_name(site: BrowserTab) -> None:
+    page = site.open("dc1/kv/named/key/edit")
+    page.get_by_role("button", name="Rename").click()
+    page.get_by_label("New name of the key").fill("")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("dialog").get_by_role("button", name="Move")).to_be_disabled()
     assert site.writes == []
 
 

@@ -137,6 +137,20 @@ def test_log_out_ends_the_login_and_its_drafts_in_other_tabs(site: BrowserTab, k
     assert "secret/key" not in stored
 
 
+def test_a_tab_says_that_a_logout_in_another_tab_has_stopped_its_move(site: BrowserTab) -> None:
+    page = open_as(site, MANAGEMENT, "dc1/kv/secret/")
+    page.route("**/v1/txn", lambda route: None)  # never answered
+    page.get_by_role("button", name="Move", exact=True).click()
+    page.get_by_label("To the folder").fill("elsewhere/")
+    page.get_by_role("button", name="Move 1 key").click()
+    expect(page.get_by_role("progressbar")).to_be_visible()
+    other = another_tab(site)
+    log_in(other, MANAGEMENT)
+    log_out(other)
+    expect(page.locator(".toast.bad")).to_contain_text("The logout has stopped unfinished work: Move 1 key")
+    assert "secret/key" not in page.evaluate(STORED)
+
+
 def test_log_out_leaves_a_tab_with_another_token_logged_in(site: BrowserTab, agent: AgentProcess) -> None:
     page = open_as(site, token_with(agent, 'key_prefix "" { policy = "read" }'), "dc1/kv/secret/key/edit")
     before = page.evaluate("sessionStorage.getItem('pyconsul:logout')")

@@ -1,15 +1,16 @@
 // Modal dialogs, and the one that asks before it acts.
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useId, useRef } from "preact/hooks";
 import { ActionForm, type ActionProps } from "./action";
 import { Button } from "./ui";
 
-/** Where typing goes first; else the button that does nothing, which stands before those that do something. */
-const FIRST = ["input:not(:disabled, [type=checkbox], [hidden]), textarea:not(:disabled), select:not(:disabled)", ".dialog-actions button:not(:disabled)"];
+/** What the dialog marks; else where typing goes first; else the button that does nothing, which stands before those that do something. */
+const FIRST = ["[data-first]", "input:not(:disabled, [type=checkbox], [hidden]), textarea:not(:disabled), select:not(:disabled)", ".dialog-actions button:not(:disabled)"];
 
 /** The focus is in the first field, also in one that appears later, unless the person has moved it. */
 export function Dialog({ title, onClose, children, wide }: { title: string; onClose: () => void; children: ComponentChildren; wide?: boolean }): JSX.Element {
   const ref = useRef<HTMLDialogElement>(null);
+  const titleId = useId();
   const opener = useRef(document.activeElement as HTMLElement | null);
   const given = useRef<Element | null>(null);
   useEffect(() => {
@@ -30,9 +31,9 @@ export function Dialog({ title, onClose, children, wide }: { title: string; onCl
     given.current = document.activeElement;
   });
   return (
-    <dialog ref={ref} class={wide ? "wide" : ""} aria-labelledby="dialog-title" onCancel={(event) => { event.preventDefault(); onClose(); }}>
+    <dialog ref={ref} class={wide ? "wide" : ""} aria-labelledby={titleId} onCancel={(event) => { event.preventDefault(); onClose(); }}>
       <div class="dialog-head">
-        <h2 id="dialog-title">{title}</h2>
+        <h2 id={titleId}>{title}</h2>
         <Button icon="bad" iconOnly kind="small" onClick={onClose}>Close</Button>
       </div>
       {children}

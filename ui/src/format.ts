@@ -88,3 +88,6 @@ export function parseDuration(text: string): number {
 export function shorten(id: string, length = 12): string {
   return id.length > length ? id.slice(0, length) : id;
 }
+
+/** Names a character, as "U+200B". */
+export const codePoint = (character: string): string => `U+${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0")}`;

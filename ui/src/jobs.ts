@@ -64,6 +64,11 @@ export class Job {
     else this.stopper.abort();
   }
 
+  /** Such as "Move 3 keys". It names no key. */
+  title(): string {
+    return `${this.plan.verb} ${plural(this.total, "key")}`;
+  }
+
   /** Such as "Moved 3 keys", or "Moved 2 of 3 keys". */
   summary(): string {
     const { done, gone, failed } = this.tally.value;

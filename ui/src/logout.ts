@@ -4,7 +4,7 @@ import { forgetFirstPage } from "./first-page";
 import { jobs } from "./jobs";
 import { recent } from "./places";
 import { setGuard } from "./router";
-import { LAST_LOGOUT, TOKEN, load, local, save, session, token } from "./settings";
+import { LAST_LOGOUT, STOPPED_WORK, TOKEN, load, local, save, session, token } from "./settings";
 
 /** Open tabs are told which tokens were logged out, so that a tab with another token can go on. */
 const channel = new BroadcastChannel("pyconsul:logout");
@@ -24,6 +24,7 @@ export function logOut(): void {
 function endLogin(): void {
   save(session, TOKEN, "");
   save(session, LAST_LOGOUT, "now"); // which the next load does not take for the browser's time
+  save(session, STOPPED_WORK, jobs.peek().map((job) => job.title()).join(", "));
   forgetFirstPage();
   reload();
 }

@@ -5,7 +5,7 @@ import { startMonitor } from "./cluster";
 import { startLookingForDocker } from "./docker";
 import { startPermissions } from "./permissions";
 import { startRouter } from "./router";
-import { afterLogout } from "./settings";
+import { afterLogout, stoppedWork } from "./settings";
 import { startShortcuts } from "./shortcuts";
 import { toast } from "./toasts";
 
@@ -19,3 +19,4 @@ const root = document.getElementById("app") as HTMLElement;
 root.replaceChildren(); // the words for browsers that cannot run this
 render(<App />, root);
 if (afterLogout) toast("Logged out");
+if (stoppedWork) toast(`The logout has stopped unfinished work: ${stoppedWork}. Look at what is left, and repeat it for those keys.`, "bad");

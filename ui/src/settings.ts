@@ -67,6 +67,10 @@ export const TOKEN = "pyconsul:token";
 /** The browser has the time of the last logout under this name, and each tab that of the last one that it knows of. */
 export const LAST_LOGOUT = "pyconsul:logout";
 
+/** Under this name, a tab keeps over its reload which work on keys the logout has stopped. */
+export const STOPPED_WORK = "pyconsul:stopped-work";
+export const stoppedWork = load(session, STOPPED_WORK);
+
 /** A tab that was on another site during a logout cannot tell whose login has ended, so it ends its own too. */
 function catchUpWithLogout(): boolean {
   const last = load(local, LAST_LOGOUT) || "never";

@@ -23,7 +23,8 @@ export function toast(text: string, level: Level = "ok", action?: Action): void 
   const id = ++toastId;
   if (action) tell(text, action);
   toasts.value = [...toasts.value.slice(-3), { id, text, level, action }];
-  setTimeout(() => dismiss(id), action ? TOAST_ACTION_MS : TOAST_MS);
+  // A failure stays until it is dismissed: nobody may be looking at this tab.
+  if (level !== "bad") setTimeout(() => dismiss(id), action ? TOAST_ACTION_MS : TOAST_MS);
 }
 
 function dismiss(id: number): void {

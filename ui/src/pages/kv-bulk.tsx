@@ -81,8 +81,9 @@ export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: 
     : nameProblem(target)
       || (entries?.some(({ Key }) => renamed(Key) === Key) ? "This is the present name." : "")
       || (kind === "move" && folders.some((folder) => renamed(folder).startsWith(folder)) ? "A folder cannot be moved into itself." : "");
-  const ready = !!entries?.length && !(mustType && typed !== word) && !unchanged && !problem;
-  const example = !unchanged && !problem && entries?.[0];
+  const isNamed = !unchanged && !problem && !(single && target === "");
+  const ready = !!entries?.length && !(mustType && typed !== word) && isNamed;
+  const example = isNamed && entries?.[0];
   return (
     <Confirm
       title={`${VERBS[kind][0]} ${only || plural(paths.length, "entry", "entries")}`}

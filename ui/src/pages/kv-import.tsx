@@ -72,8 +72,8 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
     return content;
   };
   const run = async () => {
-    await startJob({ verb: "Import", past: "Imported", steps, success: `Imported ${plural(steps.length, "key")}` });
-    onClose();
+    await startJob({ verb: "Import", past: "Imported", steps, success: `Imported ${plural(steps.length, "key")}`, onSuccess: onClose });
+    setChecked(undefined); // After a failure, the text stays, and needs a new preview.
   };
 
   return (

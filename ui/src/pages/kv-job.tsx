@@ -26,13 +26,14 @@ function JobDialog({ job }: { job: Job }): JSX.Element {
     return job.tryAgain(chosen);
   };
   return (
-    <Dialog title={`${verb} ${plural(job.total, "key")}`} onClose={() => job.cancel()} wide>
+    <Dialog title={job.title()} onClose={() => job.cancel()} wide>
       <ActionForm
         inDialog run={tryAgain} disabled={chosen.length === 0}
         submit={running || failed.every(({ final }) => final) ? "" : chosen.length > 1 ? `Try ${formatNumber(chosen.length)} keys again` : "Try again"}
         buttons={<Button onClick={() => job.cancel()}>{running ? "Stop" : "Close"}</Button>}
       >
-        <p role="status"><strong>{job.summary()}</strong></p>
+        {/* Not Stop: this dialog appears by itself, and may get the Enter that was meant for the one before it. */}
+        <p role="status" tabIndex={-1} data-first><strong>{job.summary()}</strong></p>
         {running ? <progress value={done.length + gone.length + failed.length} max={job.total} aria-label={`${verb} keys`} /> : (
           <>
             {changed.length > 0 && (

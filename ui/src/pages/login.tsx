@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Token, linkNames, tokenName, tryToken } from "../acl";
 import { ActionForm } from "../action";
 import { chooseAgain } from "../first-page";
-import { formatDate } from "../format";
+import { formatDate, codePoint } from "../format";
 import { useLive } from "../live";
 import { logOut } from "../logout";
 import { access, tokenUnknown } from "../permissions";
@@ -65,8 +65,8 @@ function LoginForm({ onClose }: { onClose: () => void }): JSX.Element {
   let checked = true;
   const check = async () => {
     // Word processors and chats add such characters, and a request cannot carry them.
-    const odd = secret.match(/[^ -~]/u)?.[0].codePointAt(0);
-    if (odd !== undefined) throw new Error(`This is no token: it has a curly quote, an invisible or another special character (U+${odd.toString(16).toUpperCase().padStart(4, "0")}). Copy it again.`);
+    const odd = secret.match(/[^ -~]/u)?.[0];
+    if (odd !== undefined) throw new Error(`This is no token: it has a curly quote, an invisible or another special character (${codePoint(odd)}). Copy it again.`);
     const answer = await tryToken(secret);
     if (answer === "unknown") throw new Error("The agent does not know this token");
     checked = answer === "known";
