@@ -12,7 +12,7 @@ import pytest
 from compat import downloads
 from compat.platforms.docker_engine import package
 from compat.platforms.docker_engine.plugin import plugin_hosts
-from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, HOW_TO_KEEP
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE
 from tests.kit.processes import wait_for, wait_for_log
 from tests.support.seeds import first_seed
 
@@ -216,7 +216,7 @@ def test_up_with_a_changed_network_fails_or_applies_it_and_keeps_the_addresses_o
     compose(other, "up -d", data=SHARED["data"])
     for host in (creator, other):
         for _ in range(2):
-            compose(host, "up -d", error=f"{COMPOSE_RULE}. {HOW_TO_KEEP}")
+            compose(host, "up -d", error=f"{COMPOSE_RULE}. To keep them, restore the file")
         compose(host, "up -d", data=SHARED["data"])
         check(host, "auto")
     compose(creator, "down")

@@ -20,7 +20,6 @@ COMPOSE_RULE = (
     f"A Compose network {_KEEPS}, even if the Compose file declares other ones. To change them, stop its containers on "
     "all hosts, then run docker compose down and up on a host whose file declares it"
 )
-HOW_TO_KEEP = "To keep them, restore the file or mark the network as external, and run up again"
 
 Declared = dict[str, str]
 """The values that a user has given for a network, by setting.
@@ -32,6 +31,11 @@ Values from the pool or the host's defaults are omitted.
 def rule_for(network: Network) -> str:
     """Returns the message that explains that a network in use keeps its settings, and how to change them."""
     return COMPOSE_RULE if is_from_compose(network) else RULE
+
+
+def how_to_keep(network: Network) -> str:
+    """Returns the remedy for a failed ``up`` whose user does not want to change the network."""
+    return f"To keep them, restore the file, or declare only external: true and name: {network.name}, and run up again"
 
 
 def of_driver_call(declared: Network, chosen: Mapping[str, str]) -> Declared:

@@ -42,4 +42,15 @@ def check_options(network: Network) -> None:
     text = network.options.get(MTU, "0")
     least = (MTU_MIN_IPV6 if network.subnet6 else MTU_MIN) + overhead(network)
     if not (text.isascii() and text.isdigit() and len(text) < 10 and least <= path_mtu(network) <= MTU_MAX):
-        raise Refused(f"{MTU}={text} is no MTU for this network: use a number from {least} to {MTU_MAX}")
+        saving = f". With encrypted=false, the least is {least - WIREGUARD_OVERHEAD}" if is_encrypted(network) else ""
+        raise Refused(f"{MTU}={text} is no MTU for this network: use a number from {least} to {MTU_MAX}{saving}")
+
+
+def check_room_for_ipv6(network: Network, interface_mtu: int) -> None:
+    """Raises Refused if a host's interface leaves the network's containers a smaller MTU than IPv6 needs."""
+    if interface_mtu < (least := MTU_MIN_IPV6 + overhead(network)):
+        saving = f", or with encrypted=false, which needs {least - WIREGUARD_OVERHEAD}" if is_encrypted(network) else ""
+        raise Refused(
+            f"IPv6 in this network needs an MTU of {least} between the hosts, but this host's interface has "
+            f"{interface_mtu}: create the network without IPv6{saving}"
+        )

@@ -34,6 +34,7 @@ from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.name_servers import NameServers
+from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.options import MTU
 from pyconsul.docker_network.overlay.records import HOSTS_VNI, Network
@@ -126,6 +127,15 @@ async def new_containers_follow_the_mtu_option_and_a_lowered_mtu_of_the_interfac
         mtus.append(await paths.make(network))
     assert mtus == [1450, 1250, 1350]
     assert " mtu 1450 " in shown(VNI, "link", "show", "vxlan0")
+
+
+async def ipv6_is_refused_with_a_remedy_if_encryption_leaves_no_room_for_it() -> None:
+    subprocess.run(["ip", "link", "set", "lo", "mtu", "1400"], check=True)
+    paths = new_paths()
+    with pytest.raises(Refused, match=r"needs an MTU of 1410 .* has 1400: .* encrypted=false, which needs 1330"):
+        await paths.make(replace(ENCRYPTED, subnet6="fd00::/64"))
+    assert await paths.segments.present() == set()
+    assert await paths.make(replace(PLAIN, subnet6="fd00::/64")) == 1350
 
 
 async def the_kernel_knows_the_addresses_of_connected_containers() -> None:
@@ -423,6 +433,7 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
         a_point_to_point_address_is_the_hosts_and_its_peer_is_not,
         packets_do_not_go_to_the_former_address_of_a_peer,
         new_containers_follow_the_mtu_option_and_a_lowered_mtu_of_the_interface,
+        ipv6_is_refused_with_a_remedy_if_encryption_leaves_no_room_for_it,
         the_kernel_knows_the_addresses_of_connected_containers,
         an_old_kernel_carries_plain_networks_and_its_limits_are_named,
         the_plugin_starts_on_a_kernel_without_vxlan_and_reports_it,

@@ -4,7 +4,7 @@ import pytest
 
 from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT
-from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, HOW_TO_KEEP, RULE
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, RULE
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from tests.sim.overlay_cluster import Host, Runtime
 
@@ -60,8 +60,26 @@ async def test_an_undone_replacement_by_compose_fails_only_the_next_start_in_tha
     assert await host.start(host.named("other"), "bystander")
     with pytest.raises(Refused) as refused:
         await host.start(host.named("db"), "service")
-    assert str(refused.value) == f"the network db stays: it has containers on docker2. {COMPOSE_RULE}. {HOW_TO_KEEP}"
+    assert str(refused.value) == (
+        f"the network db stays: it has containers on docker2. {COMPOSE_RULE}. To keep them, restore the file, or "
+        "declare only external: true and name: db, and run up again"
+    )
     assert await host.start(host.named("db"), "service")
+
+
+async def test_undone_replacements_of_two_networks_fail_one_start_and_not_that_of_the_next_up():
+    host = await host_with_network(labels={COMPOSE_PROJECT: "shop"})
+    await host.create("front", "", labels={COMPOSE_PROJECT: "shop"})
+    await host.reconcile()
+    third = RecordingHost(host.runtime, 3)
+    await third.reconcile()
+    await third.start(third.named("front"), "proxy")
+    host.has_disconnected_services = True
+    for name in ("front", "db"):
+        await host.remove(host.named(name))
+    with pytest.raises(Refused, match="the network db stays"):
+        await host.start(host.named("db"), "service")
+    assert await host.start(host.named("front"), "service")
 
 
 async def test_a_prune_after_an_undone_replacement_lets_the_next_container_start():
