@@ -11,7 +11,7 @@ import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess
 from tests.support.browser_settings import DESKTOP
-from tests.ui.seeding import DN, DOCKER_KEYS, ENGINES, LOCK_FLAGS, get, put, put_many, register_engine
+from tests.ui.seeding import DN, DOCKER_KEYS, ENGINES, LOCK_FLAGS, get, put, put_many, register_engine, session
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with
 
@@ -42,7 +42,7 @@ def put_networks(agent: AgentProcess, path: str = "") -> None:
 @pytest.mark.parametrize("path", ["", "team/a/"])
 def test_engines_with_the_option_kv_path_are_found(tab: BrowserTab, agent: AgentProcess, path: str) -> None:
     put_networks(agent, path)
-    put(agent, "backends/192.0.2.1:80", b"not an engine")
+    put(agent, "backends/192.0.2.1:80", b"192.0.2.1:80", f"?acquire={session(agent)}")  # an engine would set flags
     for address in ENGINES:
         register_engine(agent, address, folder=f"{path}custom/prefix/")
     page = open_as(tab, MANAGEMENT, "dc1/docker")

@@ -221,7 +221,7 @@ def start_import(site: BrowserTab) -> Any:
     dialog.get_by_label("or its text").fill(json.dumps([{"key": f"job/new/{name}", "value": "MQ=="} for name in NAMES]))
     dialog.get_by_role("button", name="Check").click()
     dialog.get_by_role("button", name="Import 300 keys").click()
-    return dialog
+    return page.get_by_role("dialog", name="Import 300 keys")
 
 
 def test_a_failed_import_can_be_tried_again(site: BrowserTab, agent: AgentProcess) -> None:

@@ -58,6 +58,7 @@ def test_a_client_agent_is_not_blamed_for_servers_that_hang(browser: Any, tmp_pa
                 for _ in range(2):
                     page.wait_for_event("request", lambda request: "/v1/status/leader" in request.url)
                 expect(page.locator("#verdict")).to_have_count(0)
+                expect(page.locator(".card-head a")).to_have_text([each.name for each in servers])
                 shown = page.evaluate("[...window.banners]")
             finally:
                 for server in servers:

@@ -83,6 +83,16 @@ def test_enter_or_a_pointer_adds_a_policy_and_arrows_do_not(site: BrowserTab) ->
     expect(policies).to_be_focused()
 
 
+def test_each_choice_from_a_list_that_the_keyboard_has_opened_is_added(site: BrowserTab) -> None:
+    page = begin_token(site, "from an open list")
+    policies, chips = page.get_by_label("Policies"), page.get_by_role("button", name="(take away)")
+    for opener, name in (("Space", "backup"), ("Alt+ArrowDown", "grafana")):
+        policies.press(opener)
+        policies.select_option(name)
+        page.keyboard.press("Escape")
+    expect(chips).to_contain_text(["backup", "grafana"])
+
+
 def test_a_name_that_was_typed_but_not_added_is_saved(site: BrowserTab, agent: AgentProcess) -> None:
     page = begin_token(site, "typed only")
     page.get_by_label("Services that it registers").press_sequentially("shop")

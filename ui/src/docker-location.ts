@@ -3,7 +3,7 @@
 // With consul://HOST/PATH, all keys are below PATH/docker/. With kv.path=FOLDER, the engines register in PATH/FOLDER/.
 import { asText, fromBase64 } from "./bytes";
 import { type DockerLocation, ENGINE_KEYS, NETWORK_KEYS, USUAL } from "./docker-prefix";
-import { type RawEntry, positionOf } from "./kv";
+import { LOCK_FLAGS, type RawEntry, positionOf } from "./kv";
 import { readPage } from "./listing";
 
 const PAGES_MAX = 5;
@@ -32,10 +32,10 @@ function prefixesWith(names: string[], folder: string): string[] {
   }))];
 }
 
-/** An engine holds a key that has its address as name and as value. */
+/** An engine holds a key with the flags of a lock, which has its address as name and as value. */
 async function holdsEngines(folder: string): Promise<boolean> {
   const [entries] = await readPage<RawEntry>(folder, { recurse: "", stale: "", "page-size": 3 });
-  return entries.some(({ Key, Value, Session }) => Session && Key === folder + asText(fromBase64(Value)));
+  return entries.some(({ Key, Value, Session, Flags }) => Session && Flags === LOCK_FLAGS && Key === folder + asText(fromBase64(Value)));
 }
 
 /** Where engines are registered, else where networks are left; null if neither is found. `chosen`: the only prefix to consider, or "". */

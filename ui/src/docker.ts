@@ -283,7 +283,7 @@ export function startLookingForDocker(): void {
   });
 }
 
-/** While no engine is registered where the page reads, looks for them elsewhere: at once, and then every so many ms. */
+/** While no engine is registered where the page reads, looks for them elsewhere: at once, after so many ms, and then ever more rarely. */
 function useLocating(wanted: boolean, everyMs: number): void {
   const chosen = chosenPrefix.value;
   useEffect(() => {
@@ -296,7 +296,9 @@ function useLocating(wanted: boolean, everyMs: number): void {
       () => undefined, // refused, or the agent is gone: the page's own reads meet that too, and say so
     );
     void look();
-    const timer = setInterval(() => visible.peek() && !paused.peek() && look(), everyMs);
+    let round = 0;
+    const isPowerOfTwo = (number: number) => Number.isInteger(Math.log2(number));
+    const timer = setInterval(() => visible.peek() && !paused.peek() && isPowerOfTwo(++round) && look(), everyMs);
     return () => clearInterval(timer);
   }, [wanted, chosen, token.value]);
 }

@@ -2,7 +2,7 @@
 import { signal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { useCatalog } from "./catalog";
-import { leader } from "./cluster";
+import { leader, leaderlessSince } from "./cluster";
 import { type CheckRow, type NodeRow, SERVERS, type ServiceRow, isUnreachable } from "./health";
 import { type Live, useLive } from "./live";
 import { datacenter, isElsewhere } from "./router";
@@ -86,7 +86,7 @@ export interface Servers {
   warnings: string[];
 }
 
-/** Raft's servers; before its first election, and for those who may not ask for them, the ones that gossip knows. */
+/** Raft's servers; while no server names them for lack of a leader, and for those who may not ask for them, the ones that gossip knows. */
 export function useServers(): Servers {
   const raft = useRaft();
   const members = useMembers();
@@ -98,7 +98,7 @@ export function useServers(): Servers {
   const known = listed.map((server) => (server.Node === UNNAMED ? { ...server, Node: nameOf(server) } : server));
   return {
     servers: known.length > 0 ? known : (members.data.value ?? []).filter(isServer).map(asServer),
-    loaded: members.at.value > 0 && (refused || raft.at.value > 0),
+    loaded: members.at.value > 0 && (refused || raft.at.value > 0 || leaderlessSince.value !== null),
     error: raft.error.value ?? members.error.value,
     warnings: raft.warnings.value,
   };

@@ -93,7 +93,7 @@ export const loginOpen = signal(false);
 /** Without `keep`, other tabs go on with the token that the browser keeps. */
 export function setToken(secret: string, keep: boolean): void {
   if (keep) save(local, TOKEN, secret);
-  save(session, TOKEN, keep ? "" : secret);
+  save(session, TOKEN, secret);
   token.value = secret;
 }
 

@@ -20,8 +20,8 @@ const unfinished = new WeakSet<object>();
 
 export function Picker<T extends object>({ label, chosen = [], nameOf, entryOf, known, limitOf, onChange }: PickerProps<T>): JSX.Element {
   const id = useId();
-  // A closed list changes with every key press, on the way to the name that is meant. A pointer changes it only by a choice.
-  const pointed = useRef(false);
+  // A closed list changes with every key press, on the way to the name that is meant. An open one changes only by a choice.
+  const isOpen = useRef(false);
   const added = chosen.filter((entry) => !unfinished.has(entry));
   const text = chosen.filter((entry) => unfinished.has(entry)).map(nameOf).join("");
   const isAdded = (name: string) => added.some((entry) => nameOf(entry) === name);
@@ -37,7 +37,7 @@ export function Picker<T extends object>({ label, chosen = [], nameOf, entryOf, 
   };
   const add = (name: string) => change(name && !isAdded(name) ? [...added, entryOf(name)] : added);
   const pressed = (event: KeyboardEvent) => {
-    pointed.current = false;
+    isOpen.current = event.key === " " || event.key === "F4" || (event.altKey && event.key.startsWith("Arrow"));
     if (event.key !== "Enter" || event.isComposing || text === "") return;
     event.preventDefault();
     add(text);
@@ -55,7 +55,7 @@ export function Picker<T extends object>({ label, chosen = [], nameOf, entryOf, 
       </div>
       <div class="adding">
         {known ? (
-          <select id={id} value={text} onKeyDown={pressed} onPointerDown={() => { pointed.current = true; }} onChange={(event) => (pointed.current ? add : enter)(event.currentTarget.value)}>
+          <select id={id} value={text} onKeyDown={pressed} onPointerDown={() => { isOpen.current = true; }} onChange={(event) => (isOpen.current ? add : enter)(event.currentTarget.value)}>
             <option value="">Add …</option>
             {known.filter((name) => !isAdded(name)).map((name) => <option key={name} value={name}>{shown(entryOf(name))}</option>)}
           </select>
