@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pyconsul.codec.host_port import split_host_port
-from pyconsul.codec.ip import parse_ip
+from pyconsul.codec.ip import is_loopback
 
 HTTP, HTTPS = ("HTTPAddrs",), ("HTTPSAddrs",)
 RPC = ("RPCBindAddr", "RPCAdvertiseAddr")
@@ -27,14 +27,6 @@ class ListeningSocket(NamedTuple):
     @property
     def is_wildcard(self) -> bool:
         return self.host in ("", "0.0.0.0", "::")
-
-
-def is_loopback(host: str) -> bool:
-    """Returns whether ``host`` is a loopback IP address. Host names are not resolved, and give False."""
-    try:
-        return parse_ip(host).is_loopback
-    except ValueError:
-        return False
 
 
 def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[ListeningSocket] | None:

@@ -12,6 +12,7 @@ from pyconsul.client.http.dial import connect_tcp
 from pyconsul.client.http.errors import ClientError, Failure, StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
+from pyconsul.codec.ip import is_loopback
 from pyconsul.formats import RELEASE_TAG
 from pyconsul_cli import listeners
 from pyconsul_cli.command import to_bytes
@@ -48,12 +49,12 @@ def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[s
     ports = (told or local_info).get("DebugConfig", {})
     http, https = _port(ports.get("HTTPPort"), HTTP_PORT), _port(ports.get("HTTPSPort"), HTTPS_PORT)
     # A member's loopback address is of no use if the command runs on another host.
-    host = settings.host if is_own and listeners.is_loopback(address) and not settings.socket_path else address
+    host = settings.host if is_own and is_loopback(address) and not settings.socket_path else address
     anonymous_access = {}
     for scheme, port, names in (("http", http, listeners.HTTP), ("https", https, listeners.HTTPS)):
         found = listeners.exposed(ports, names) if told else None
         if found is None:
-            is_local = listeners.is_loopback(address) and not is_own and not listeners.has_wildcard_listener(port)
+            is_local = is_loopback(address) and not is_own and not listeners.has_wildcard_listener(port)
             found = [] if is_hidden or is_local else [listeners.ListeningSocket(address, port)]
         results = (_allowed(client, scheme, host if each.is_wildcard else each.host, each.port) for each in found)
         anonymous_access[scheme] = next((result for result in results if result is not None), None)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pyconsul.codec.host_port import join_host_port
-from pyconsul_cli.listeners import is_loopback
+from pyconsul.codec.ip import is_loopback
 
 HTTPS_PORT = 8501
 CONFIG_FOLDER = "etc/pyconsul.d"

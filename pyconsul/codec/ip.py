@@ -12,3 +12,11 @@ def parse_ip(text: str) -> IPv4Address | IPv6Address:
     """
     address = ip_address(text)
     return address.ipv4_mapped or address if isinstance(address, IPv6Address) else address
+
+
+def is_loopback(host: str) -> bool:
+    """Returns whether ``host`` is a loopback IP address. Host names are not resolved, and give False."""
+    try:
+        return parse_ip(host).is_loopback
+    except ValueError:
+        return False

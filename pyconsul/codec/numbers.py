@@ -1,4 +1,7 @@
-"""Parses numbers and booleans in requests as Go's strconv does. Invalid input raises DecodeError, a client error."""
+"""Parses numbers and booleans in requests as Go's strconv does, and formats sizes for messages.
+
+Invalid input raises DecodeError, a client error.
+"""
 
 from __future__ import annotations
 
@@ -20,3 +23,8 @@ def parse_bool(text: str) -> bool:
         return go_numbers.parse_bool(text)
     except ValueError as error:
         raise DecodeError(str(error)) from None
+
+
+def format_mib(size: int) -> str:
+    """Formats a number of bytes for a message, as in "1,024.5 MiB"."""
+    return f"{size / 2**20:,.1f} MiB"

@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 
+from pyconsul.codec.numbers import format_mib
 from pyconsul.model.capacity import Capacity
 from pyconsul.model.server_health import DATA_DIR, DISK, LEFT_OUT_COPIES, MEMORY, QUOTA, REFUSAL, SNAPSHOT
 from pyconsul.server.disk_limits import SMALL_BYTES
@@ -30,13 +31,13 @@ def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_
     if is_leader and capacity.refusal:
         found[REFUSAL] = capacity.refusal
     if free is not None and free < DISK_FACTOR * needed and state >= NEAR_SHARE * SMALL_BYTES:
-        found[DISK] = f"its disk has {_mib(free)} free, and must keep {_mib(needed)} for the next snapshot"
+        found[DISK] = f"its disk has {format_mib(free)} free, and must keep {format_mib(needed)} for the next snapshot"
         if capacity.left_out_copies:
             found[DISK] += f"; {capacity.left_out_copies}"
     if 0 < NEAR_SHARE * limit_bytes <= resident_bytes:
-        found[MEMORY] = f"it uses {_mib(resident_bytes)} of its {_mib(limit_bytes)} of memory"
+        found[MEMORY] = f"it uses {format_mib(resident_bytes)} of its {format_mib(limit_bytes)} of memory"
     if is_leader and 0 < NEAR_SHARE * quota <= state:
-        found[QUOTA] = f"the state takes {_mib(state)} of the {_mib(quota)} that limits.quota_bytes allows"
+        found[QUOTA] = f"the state takes {format_mib(state)} of the {format_mib(quota)} that limits.quota_bytes allows"
     if capacity.snapshot_error:
         found[SNAPSHOT] = f"its last Raft snapshot has failed: {capacity.snapshot_error}"
     if capacity.measurement_error:
@@ -44,10 +45,6 @@ def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_
     if capacity.left_out_copies:
         found[LEFT_OUT_COPIES] = capacity.left_out_copies
     return found
-
-
-def _mib(size: int) -> str:
-    return f"{size / 2**20:,.1f} MiB"
 
 
 class CapacityWarnings:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from pyconsul.codec.numbers import format_mib
 from pyconsul.errors import DiskFullError, NoRoomForCopyError
 from pyconsul.storage.files import Files, Guard, write_all
 from pyconsul.storage.large_files import file_size
@@ -26,12 +27,8 @@ CHUNK_BYTES = 1 << 20
 
 def describe_copies(sizes: Mapping[Path, int]) -> str:
     """Returns a clause that names the copies and their sizes, or "" if there is none."""
-    named = ", ".join(f"{folder} ({_mib(size)})" for folder, size in sizes.items())
+    named = ", ".join(f"{folder} ({format_mib(size)})" for folder, size in sizes.items())
     return f"its data from before a recovery is kept in {named}" if named else ""
-
-
-def _mib(size: int) -> str:
-    return f"{size / 2**20:,.1f} MiB"
 
 
 class LeftOutCopies:
@@ -73,8 +70,8 @@ class LeftOutCopies:
         if folder in self.sizes:
             return None
         no_room = (
-            f"the cluster was recovered without this server, which first needs {_mib(size)} of free space for a copy "
-            "of its own data: make room on the disk"
+            f"the cluster was recovered without this server, which first needs {format_mib(size)} of free space "
+            "for a copy of its own data: make room on the disk"
         )
         with self._guard.change("measure the disk of", self._root):
             space = self._files.space(self._root)
