@@ -21,7 +21,8 @@ from pyconsul.client import txn
 from pyconsul.client.acl import AsyncAcl
 from pyconsul.client.blocking import Acl, Kv, Services
 from pyconsul.client.client import settings_of
-from pyconsul.client.http.errors import RequestError, StatusError
+from pyconsul.client.http.errors import RequestError, SettingsError, StatusError
+from pyconsul.client.http.settings import Settings
 from pyconsul.client.kv import AsyncKv, Change
 from pyconsul.client.locks import ConflictError, InUseError, NotAcquired
 from pyconsul.client.services import AsyncServices
@@ -391,6 +392,13 @@ def test_the_error_for_an_address_without_a_port_suggests_one(monkeypatch: pytes
     with pyconsul.Client("127.0.35.9", retry_s=0) as client, pytest.raises(pyconsul.RequestError) as failed:
         client.kv.get("a")
     assert failed.value.__notes__ == ["The port is missing: 127.0.35.9:8500"]
+
+
+@pytest.mark.parametrize("scheme", ["", "http://", "https://"])
+def test_an_address_with_a_password_is_refused_without_showing_it(scheme: str) -> None:
+    with pytest.raises(SettingsError, match="CONSUL_HTTP_AUTH") as refused:
+        Settings(f"{scheme}user:hunter2@127.0.0.1:8500")
+    assert "hunter2" not in str(refused.value)
 
 
 def test_errors_can_be_pickled() -> None:
