@@ -16,6 +16,7 @@ from pyconsul.client.http.redirects import require_clean
 from pyconsul.client.remedies import with_notes, with_status_remedy
 from pyconsul.client.transport import Call, Query, Transport
 from pyconsul.client.waiters import Lines
+from pyconsul.client.watches import Watches
 from pyconsul.system.retry import RetryPolicy
 
 T = TypeVar("T")
@@ -93,6 +94,7 @@ class Requests:
         self.transport = transport
         self.failover = Failover(others)
         self.lines = Lines(timeout_s)
+        self.watches = Watches()
         self.datacenter = datacenter
         self._timeout_s = timeout_s
         self.retry_s = retry_s
@@ -241,26 +243,31 @@ class Requests:
         return await self.send("GET", path, query, refused=MISSING)
 
     async def watch(self, path: str, query: Query) -> AsyncIterator[Answer]:
-        """Yields the current response for ``path``, and then the response of each blocking query, forever.
+        """Yields the current response for ``path``, and then that of each blocking query, until the client is closed.
 
         After the first response, it retries through outages of any length.
         """
         index = waits_for = 0
 
-        async def read() -> Answer:
+        async def read() -> Answer | None:
             nonlocal waits_for
             # If this read fails, index 0 makes the next one return at once. Its new connection is then soon idle, and
             # can become the pool's spare for session renewals.
             known, waits_for = waits_for, 0
-            return await self.changed(path, query, known, retry_s=0)
+            try:
+                return None if watch.is_ended else await requests.changed(path, query, known, retry_s=0)
+            except ClientError:
+                if watch.is_ended:
+                    return None
+                raise
 
-        retry_s = None
-        while True:
-            answer = await self.retry(read, partial(is_retryable, True), retry_s)
-            yield answer
-            # An index that went backwards, as after a restore, is reset to 0, so that the next read returns at once.
-            index = waits_for = max(answer.index, 1) if answer.index >= index else 0
-            retry_s = math.inf
+        with self.watches.begin(self.transport) as watch:
+            requests, retry_s = self.on(watch.transport), None
+            while answer := await requests.retry(read, partial(is_retryable, True), retry_s):
+                yield answer
+                # An index that went backwards, as after a restore, is reset to 0, so the next read returns at once.
+                index = waits_for = max(answer.index, 1) if answer.index >= index else 0
+                retry_s = math.inf
 
     async def changed(
         self, path: str, query: Query, index: int, wait_s: float = WAIT_S, retry_s: float | None = None

@@ -52,7 +52,8 @@ class AsyncServices:
 
     def registered(
         self, name: str, *, port: int = 0, address: str = "", id: str = "", tags: Strings = (),  # noqa: A002
-        meta: Mapping[str, str] | None = None, ttl_s: float = 15.0, deregister_after_s: float = 600.0,
+        meta: Mapping[str, str] | None = None, check: Mapping[str, Any] | None = None, ttl_s: float = 15.0,
+        deregister_after_s: float = 600.0,
     ) -> AsyncRegistration:  # fmt: skip
         """Returns a context manager that keeps a service instance registered during a ``with`` block.
 
@@ -61,17 +62,25 @@ class AsyncServices:
         find each other through locked files in the temporary directory. So sharing does not work between users or
         containers, or on Windows: there, each process deregisters the instance when it ends.
 
+        - ``check``: a second health check, which the agent runs, such as ``{"HTTP": "http://127.0.0.1:8000/",
+          "Interval": "1s"}``. The instance then passes only while it answers. Without one, it passes from the start of
+          the block. A TTL check raises ValueError.
         - ``ttl_s``: the seconds without a heartbeat after which the instance turns critical. Lower values detect a dead
           process sooner, but tolerate only shorter pauses. 0 or less raises ValueError.
-        - ``deregister_after_s``: the seconds after which the agent deregisters an instance that stays critical. Less
-          than 60 counts as 60, but 0 never deregisters it.
+        - ``deregister_after_s``: the seconds after which the agent deregisters an instance whose TTL check stays
+          critical. Less than 60 counts as 60, but 0 never deregisters it.
 
         The other arguments are those of ``client.services.register``.
         """
         if ttl_s <= 0:
             raise ValueError(f"ttl_s must be positive, not {ttl_s:g}")
-        check = {"TTL": format_seconds(ttl_s), "DeregisterCriticalServiceAfter": format_seconds(deregister_after_s)}
-        return AsyncRegistration(self._requests, _definition(name, port, address, id or name, tags, meta, check), ttl_s)
+        if check and "ttl" in map(str.lower, check):
+            raise ValueError("the instance has a TTL check already: set its time with ttl_s, and its status by report")
+        ttl = {"TTL": format_seconds(ttl_s), "DeregisterCriticalServiceAfter": format_seconds(deregister_after_s)}
+        definition = _definition(name, port, address, id or name, tags, meta, ttl)
+        if check:
+            definition["Checks"] = [{"CheckID": f"service:{id or name}:answers", **check}]
+        return AsyncRegistration(self._requests, definition, ttl_s)
 
     async def deregister(self, id: str) -> None:  # noqa: A002
         """Deregisters the service instance with this ID, and its health checks, from the agent.
@@ -102,9 +111,10 @@ class AsyncServices:
         return _instances(objects(await self._requests.read(*_health_request(name, tag, passing))))
 
     async def watch(self, name: str, *, tag: str = "", passing: bool = True) -> AsyncIterator[list[Instance]]:
-        """Watches a service with blocking queries: yields the list of its instances now and after each change, forever.
+        """Watches a service with blocking queries: yields the list of its instances now and after each change.
 
-        The arguments are those of ``client.services.find``. Changes in quick succession may be merged.
+        The arguments are those of ``client.services.find``. Changes in quick succession may be merged. The iteration
+        ends when the client is closed.
         """
         known: list[Instance] | None = None
         async for response in self._requests.watch(*_health_request(name, tag, passing)):

@@ -141,13 +141,15 @@ class ThreadTransport:
 
     def __init__(
         self, connect: Callable[[], Client], agent_address: str = "", owner: Owner | None = None, *,
-        parent: ThreadTransport | None = None,
+        parent: ThreadTransport | None = None, is_background: bool = True,
     ) -> None:  # fmt: skip
         self.agent_address = agent_address
         self._connect = connect
         self._owner = owner
         self._idle: _IdleClients = _IdleClients() if parent is None else parent._idle
         self._owns_idle = parent is None
+        self._leaves = 1 if parent is not None and is_background else 0
+        """Background work leaves an idle connection to the program's threads, for when the agent refuses new ones."""
         self._busy: set[Client] = set()
         """The HTTP clients in use. Whoever removes one owns it: ``stop`` aborts it, ``request`` reuses it."""
         self._awaited: set[Latch] = set()
@@ -163,8 +165,7 @@ class ThreadTransport:
 
     async def request(self, call: Call) -> Answer:
         pool = self._idle.at(call.address, self._client_at)
-        # Background work leaves a connection to the program's own threads, for when the agent refuses new ones.
-        client = pool.take(call, leave=0 if self._owns_idle else 1)
+        client = pool.take(call, leave=self._leaves)
         client = client or (self._client_at(call.address) if call.address else self._connect())
         client.timeout_s = call.timeout_s
         answer, began = None, now()
@@ -240,9 +241,9 @@ class ThreadTransport:
         """
         return ThreadHelper(ThreadTransport(self._connect, self.agent_address, Owner(), parent=self), work)
 
-    def sibling(self) -> ThreadTransport:
+    def sibling(self, is_background: bool = True) -> ThreadTransport:
         """Returns a transport with the same agents and idle connections, which is stopped separately."""
-        return ThreadTransport(self._connect, self.agent_address, parent=self)
+        return ThreadTransport(self._connect, self.agent_address, parent=self, is_background=is_background)
 
     async def close(self) -> None:
         if self._owns_idle:

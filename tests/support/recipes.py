@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import queue
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -19,6 +20,24 @@ def use_all_recipes(client):
             registration.report("critical")
             wait_for("it is unhealthy", lambda: not web.value)
         assert client.request("GET", "/v1/agent/services").json() == {}
+
+    with socket.socket() as port:
+        port.bind(("127.0.0.1", 0))
+        check = {"TCP": f"127.0.0.1:{port.getsockname()[1]}", "Interval": "1s"}
+        with client.services.registered("api", check=check, ttl_s=3) as registration:
+            [instance] = wait_for("it is in the catalog", lambda: client.services.find("api", passing=False))
+            assert instance.status == "critical"
+            port.listen()
+            wait_for("it answers", lambda: client.services.find("api"))
+            registration.drain()
+            wait_for("it is drained", lambda: not client.services.find("api"))
+        assert client.request("GET", "/v1/agent/checks").json() == {}
+
+    client.kv["app/db/port"] = "1"
+    with client.settings("app", lambda tree: int(tree["db"]["port"])) as settings:
+        assert settings.value == 1
+        client.kv["app/db/port"] = "2"
+        assert next(port for port in settings.watch() if port != 1) == 2
 
     with client.kv_view("group/") as group:
         with client.ephemeral_key("group/a", "1"):

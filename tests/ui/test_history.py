@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
-from pyconsul.model.kv import LOCK_FLAGS, SEMAPHORE_FLAGS
+from pyconsul.model.lock_flags import LOCK_FLAGS, SEMAPHORE_FLAGS
 from tests.kit.processes import AgentProcess, Cluster, call_api
 from tests.ui.accessibility import violations
 from tests.ui.seeding import get, put, put_many

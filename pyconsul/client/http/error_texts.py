@@ -65,6 +65,10 @@ UNKNOWN_CONFIG_KEY = ErrorText("invalid config key")
 INVALID_GOSSIP_KEY = ErrorText("encrypt has invalid key", "key size must be")
 UNKNOWN_ENTRY_KIND = ErrorText("invalid config entry kind")
 
+TOO_MANY_OPERATIONS = ErrorText("too many operations")
+FAILED_CHECK = ErrorText("index is stale", "failed index check", "failed to check index")
+"""An operation of a transaction has found another modify index than it expected."""
+
 NOTHING_TO_UNDO = ErrorText("no change in the history")
 NOT_IN_HISTORY = ErrorText("the history of keys ", "there is no ", '"', at_start=True)
 """The key history lacks the requested data. The lone quote matches messages that begin with a quoted key."""

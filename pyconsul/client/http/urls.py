@@ -52,3 +52,13 @@ def encode_query(query: Iterable[tuple[str, str]]) -> str:
 
 def _query_part(text: str) -> str:
     return _escape(text, _UNRESERVED | {0x20}).replace(" ", "+")
+
+
+def folder_prefix(name: str) -> str:
+    """Returns the prefix of a folder's keys, which is its name with a final slash.
+
+    Raises ValueError if a part of the name is empty, as an unset variable leaves it, or is only dots.
+    """
+    if not {"", ".", ".."}.isdisjoint(name.removesuffix("/").split("/")):
+        raise ValueError(f"{name!r} is not a valid name: a part is empty or only dots. Is a variable unset?")
+    return name.removesuffix("/") + "/"

@@ -7,6 +7,7 @@ process only one descriptor together.
 
 from __future__ import annotations
 
+import errno
 import os
 import threading
 from contextlib import suppress
@@ -55,6 +56,20 @@ class ByteLocks:
             return self._lock("LOCK_EX", offset) and self._lock("LOCK_UN", offset)
         except OSError:
             return False
+
+    def own(self, offset: int) -> None:
+        """Takes an exclusive lock on a byte, unless another process has locked it, or the file system has no locks."""
+        with suppress(OSError):
+            self._lock("LOCK_EX", offset)
+
+    def is_owned(self, offset: int) -> bool:
+        """Returns whether it is certain that another process has an exclusive lock on this byte."""
+        try:
+            self._lock("LOCK_SH", offset)
+            self._lock("LOCK_UN", offset)
+        except OSError as error:
+            return error.errno in (errno.EAGAIN, errno.EACCES)
+        return False
 
     def release(self, *offsets: int) -> None:
         """Unlocks these bytes and forgets the path. The file stays open for other instances."""

@@ -213,7 +213,7 @@ class AsyncElection:
         return _leader_of(await self._requests.read(f"/v1/kv/{self._key}", CONSISTENT))
 
     async def observe(self) -> AsyncIterator[Leader | None]:
-        """Yields the election's leader, or None if there is none, now and after each change, forever."""
+        """Yields the election's leader, or None, now and after each change, until the client is closed."""
         is_first, known = True, None
         async for response in self._requests.watch(f"/v1/kv/{self._key}", CONSISTENT):
             if (leader := _leader_of(response)) != known or is_first:

@@ -31,6 +31,8 @@ PREFIX, OFFSET, DEFINITION = b"lock", slice(4, 10), slice(10, 16)
 """The parts of the file's content: a constant, the offset of the writer's byte lock, and a hash of its definition."""
 HEIRS_OFFSET = 0
 """The byte on which forked children hold a shared lock until they leave the ``with`` block."""
+DRAIN_OFFSET = 1
+"""The byte on which a process holds an exclusive lock while it drains the instance."""
 
 _offset = PerProcess(lambda: os.urandom(OFFSET.stop - OFFSET.start))
 _instances: weakref.WeakValueDictionary[int, InstanceFile] = weakref.WeakValueDictionary()
@@ -133,6 +135,12 @@ class InstanceFile:
             return self._byte_locks.is_free(int.from_bytes(mark[OFFSET]))
         return mark == VACANT
 
+    def is_draining(self, by_this_process: bool) -> bool:
+        """Returns whether any process drains the instance, and shows the others if this one does."""
+        if by_this_process:
+            self._byte_locks.own(DRAIN_OFFSET)
+        return by_this_process or self._byte_locks.is_owned(DRAIN_OFFSET)
+
     def _read(self) -> bytes:
         return b"" if self._file is None else os.pread(self._file.number, len(VACANT), 0)
 
@@ -192,7 +200,7 @@ class InstanceFile:
     def drop(self) -> None:
         """Releases the locks of this process."""
         self._close_file()
-        self._byte_locks.release(HEIRS_OFFSET, int.from_bytes(_offset.get()))
+        self._byte_locks.release(HEIRS_OFFSET, DRAIN_OFFSET, int.from_bytes(_offset.get()))
 
     def _close_file(self) -> None:
         file, self._file = self._file, None

@@ -12,7 +12,7 @@ from typing import Any
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import CONSUL_SERVICE, Service
-from pyconsul.model.kv import SEMAPHORE_FLAGS
+from pyconsul.model.lock_flags import SEMAPHORE_FLAGS
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.kv import ENTRY_BYTES, KVTable, entry_size
 from pyconsul.state.last_backup import KEY as LAST_BACKUP

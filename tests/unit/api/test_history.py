@@ -13,7 +13,7 @@ import pytest
 from pyconsul.api import history_queue
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Node
-from pyconsul.model.kv import LOCK_FLAGS, SEMAPHORE_FLAGS
+from pyconsul.model.lock_flags import LOCK_FLAGS, SEMAPHORE_FLAGS
 from pyconsul.state.fsm.commands import HistoryExclude, Register, SessionDestroy
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent, headers_of

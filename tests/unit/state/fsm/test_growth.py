@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyconsul.client import locks
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.lock_flags import SEMAPHORE_FLAGS
 from pyconsul.model.session import Session
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
@@ -67,7 +67,7 @@ def test_added_kv_bytes_new_services_and_new_tokens_count_as_data_growth(machine
         c.KVDeleteTree(b""),
         c.KVLock(b"new", b"holder", 0, "s"),
         c.KVUnlock(b"a/1", b"a longer value", 0, "s"),
-        c.KVCas(b"new/.lock", b'{"Holders": {}}', locks.SEMAPHORE_FLAGS, 0),
+        c.KVCas(b"new/.lock", b'{"Holders": {}}', SEMAPHORE_FLAGS, 0),
         txn(("delete", b"a/1"), ("set", b"b/1", b"1234")),
         txn(("delete-tree", b"a/"), ("set", b"a/1", b"1234"), ("set", b"a/3", b"1234")),
         txn(("check-not-exists", b"new"), ("lock", b"new", b"holder")),
