@@ -31,7 +31,8 @@ TESTS = {
     "msgspec": "tests/unit/model tests/unit/config tests/unit/api/test_handlers.py tests/unit/server/test_old_data.py",
     "pyjwt": "tests/unit/api/test_logins.py",
     "pyroute2": "tests/unit/docker_network tests/process/docker/test_network_plugin.py",
-    "pyyaml": "tests/process/auto_join",
+    "python-dotenv": "tests/unit/cli/test_kv_sync_files.py",
+    "pyyaml": "tests/process/auto_join tests/unit/cli/test_kv_sync_files.py",
     "sortedcontainers": "tests/unit/state/test_sorted_map.py tests/unit/state/test_kv_model.py",
     "uvloop": "tests/process/security/test_https.py",
 }

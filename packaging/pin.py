@@ -23,6 +23,8 @@ from fetch import HERE, PLATFORMS, VERSION, WHEELS, get_python, pins_of_python, 
 
 ROOT = Path(__file__).resolve().parent.parent
 
+BUNDLED_EXTRAS = ("aws", "docker-network", "k8s", "s3", "sync")
+
 DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 
 LIBRARIES = {
@@ -71,7 +73,7 @@ def pin_packages() -> None:
     """Python itself is asked, since some packages need others only in certain versions of it."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
-    needed = [*project["dependencies"], *extras["docker-network"], *extras["s3"], *extras["aws"], *extras["k8s"]]
+    needed = [*project["dependencies"], *(each for name in BUNDLED_EXTRAS for each in extras[name])]
     hashes: dict[str, set[str]] = {}
     with tempfile.TemporaryDirectory() as name:
         get_python(HERE, Path(name))

@@ -13,7 +13,13 @@ if TYPE_CHECKING:
 
 
 class needing_extra:
-    """A context manager that turns the failed import of an optional dependency into a CommandError."""
+    """A context manager that turns the failed import of an optional dependency into a CommandError.
+
+    ``package`` is the name to install, if that differs from the name of the missing module.
+    """
+
+    def __init__(self, package: str = "") -> None:
+        self._package = package
 
     def __enter__(self) -> None: ...
 
@@ -21,7 +27,7 @@ class needing_extra:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if isinstance(error, ModuleNotFoundError):
-            package = (error.name or "").partition(".")[0]
+            package = self._package or (error.name or "").partition(".")[0]
             raise CommandError(f"Missing: {error.name}. Run {how_to_install(package)}") from error
 
 

@@ -115,7 +115,7 @@ def _of_response(context: Context) -> str:
         if NO_CHANGES.search(response.body[:200]):
             return hidden_results(client, response)
     is_empty = response.status == 404 or response.body.strip() in (b"[]", b"{}", b"null")
-    warns_itself = context.command.name in ("health", "kv export")
+    warns_itself = context.command.name in ("health", "kv export", "kv sync")
     return hidden_results(client, response) if is_empty and not warns_itself else ""
 
 
@@ -262,7 +262,7 @@ def hidden_results(client: Client, response: Answer) -> str:
 
     Agents do not report filtering to a request without a token, so in that case a default policy of deny is enough.
     """
-    if response.headers.get("x-consul-results-filtered-by-acls") == "true":
+    if response.is_filtered:
         return LEFT_OUT
     denied = response.headers.get("x-consul-default-acl-policy") == "deny"
     return NO_TOKEN if denied and not client.settings.token else ""

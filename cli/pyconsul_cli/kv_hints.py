@@ -47,7 +47,7 @@ def _get(context: Context, client: Client, response: Answer, key: str) -> str:
     if context.flags.boolean("keys") or (response.status == 200 and not key.endswith("/")):
         return ""
     folder = _folder(key)
-    if not (_has_keys(client, folder) or (context.flags.string("at") and _last_change(client, folder))):
+    if not (_has_keys(client, folder) or (context.flags.string("at") and last_change(client, folder))):
         return ""
     line = command_line(context, ["-recurse"], [folder], without=("recurse",))
     return f"{folder} is a folder. To print the keys below it:\n{line}"
@@ -65,11 +65,11 @@ def _history(context: Context, client: Client, response: Answer, key: str) -> st
     forgets = context.flags.boolean("forget")
     if key.endswith("/") or response.status != 200 or not (forgets or NO_CHANGES.search(response.body[:200])):
         return ""
-    if _last_change(client, f"{key}/"):
+    if last_change(client, f"{key}/"):
         line = command_line(context, [], [f"{key}/"], without=("yes",))
         what = "Their former values are still kept. To forget them" if forgets else "To list their changes"
         return f"Keys below {key}/ have a history. {what}:\n{line}"
-    if not forgets and _last_change(client, key):
+    if not forgets and last_change(client, key):
         line = command_line(context, ["-recurse"], [key], without=("recurse",))
         return f"Keys that begin with {key} have a history. To list their changes:\n{line}"
     return ""
@@ -81,7 +81,7 @@ def _undo(context: Context, client: Client, response: Answer, key: str) -> str:
         return _deleted_beside(context, client, key, int(planned[1]))
     if key.endswith("/") or not (planned or error_texts.NOTHING_TO_UNDO.matches(response.body)):
         return ""
-    change = _last_change(client, key)
+    change = last_change(client, key)
     if not change or change["Key"] == key or (planned and change["Index"] <= int(planned[1])):
         return ""
     line = command_line(context, ["-recurse"], [key], without=("recurse", "yes"))
@@ -118,7 +118,7 @@ def _has_keys(client: Client, folder: str) -> bool:
     return len(names) > START_BYTES or any(name != folder for name in json.loads(names) or ())
 
 
-def _last_change(client: Client, prefix: str) -> dict[str, Any] | None:
+def last_change(client: Client, prefix: str) -> dict[str, Any] | None:
     return next(iter(_changes(client, prefix, [])), None)
 
 

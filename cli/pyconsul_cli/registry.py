@@ -72,13 +72,17 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "join": ("join", "Make the agent join a cluster"),
     "keygen": ("keygen", "Generate a gossip encryption key"),
     "keyring": ("keyring", "List, install, activate and remove gossip encryption keys"),
+    "kv copy": ("kv_move", "Copy a key or a folder"),
     "kv delete": ("kv_delete", "Delete a key, or all keys with a prefix"),
     "kv export": ("kv_export", "Export keys as JSON"),
     "kv follow": ("kv_follow", "Stream the changes of keys as they happen"),
     "kv get": ("kv_get", "Print the value of a key, or all keys with a prefix"),
     "kv history": ("kv_history", "Show who changed a key, when, and its former values"),
     "kv import": ("kv_import", "Import keys from the JSON of 'kv export'"),
+    "kv move": ("kv_move", "Rename a key or a folder"),
     "kv put": ("kv_put", "Create a key or replace its value"),
+    "kv run": ("kv_run", "Start a program with keys as environment variables"),
+    "kv sync": ("kv_sync", "Make a folder of keys equal to files"),
     "kv undo": ("kv_history", "Restore a key or a folder to an earlier state"),
     "leave": ("leave", "Make the agent leave the cluster gracefully and shut down"),
     "lock": ("lock", "Run a command while holding a distributed lock or semaphore"),
@@ -194,8 +198,8 @@ GROUPS: dict[str, tuple[str, str]] = {
     "kv": (
         "Read and write the key-value (KV) store",
         (
-            "Reads, writes, deletes, exports and imports the keys of the replicated key-value (KV) store, and streams, "
-            "lists and undoes their changes."
+            "Reads and writes the keys of the replicated key-value (KV) store, one at a time or as whole folders, and "
+            "streams, lists and undoes their changes."
         ),
     ),
     "operator": (

@@ -13,6 +13,8 @@ SYNONYMS = (
     ("delete", "rm", "del", "remove", "unset"),
     ("put", "set", "write", "create", "add", "new", "register"),
     ("get", "read", "cat", "show"),
+    ("move", "mv", "rename"),
+    ("copy", "cp"),
 )
 """Groups of subcommand names that mean the same, in other programs or in pyconsul."""
 ALIASES = {

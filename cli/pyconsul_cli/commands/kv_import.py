@@ -12,7 +12,7 @@ from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.hint_tools import command_line
 from pyconsul_cli.inputs import read_text
-from pyconsul_cli.kv_batches import ImportedKey, write_keys
+from pyconsul_cli.keys.import_writes import ImportedKey, write_keys
 from pyconsul_cli.progress import ProgressLine
 
 TYPE_CHECKING = False

@@ -26,7 +26,6 @@ TIMEOUT_SECONDS = 300.0
 WAIT_SECONDS = 60.0
 ELECTION_SECONDS = 60.0
 """How long writes are retried while a cluster has no leader."""
-FILTERED = "x-consul-results-filtered-by-acls"
 FIRST_TOKENS = ("Initial Management Token", "Master Token")
 """The descriptions that servers give to the token of ``acl.tokens.initial_management``."""
 REPLACEMENT_CHARACTER = "\ufffd"
@@ -109,7 +108,7 @@ class ClusterClient:
         """Lists the keys below the prefix by a consistent read, or with ``after`` by a blocking query on that index."""
         query = [("recurse", "")] if after else [("recurse", ""), ("consistent", "")]
         response = await self._requests.changed(f"/v1/kv/{self._prefix}", query, after, WAIT_SECONDS)
-        if response.headers.get(FILTERED) == "true":
+        if response.is_filtered:
             raise ClientError(f"the token for {self.url} may not read all keys: it needs key:read on {self._prefix!r}")
         try:
             pairs = [] if response.status == 404 else msgspec.json.decode(response.body, type=list[Pair])
@@ -140,7 +139,7 @@ class ClusterClient:
     async def count_services(self) -> int:
         """Counts the registered services other than ``consul``. Any that ACLs hide count as one in total."""
         response = await self._requests.read("/v1/catalog/services")
-        return len(response.json_object().keys() - {"consul"}) + (response.headers.get(FILTERED) == "true")
+        return len(response.json_object().keys() - {"consul"}) + response.is_filtered
 
     async def count_other_tokens(self) -> int:
         """Counts the ACL tokens other than the anonymous token, the initial management token and the client's own."""

@@ -124,12 +124,12 @@ def test_a_transaction_with_an_unknown_outcome_ends_the_import_and_names_its_key
 @pytest.mark.parametrize("sent", [True, False])
 def test_a_lost_connection_leaves_the_outcome_unknown_only_if_the_transaction_was_sent(run, monkeypatch, sent):
     error = RequestError("connection lost", sent=sent)
-    monkeypatch.setattr(AgentClient, "put", Mock(side_effect=[None, error, error]))
+    monkeypatch.setattr(AgentClient, "request", Mock(side_effect=[Mock(), error, error]))
     code, _, stderr = import_entries(run, {}, numbered(3))
     assert (code, "for key app/001: connection lost" in stderr, "unknown" in stderr) == (1, True, sent)
 
 
 def test_ctrl_c_during_a_transaction_names_the_keys_that_may_have_been_written(run, monkeypatch):
-    monkeypatch.setattr(AgentClient, "put", Mock(side_effect=[None, KeyboardInterrupt]))
+    monkeypatch.setattr(AgentClient, "request", Mock(side_effect=[Mock(), KeyboardInterrupt]))
     code, _, stderr = import_entries(run, {}, numbered(3))
     assert code == 130 and "unknown whether the 2 keys from app/001 to app/002 were written" in stderr

@@ -1,0 +1,162 @@
+"""Which keys and values ``kv sync`` derives from files, and which files it refuses before it writes anything."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from base64 import b64decode
+from pathlib import Path
+
+import pytest
+
+SECRET = "hunter2"
+
+
+@pytest.fixture
+def sync(run, environ, tmp_path, monkeypatch):
+    """Saves files below ``conf``, and syncs that folder or ``arguments``. Returns exit code, all output, and keys."""
+    monkeypatch.chdir(tmp_path)
+
+    def sync_files(files, *arguments):
+        for name, content in files.items():
+            path = Path("conf", name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content if isinstance(content, bytes) else content.encode())
+        code, stdout, stderr = run("kv", "sync", "-yes", "app", *(arguments or ["conf"]), environ=environ)
+        exported = json.loads(run("kv", "export", environ=environ)[1])
+        values = {each["key"]: b64decode(each["value"]).decode(errors="surrogateescape") for each in exported}
+        return code, stdout + stderr, {key.removeprefix("app/"): value for key, value in values.items()}
+
+    return sync_files
+
+
+SAME_SETTINGS = {
+    "db.json": '{\n"country": "NO", "version": 1.10,\n"größe": "大 ${HOME}", "text": "a\\nb"}\n',
+    "db.toml": 'country = "NO"\nversion = 1.10\n"größe" = "大 ${HOME}"\ntext = """\na\nb"""\n',
+    "db.yaml": "country: NO\nversion: 1.10\ngröße: 大 ${HOME}\ntext: |-\n  a\n  b\n",
+    "db.YML": "{country: NO, version: 1.10,\n größe: '大 ${HOME}', text: \"a\\nb\"}\n",
+    "db.env": '# note\ncountry=NO\nexport version=1.10\n\ngröße="大 ${HOME}"\ntext="a\nb"\n',
+}
+SAVED = {
+    "plain": str.encode,
+    "byte order mark and CRLF": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
+    "UTF-16": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
+    "no final line break": lambda text: text.rstrip().encode(),
+}
+
+
+@pytest.mark.parametrize("saved", SAVED)
+@pytest.mark.parametrize("name", SAME_SETTINGS)
+def test_every_format_keeps_the_text_of_its_values_however_the_file_was_saved(sync, name, saved):
+    expected = {"a/db/country": "NO", "a/db/version": "1.10", "a/db/größe": "大 ${HOME}", "a/db/text": "a\nb"}
+    assert sync({f"a/{name}": SAVED[saved](SAME_SETTINGS[name])})[::2] == (0, expected)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "expected"),
+    [
+        ("a.json", '{"b": {"c": true, "d": null, "e": {}}}', {"a/b/c": "true", "a/b/d": "null", "a/b/e": "{}"}),
+        ("a.json", '{"b": [1.10, "2", {"é": 1e3}]}', {"a/b": '[1.10, "2", {"é": 1e3}]'}),
+        ("a.json", "[1]", {"a": "[1]"}),
+        ("a.yaml", "b: [NO, 1.10, '2', 010, true, ~]", {"a/b": '["NO", 1.10, "2", "010", true, null]'}),
+        ("a.yaml", "on:\n404: 2027-01-05\nnull: ~", {"a/on": "", "a/404": "2027-01-05", "a/null": "null"}),
+        ("a.yaml", "b: &b {x: 1, y: 2}\nc: &c {<<: *b, y: 3}\nd: {<<: *c}",
+         {"a/b/x": "1", "a/b/y": "2", "a/c/x": "1", "a/c/y": "3", "a/d/x": "1", "a/d/y": "3"}),
+        ("a.toml", "[b]\nc = 2027-01-05\nd = [+1_0.50, inf, false]",
+         {"a/b/c": "2027-01-05", "a/b/d": '[10.50, "inf", false]'}),
+        ("a.env", "EMPTY=\nB='$C'", {"a/EMPTY": "", "a/B": "$C"}),
+        ("a.pem", "\ufeffone\r\n", {"a.pem": "\ufeffone\r\n"}),
+        ("json", "", {"json": ""}),
+        *((f"a.{kind}", text, {}) for kind in ("json", "toml", "yaml", "env") for text in ("", "\ufeff\r\n")),
+        ("a.yaml", "---\n# nothing yet\n", {}),
+    ],
+)  # fmt: skip
+def test_a_file_gives_these_keys(sync, name, text, expected):
+    assert sync({name: text})[::2] == (0, expected)
+
+
+def test_a_named_file_puts_its_fields_directly_into_the_folder(sync):
+    files = {"a.yaml": "db: {host: h}", ".env": "B=1", ".env.prod": "C=2", "ca.pem": "x"}
+    expected = {"db/host": "h", "B": "1", "C": "2", "ca.pem": "x"}
+    assert sync(files, *(f"conf/{name}" for name in files))[::2] == (0, expected)
+
+
+def test_raw_stores_every_file_unchanged_under_its_whole_name(sync):
+    assert sync({"a/b.yaml": b"\xff: ["}, "-raw", "conf")[::2] == (0, {"a/b.yaml": "\udcff: ["})
+
+
+def test_hidden_files_are_not_read_and_a_dotenv_file_among_them_is_mentioned(sync):
+    code, output, keys = sync({".env": "A=1", ".git/config": "x", ".gitignore": "x", "b": "1"})
+    assert (code, keys) == (0, {"b": "1"}) and ".env is hidden" in output and ".git" not in output
+
+
+@pytest.mark.parametrize(
+    ("files", "message"),
+    [
+        ({"z.json": f'{{\n"a": {SECRET}}}'}, "z.json: line 2: Expecting value"),
+        ({"z.json": '{"a": 1, "a": 2}'}, "z.json: the field 'a' is there twice"),
+        ({"z.json": f'{{"a": "{SECRET}\\ud800"}}'}, "z.json: the value of app/z/a cannot"),
+        ({"z.json": "[" * 100_000}, "z.json: it is nested too deeply"),
+        ({"z.json": '{"/a": 1}'}, "z.json: the key 'app/z//a' has an empty part"),
+        ({"z.json": '{"a\\n": 1}'}, "unprintable"),
+        ({"z.toml": f"a = 1\nb = {SECRET}\n"}, "z.toml: line 2: Invalid value"),
+        ({"z.toml": f'a = 1\nb = "{SECRET}'}, "z.toml: line 2: "),
+        ({"z.yaml": f"a: 1\nb: *{SECRET}"}, "z.yaml: line 2: found undefined alias\n"),
+        ({"z.yaml": f"a: 1\nb: !{SECRET}"}, "z.yaml: line 2: could not determine a constructor"),
+        ({"z.yaml": f"a: 1\nb: {SECRET}: x"}, "z.yaml: line 2: mapping values are not allowed"),
+        ({"z.yaml": f"a: 1\nb: {SECRET}\x01"}, "z.yaml: the file has a character"),
+        ({"z.yaml": "a: 1\na: 2"}, "z.yaml: line 2: this field is there twice"),
+        ({"z.yaml": "a: 1\n---\nb: 2"}, "z.yaml: line 2: expected a single document"),
+        ({"z.yaml": "a: &a [*a]"}, "contains itself"),
+        ({"z.env": f"A=1\n\n\nB='{SECRET}\n"}, "z.env: line 4: expected NAME=VALUE"),
+        ({"z.env": f"A=1\n{SECRET}\n"}, "z.env: line 2: expected NAME=VALUE"),
+        ({"z.env": "A=1\nA=2"}, "z.env: the field 'A' is there twice"),
+        ({"z.env": "A=grün".encode("latin-1")}, "z.env: At 1:5: illegal UTF-8"),
+        ({"z.json": '{"b": 1}', "z/b": "2"}, "the key app/z/b also comes from"),
+        ({"z.json": '{"b/c": 1, "b": {"c": 2}}'}, "the key app/z/b/c also comes from"),
+    ],
+)
+def test_a_bad_file_is_named_without_its_values_before_the_first_write(sync, files, message):
+    code, output, keys = sync({"a": "good", **files})
+    assert (code, keys) == (1, {}) and message in output and SECRET not in output
+
+
+@pytest.mark.parametrize(
+    ("target", "message"),
+    [("../outside", "leads out of"), (".git/config", "hidden"), (".", "in a circle"), ("gone", "leads nowhere")],
+)
+def test_a_link_to_something_that_is_not_read_by_its_own_name_is_an_error(sync, target, message):
+    sync({".git/config": SECRET})
+    Path("outside").write_text(SECRET)
+    Path("conf/link").symlink_to(target)
+    code, output, keys = sync({"a": "1"})
+    assert (code, keys) == (1, {}) and message in output
+
+
+def test_links_inside_the_path_are_followed_and_the_path_may_be_a_link(sync):
+    sync({"base/a": "1"})
+    Path("conf/prod").symlink_to("base")
+    Path("current").symlink_to("conf")
+    assert sync({}, "current")[::2] == (0, {"base/a": "1", "prod/a": "1"})
+
+
+def test_a_named_pipe_in_a_directory_is_an_error_and_is_not_waited_for(sync):
+    sync({".keep": ""})
+    os.mkfifo("conf/pipe")
+    assert "neither a file nor a directory" in sync({})[1]
+
+
+@pytest.mark.parametrize(("path", "message"), [("", "unset"), ("/", "unset"), ("missing", "missing: no such file")])
+def test_a_path_that_is_empty_or_missing_is_an_error(sync, path, message):
+    code, output, _ = sync({}, path)
+    assert code == 1 and message in output
+
+
+@pytest.mark.parametrize(
+    ("name", "module", "package"), [("a.yml", "yaml", "pyyaml"), ("a.env", "dotenv.parser", "python-dotenv")]
+)
+def test_a_missing_parser_names_the_package_to_install(sync, monkeypatch, name, module, package):
+    monkeypatch.setitem(sys.modules, module, None)
+    code, output, _ = sync({name: "a"})
+    assert code == 1 and output.endswith(f" {package}\n")
