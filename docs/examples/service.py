@@ -65,7 +65,7 @@ async def serve(client: pyconsul.AsyncClient, name: str, listener: socket.socket
             await web.SockSite(runner, listener).start()
             print("listening", HOST, port, flush=True)
             election = client.election(LEADER_KEY, name, ttl_s=TTL_S)
-            async with asyncio.TaskGroup() as tasks:  # a permanent error, such as a revoked token, ends the service
+            async with asyncio.TaskGroup() as tasks:  # a refusal, such as that of a revoked token, ends the service
                 tasks.create_task(election.campaign(lambda leadership: lead(client, leadership)))
                 for recipe in (settings, members, peers, membership, registration):
                     tasks.create_task(recipe.wait())

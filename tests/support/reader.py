@@ -85,6 +85,7 @@ class Reader:
         for block, before, after in zip(blocks, [None, *blocks], [*blocks[1:], None], strict=False):
             place = f"{name}:{block.lines_before}"
             if file := FILE_NAME.search(block.kind):
+                Path(file[1]).parent.mkdir(parents=True, exist_ok=True)
                 Path(file[1]).write_text(block.text, encoding="utf-8")
             elif block.kind == "python":
                 shown = after.text if after and after.kind == "text output" else ""

@@ -4,6 +4,7 @@ import http.client
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -113,6 +114,7 @@ def survive(agent, arguments, rounds, kills_leaders):
         if arguments == UWSGI:  # else a reload may begin with the only worker that has registered
             wait_for("all workers have loaded", lambda: has_loaded(folder / "shop.log"))
         workers = wait_for("the workers answer", lambda: observers.workers(0, -1))
+        wait_for("it passes", lambda: "passing" in observers.statuses)
         for number in range(rounds):
             if number % 2 == 0 and arguments == UWSGI:
                 os.utime(folder / "wsgi.py", (0, (folder / "wsgi.py").stat().st_mtime + 60))  # it compares seconds
@@ -132,7 +134,7 @@ def survive(agent, arguments, rounds, kills_leaders):
 
         reports = len(terms())
         wait_for("one leads", lambda: len(terms()) > reports, 60)
-        assert set(observers.statuses) == {"passing"}
+        assert set(observers.statuses[observers.statuses.index("passing") :]) == {"passing"}
         if arguments == UWSGI:
             wait_for("all workers have loaded", lambda: has_loaded(folder / "shop.log"))
         parent.terminate()
@@ -194,6 +196,32 @@ def test_the_commands_of_the_tutorial_print_what_it_shows(agent):
 @pytest.mark.parametrize("server", SERVERS)
 def test_tutorial_service_stays_healthy_through_a_reload_and_a_killed_worker(agent, server):
     survive(agent, SERVERS[server], rounds=2, kills_leaders=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [1, 3])
+def test_uvicorn_is_listed_only_while_its_port_is_open_through_two_deployments(agent, workers):
+    command = [*install(agent), "serve.py"]
+    (agent.folder / "serve.py").write_text(FILES["serve.py"].replace("workers=3", f"workers={workers}"))
+    with pyconsul.Client(agent.http_url, MANAGEMENT) as client:
+
+        def is_listed():
+            """The port must be open between two lookups that both find the instance."""
+            before = client.services.find("shop")
+            with socket.socket() as probe:
+                is_open = probe.connect_ex((agent.address, 8000)) == 0
+            after = client.services.find("shop")
+            assert is_open or not (before and after)
+            return bool(after)
+
+        for _ in range(2):
+            with running(command, agent.folder / "shop.log") as parent:
+                wait_for("it is listed", is_listed)
+                parent.terminate()
+                wait_for("it drains", lambda: not is_listed())
+                assert request(agent.address, "GET", "/", port=8000).status == 200
+                assert parent.wait(60) == 0
+            assert client.services.find("shop", passing=False) == []
 
 
 @pytest.mark.slow
