@@ -322,6 +322,15 @@ def test_lock_command_runs_its_child_and_reports_child_failures(consul_server):
     assert run("lock -n=2 -shell=false jobs", sys.executable, "-c", code).strip() == "true"
 
 
+def test_kv_sync_and_kv_run_bring_a_file_to_a_program_whose_exit_code_passes_through(consul_server):
+    Path("conf/prod").mkdir(parents=True)
+    Path("conf/prod/db.json").write_text('{"port": 7}', encoding="utf-16")
+    assert "create  app/prod/db/port" in run("kv sync -yes app conf")
+    code = "import os, sys; sys.exit(int(os.environ['DB_PORT']))"
+    command = [*PYCONSUL, "kv", "run", "-prefix=app/prod", sys.executable, "-c", code]
+    assert subprocess.run(command, check=False).returncode == 7
+
+
 def test_lock_command_kills_the_child_of_its_shell_when_the_lock_is_lost(consul_server):
     client = consul_server.client
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
