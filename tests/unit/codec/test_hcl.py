@@ -149,6 +149,14 @@ def test_too_deep_nesting_raises_config_error() -> None:
         parse_hcl('{"a":' * 10_000)
 
 
+def test_labels_of_blocks_count_towards_the_nesting_limit() -> None:
+    deepest = "key " + "a " * (DEPTH_MAX - 1) + "{}\n"
+    assert parse_hcl(deepest * 2)
+    for text in ("a " + deepest, "outer {" + deepest + "}", "key " + "a " * 10_000 + "{}"):
+        with pytest.raises(ConfigError, match=f"more than {DEPTH_MAX} objects, lists and labels"):
+            parse_hcl(text)
+
+
 @given(st.text(alphabet='ab1.-_ \n\t"\\{}[]=,<EOF#/*$x', max_size=60))
 def test_arbitrary_text_parses_or_raises_config_error(text: str) -> None:
     try:
