@@ -7,8 +7,9 @@ decision costs a few lookups, however many rules there are.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Hashable, Iterable
-from itertools import zip_longest
+from itertools import chain, zip_longest
 
 from msgspec.structs import replace
 
@@ -52,12 +53,11 @@ class _Rules:
         self._exact: dict[bytes, int] = {}
         self._prefixes: dict[bytes, int] = {}
         for rule in rules:
-            (self._prefixes if rule.prefix else self._exact)[_bytes(rule.name)] = _LEVELS[rule.level]
+            name = rule.name.encode("utf-8", "surrogatepass")
+            (self._prefixes if rule.prefix else self._exact)[name] = _LEVELS[rule.level]
         self._weaker: dict[int, list[bytes]] = {}
-        self._lengths = sorted({len(name) for name in self._prefixes}, reverse=True)
-        levels = [*self._exact.items(), *self._prefixes.items()]
-        for least in (_READ, _LIST, _WRITE):
-            self._weaker[least] = sorted(name for name, level in levels if level < least)
+        """For each level that was asked about, the sorted names whose rules grant less."""
+        self._lengths = sorted(set(map(len, self._prefixes)), reverse=True)
 
     def level(self, name: bytes) -> int | None:
         level = self._exact.get(name)
@@ -84,7 +84,10 @@ class _Rules:
 
     def has_weaker_rule(self, prefix: bytes, least: int) -> bool:
         """Returns whether any rule for a name under the prefix grants a level lower than ``least``."""
-        names = self._weaker[least]
+        names = self._weaker.get(least)
+        if names is None:
+            levels = chain(self._exact.items(), self._prefixes.items())
+            names = self._weaker[least] = sorted(name for name, level in levels if level < least)
         at = bisect_left(names, prefix)
         return at < len(names) and names[at].startswith(prefix)
 
@@ -104,9 +107,9 @@ def _prefix_end(prefix: bytes) -> bytes:
 
 
 def _by_kind(rules: Iterable[Rule]) -> dict[str, _Rules]:
-    kinds: dict[str, list[Rule]] = {}
+    kinds: defaultdict[str, list[Rule]] = defaultdict(list)
     for rule in rules:
-        kinds.setdefault(rule.kind, []).append(rule)
+        kinds[rule.kind].append(rule)
     return {kind: _Rules(of) for kind, of in kinds.items()}
 
 
@@ -155,7 +158,8 @@ class Authorizer:
         self._kinds = _by_kind(self.rules)
         self._lowercase_kinds = self._kinds
         """The rules of ``_kinds`` with their names in lower case, for case-insensitive resources."""
-        if any(rule.kind in _CASE_INSENSITIVE and rule.name != _lower(rule.name) for rule in self.rules):
+        names = "".join([rule.name for rule in self.rules if rule.kind in _CASE_INSENSITIVE])
+        if names != names.lower():
             lowered = (replace(rule, name=_lower(rule.name)) for rule in self.rules if rule.kind in _CASE_INSENSITIVE)
             self._lowercase_kinds = _by_kind(merged(lowered))
         self.reads_catalog = self._allows_all("node", b"", _READ) and self._allows_all("service", b"", _READ)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
+from functools import cache
+
+from msgspec.structs import replace
 
 from pyconsul.acl.rules import parse_rules
 from pyconsul.codec.blake2 import blake2b
@@ -32,18 +34,21 @@ service_prefix "" {{
 
 
 def service_policy(identity: ServiceIdentity) -> Policy:
-    return _policy(_SERVICE.format(identity.name), identity.datacenters)
+    return _policy(_SERVICE, identity.name, identity.datacenters)
 
 
 def node_policy(identity: NodeIdentity) -> Policy:
-    return _policy(_NODE.format(identity.name), [identity.datacenter])
+    return _policy(_NODE, identity.name, [identity.datacenter])
 
 
-def _policy(text: str, datacenters: list[str]) -> Policy:
+def _policy(template: str, name: str, datacenters: list[str]) -> Policy:
+    text = template.format(name)
     id_ = blake2b(" ".join((text, *datacenters)).encode(), digest_size=16).hexdigest()
-    return Policy(id_, f"synthetic-policy-{id_}", "", text, list(_rules(text)), datacenters)
+    rules = [replace(rule, name=rule.name.format(name)) if rule.name else rule for rule in _rule_templates(template)]
+    return Policy(id_, f"synthetic-policy-{id_}", "", text, rules, datacenters)
 
 
-@lru_cache(4096)
-def _rules(text: str) -> tuple[Rule, ...]:
-    return tuple(parse_rules(text))
+@cache
+def _rule_templates(template: str) -> list[Rule]:
+    """Parses a policy template into rules whose names still have the placeholder."""
+    return parse_rules(template.format("{0}"))

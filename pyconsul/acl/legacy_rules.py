@@ -22,7 +22,8 @@ def translate_rules(text: str) -> str:
     document = {word: value for word, value in parse_document(text)[0].items() if word.lower() in known}
     rules_in(document)  # This call only validates the access levels.
     lines = [f"{resource} = {quote(level)}" for resource, level in levels_in(document).items()]
-    for resource, name, body, _ in blocks_in(document):
+    for block in blocks_in(document):
+        resource, name, body = block.resource, block.name, block.body
         keys = ("policy", "intentions") if resource == "service" else ("policy",)
         levels = [f"  {key} = {quote(body[key])}" for key in keys if body.get(key)]
         lines += [f"{resource}_prefix {_string(name)} {{", *levels, "}"]

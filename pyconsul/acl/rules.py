@@ -17,7 +17,7 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from itertools import zip_longest
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -38,7 +38,7 @@ Document = Mapping[str, Any]
 """A policy's HCL or JSON, parsed but not yet interpreted as rules."""
 
 
-class RuleBlock(NamedTuple):
+class RuleBlock(msgspec.Struct, gc=False):
     """A rule as it is written in a policy: ``resource "name" { … }``.
 
     ``body`` holds the items in the braces, with keys in lower case. ``named`` is False if the rule lacked a name, so
@@ -176,7 +176,7 @@ def rules_in(document: Document) -> list[Rule]:
         if _level(resource, level, LEVELS, level) == level:
             rules.append(Rule(resource, "", False, level))
     for block in blocks_in(document):
-        rules.extend(_rules(block))
+        rules += _rules(block)
     return rules
 
 
@@ -197,28 +197,30 @@ def blocks_in(document: Document) -> Iterator[RuleBlock]:
             continue
         for names in _objects(resource, value):
             for name, content in names.items():
-                if isinstance(content, list | Mapping):
+                if isinstance(content, (list, dict)):
                     for body in _objects(resource, content):
-                        yield RuleBlock(resource, name, {word.lower(): item for word, item in body.items()}, True)
+                        yield RuleBlock(resource, name, _with_lower_keys(body), True)
                 else:
                     yield RuleBlock(resource, name, {name.lower(): content}, False)
 
 
-def _rules(block: RuleBlock) -> Iterator[Rule]:
-    """Yields the rule that a block defines. A service block also yields a rule for the service's intentions."""
-    resource, name, body, _ = block
+def _with_lower_keys(body: dict[str, Any]) -> dict[str, Any]:
+    return body if "".join(body).islower() else {word.lower(): item for word, item in body.items()}
+
+
+def _rules(block: RuleBlock) -> tuple[Rule, ...]:
+    """Returns the rule that a block defines, and for a service also the rule for its intentions."""
+    resource, name, body = block.resource, block.name, block.body
     kind = resource.removesuffix("_prefix")
     prefix = resource != kind
     level = body.get("policy")
     rule = _rule(kind, name, prefix, level, _level(resource, level, KEY_LEVELS if kind == "key" else LEVELS, body))
-    yield rule
-    if kind == "service":
-        given = body.get("intentions")
-        if given in ("", None):
-            yield implied_intention_rule(rule)
-        else:
-            lower = _level(f"{resource} intentions", given, LEVELS, body)
-            yield _rule("intention", name, prefix, given, lower)
+    if kind != "service":
+        return (rule,)
+    given = body.get("intentions")
+    if given in ("", None):
+        return rule, implied_intention_rule(rule)
+    return rule, _rule("intention", name, prefix, given, _level(f"{resource} intentions", given, LEVELS, body))
 
 
 def _rule(kind: str, name: str, prefix: bool, given: Any, level: str) -> Rule:
@@ -233,9 +235,10 @@ def _level(resource: str, value: object, levels: tuple[str, ...], shown: object)
     return level
 
 
-def _objects(resource: str, value: object) -> list[Mapping[str, Any]]:
+def _objects(resource: str, value: object) -> list[dict[str, Any]]:
     """Normalizes an object or a list of objects to a list. Raises RulesError for any other value."""
     objects: list[Any] = value if isinstance(value, list) else [value]
-    if not all(isinstance(item, Mapping) for item in objects):
-        raise RulesError(f"Failed to parse ACL rules: {resource} needs a name and a block with its policy")
+    for item in objects:
+        if not isinstance(item, dict):
+            raise RulesError(f"Failed to parse ACL rules: {resource} needs a name and a block with its policy")
     return objects

@@ -7,6 +7,7 @@ tokens with the same policies share one, and most changes concern other policies
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from itertools import chain
 
 from pyconsul.acl.authorizer import MANAGE_ALL, Authorizer
 from pyconsul.acl.builtin import MANAGEMENT_ID
@@ -149,6 +150,6 @@ class TokenResolver:
         if found is None:
             if len(self._authorizers) >= AUTHORIZERS_MAX:
                 self._authorizers.clear()
-            found = Authorizer((rule for policy in policies for rule in rules_of(policy)), default=self._default)
+            found = Authorizer(chain.from_iterable(map(rules_of, policies)), default=self._default)
             self._authorizers[key] = found
         return found
