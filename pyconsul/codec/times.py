@@ -8,10 +8,15 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta, timezone
 
+import msgspec
+
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError
 
+_EPOCH = datetime(1970, 1, 1)
+"""The start of Unix time, without a time zone, so that formatting appends none."""
+_ONE_SECOND = timedelta(seconds=1)
 _PACKED_BYTES = 15
 _YEAR_1_TO_1970_SECONDS = 62_135_596_800
 _IN_UTC = b"\xff\xff"
@@ -22,9 +27,8 @@ _time = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(?:Z|([+
 def format_time(since_1970_ns: int) -> str:
     """Formats nanoseconds since 1970 as an RFC 3339 timestamp in UTC, without trailing zeros in the fraction."""
     seconds, fraction_ns = divmod(since_1970_ns, SECOND)
-    text = (datetime.fromtimestamp(0, UTC) + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
-    fraction = f".{fraction_ns:09}".rstrip("0") if fraction_ns else ""
-    return f"{text.rjust(19, '0')}{fraction}Z"
+    text = msgspec.to_builtins(_EPOCH + _ONE_SECOND * seconds)  # several times as fast as `isoformat`
+    return f"{text}.{str(fraction_ns).zfill(9).rstrip('0')}Z" if fraction_ns else f"{text}Z"
 
 
 def parse_time(text: str) -> int:

@@ -4,7 +4,8 @@ Records link to each other by ID, and a link to a deleted record is ignored. Tim
 record's ``hash`` covers its content: replication and tools compare it to see whether anything has changed.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
+from functools import cache, partial
 from typing import Any, Union
 
 import msgspec
@@ -41,8 +42,13 @@ _NO_HASH, _NO_CREATE_TIME = Field("Hash", "", ANY), Field("CreateTime", "", ANY)
 _HASH = Field("Hash", "hash", BYTES, read_only=True)
 
 
-def _hash(*parts: str) -> bytes:
-    return blake2b("".join(parts).encode(), digest_size=32).digest()
+_empty_hash = cache(partial(blake2b, digest_size=32))
+
+
+def _hash(text: str) -> bytes:
+    state = _empty_hash().copy()  # A copy is made in half the time of a new hash object.
+    state.update(text.encode())
+    return state.digest()
 
 
 def _links(ids: Iterable[str]) -> list[dict[str, str]]:
@@ -103,7 +109,7 @@ class Policy(msgspec.Struct, array_like=True, frozen=True, tag=1):
 
     @property
     def hash(self) -> bytes:
-        return _hash(self.name, self.description, self.text, *self.datacenters)
+        return _hash("".join((self.name, self.description, self.text, *self.datacenters)))
 
 
 POLICY = table_of(
@@ -150,11 +156,14 @@ _IDENTITIES = (
 )
 
 
-def _identities(holder: "Role | Token") -> Iterator[str]:
+def _identities(holder: "Role | Token") -> str:
+    """Concatenates the names and datacenters of a role's or token's identities, for its hash."""
+    text = ""
     for service in holder.services:
-        yield from (service.name, *service.datacenters)
+        text += service.name + "".join(service.datacenters)
     for node in holder.nodes:
-        yield from (node.name, node.datacenter)
+        text += node.name + node.datacenter
+    return text
 
 
 class Role(msgspec.Struct, array_like=True, frozen=True, tag=2):
@@ -169,7 +178,7 @@ class Role(msgspec.Struct, array_like=True, frozen=True, tag=2):
 
     @property
     def hash(self) -> bytes:
-        return _hash(self.name, self.description, *self.policies, *_identities(self))
+        return _hash("".join((self.name, self.description, *self.policies, _identities(self))))
 
 
 ROLE = table_of(
@@ -218,7 +227,7 @@ class Token(msgspec.Struct, array_like=True, frozen=True, tag=3):
     @property
     def hash(self) -> bytes:
         scope = "local" if self.local else "global"
-        return _hash(self.description, scope, *self.policies, *self.roles, *_identities(self))
+        return _hash("".join((self.description, scope, *self.policies, *self.roles, _identities(self))))
 
 
 _LEGACY_TYPE = TEXT._replace(

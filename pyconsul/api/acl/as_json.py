@@ -8,8 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from msgspec import UNSET, UnsetType
+
 from pyconsul.codec.field_table import FieldTable, R
-from pyconsul.codec.fields import as_dict
+from pyconsul.codec.fields import TEXTS, as_dict
 from pyconsul.config.sections import AclConfig
 from pyconsul.model.acl import (
     AUTH_METHOD,
@@ -40,19 +42,29 @@ serialize_listed_auth_method = _as_dicts(LISTED_AUTH_METHOD)
 serialize_binding_rule = _as_dicts(BINDING_RULE)
 
 
-def serialize_token(acl: AclTables, token: Token, *, secret: bool = True) -> dict[str, Any]:
-    found = as_dict(TOKEN.serialize(token))
+_IDS = {"kind": TEXTS, "omit": False}
+_token_with_ids = TOKEN.view(Policies=_IDS, Roles=_IDS).serialize
+_role_with_ids = ROLE.view(Policies=_IDS).serialize
+
+
+def token_struct(acl: AclTables, token: Token, secret: bool = True) -> Any:
+    """Serializes a token as a Struct, which is faster to build and to encode than the dict of ``serialize_token``."""
+    found = _token_with_ids(token)
     if not secret:
-        found["SecretID"] = HIDDEN
-    _name_links(found, "Policies", acl.policies)
-    _name_links(found, "Roles", acl.roles)
+        found.SecretID = HIDDEN
+    found.Policies = _links(token.policies, acl.policies)
+    found.Roles = _links(token.roles, acl.roles) if token.roles else UNSET
     return found
+
+
+def serialize_token(acl: AclTables, token: Token, *, secret: bool = True) -> dict[str, Any]:
+    return as_dict(token_struct(acl, token, secret))
 
 
 def serialize_role(acl: AclTables, role: Role) -> dict[str, Any]:
-    found = as_dict(ROLE.serialize(role))
-    _name_links(found, "Policies", acl.policies)
-    return found
+    found = _role_with_ids(role)
+    found.Policies = _links(role.policies, acl.policies)
+    return as_dict(found)
 
 
 def serialize_expanded(acl: AclTables, token: Token, config: AclConfig) -> dict[str, Any]:
@@ -67,12 +79,13 @@ def serialize_expanded(acl: AclTables, token: Token, config: AclConfig) -> dict[
     }
 
 
-def _name_links(holder: dict[str, Any], field: str, table: Table[str, Any]) -> None:
-    """Adds the current name of the policy or role to each link in ``holder[field]``.
+def _links(ids: list[str], table: Table[str, Any]) -> list[dict[str, str]] | UnsetType:
+    """Returns the links to these policies or roles, each with its target's current name.
 
-    Links to deleted records are dropped. If no link remains, the field is removed.
+    Links to deleted records are dropped. If no link remains, the result is UNSET, which omits the field.
     """
-    targets = (table.get(link["ID"]) for link in holder.get(field, ()))
-    holder[field] = [{"ID": target.id, "Name": target.name} for target in targets if target is not None]
-    if not holder[field]:
-        del holder[field]
+    links = []
+    for id_ in ids:
+        if (target := table.get(id_)) is not None:
+            links.append({"ID": id_, "Name": target.name})
+    return links or UNSET

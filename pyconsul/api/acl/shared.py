@@ -135,7 +135,7 @@ class AclListQuery(AclQuery):
         self,
         table: str,
         find: Callable[[AclTables], Iterable[T | None]],
-        serialize: Callable[[AclTables, T], dict[str, Any]],
+        serialize: Callable[[AclTables, T], object],
         matches: Callable[[T], bool] = lambda record: True,
     ) -> None:
         super().__init__(table, find)

@@ -6,13 +6,13 @@ the replication token.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from msgspec.structs import replace
 
-from pyconsul.api.acl.as_json import serialize_policy, serialize_role, serialize_token
+from pyconsul.api.acl.as_json import serialize_policy, serialize_role
 from pyconsul.api.acl.shared import AclListQuery, AclRead
+from pyconsul.api.acl.tokens import token_serializer
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
@@ -22,13 +22,12 @@ from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
 from pyconsul.gossip.member import ALIVE
-from pyconsul.model.acl import Token
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.config_fields import KINDS
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.server.backend import ReadMeta
-from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.acl import POLICIES, ROLES, TOKENS
 from pyconsul.state.archive.consul_versions import config_kinds_of
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store
@@ -56,7 +55,7 @@ def _roles(call: Call) -> AclListQuery:
 
 def _tokens(call: Call) -> AclListQuery:
     """Reads tokens by accessor ID. Expired ones are included: the secondary deletes them when the primary does."""
-    return AclListQuery(TOKENS, lambda acl: map(acl.token, _requested_ids(call)), _token_serializer(call))
+    return AclListQuery(TOKENS, lambda acl: map(acl.token, _requested_ids(call)), token_serializer(call))
 
 
 class _ReplicatedTokens(AclListQuery):
@@ -77,13 +76,9 @@ def _tokens_of_one_kind(call: Call) -> AclListQuery:
     return _ReplicatedTokens(
         TOKENS,
         lambda acl: acl.tokens.freeze(),
-        _token_serializer(call),
+        token_serializer(call),
         lambda token: token.local is local and not token.is_expired(now_ns),
     )
-
-
-def _token_serializer(call: Call) -> Callable[[AclTables, Token], dict[str, Any]]:
-    return lambda acl, token: serialize_token(acl, token, secret=call.access.allows("acl:write"))
 
 
 class EntriesRead(CatalogQuery):
