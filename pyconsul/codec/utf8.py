@@ -6,6 +6,7 @@ Libraries and MessagePack return such bytes as surrogates in a ``str``, which ca
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 _BAD_BYTES = [chr(0xDC00 + byte) for byte in range(0x80, 0x100)]
 """The surrogates by which ``surrogateescape`` represents bytes that are not valid UTF-8."""
@@ -22,6 +23,14 @@ def to_text(data: bytes) -> str:
     for letter in _BAD_BYTES:
         text = text.replace(letter, "\ufffd")
     return text
+
+
+def to_texts(items: Sequence[bytes]) -> list[str]:
+    """Decodes each item like ``to_text``, but faster if all are valid."""
+    try:
+        return list(map(bytes.decode, items))
+    except UnicodeDecodeError:
+        return list(map(to_text, items))
 
 
 def valid_text(text: str) -> str:

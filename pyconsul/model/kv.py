@@ -1,6 +1,7 @@
 """A KV entry, and its table of fields."""
 
 from collections.abc import Iterable
+from operator import attrgetter
 
 import msgspec
 
@@ -42,6 +43,11 @@ KV_ENTRY = table_of(
     *INDEXES,
 )
 serialize_entry = KV_ENTRY.serialize
+
+
+def value_bytes(entries: Iterable[KVEntry]) -> int:
+    """Returns the total size of the entries' values."""
+    return sum(map(len, map(attrgetter("value"), entries)))
 
 
 def encode_entries(entries: Iterable[KVEntry]) -> bytes:

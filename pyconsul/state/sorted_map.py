@@ -83,11 +83,14 @@ class Slice(Generic[V]):
         return self._size
 
     def __iter__(self) -> Iterator[V]:
-        """Yields the values and empties the slice, releasing each block after use to free memory incrementally."""
+        """Iterates over the values and empties the slice, releasing each block after use to free memory gradually."""
+        return chain.from_iterable(map(Block.values, self._take_blocks()))
+
+    def _take_blocks(self) -> Iterator[Block[V]]:
         blocks = self.blocks[::-1]
         self.blocks = []
         while blocks:
-            yield from blocks.pop().values()
+            yield blocks.pop()
 
     def within(self, ranges: Iterable[tuple[bytes, bytes | None]]) -> Slice[V]:
         """Returns the part of this slice whose names are in the sorted, half-open ``ranges``.

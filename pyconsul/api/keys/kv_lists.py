@@ -14,10 +14,10 @@ from pyconsul.api.context import CachedBody
 from pyconsul.api.query import Query
 from pyconsul.api.state_query import SharedQuery
 from pyconsul.codec.field_table import reply_converter
-from pyconsul.codec.utf8 import to_text
-from pyconsul.model.kv import KV_ENTRY, KVEntry, serialize_entry
+from pyconsul.codec.utf8 import to_texts
+from pyconsul.model.kv import KV_ENTRY, KVEntry, serialize_entry, value_bytes
 from pyconsul.net.http.response import Response, StreamedResponse
-from pyconsul.net.http.streaming import in_parts
+from pyconsul.net.http.streaming import PART_BYTES, PART_ROWS, in_parts
 from pyconsul.state.kv import truncate_keys
 from pyconsul.state.store import Store
 
@@ -95,7 +95,7 @@ def entries_body(entries: Iterable[KVEntry], count: int, body_format: BodyFormat
     if count > UNSTREAMED_ENTRIES_MAX:
         return _stream_entries(entries, body_format)
     entries = list(entries)
-    if sum(map(_size, entries)) > UNSTREAMED_BYTES_MAX:
+    if value_bytes(entries) > UNSTREAMED_BYTES_MAX:
         return _stream_entries(entries, body_format)
     return encode_list(entries, body_format) if entries else b""
 
@@ -105,12 +105,15 @@ def _version(store: Store) -> tuple[object, int, int]:
     return store.epoch, store.kv.index, store.kv.tombstones.oldest
 
 
-def _size(entry: KVEntry) -> int:
-    return len(entry.value)
+def _parts(entries: Iterable[KVEntry]) -> Iterator[list[KVEntry]]:
+    """Splits entries into batches that are quick to encode. Only batches with large values are split row by row."""
+    rows = iter(entries)
+    while batch := list(islice(rows, PART_ROWS)):
+        yield from [batch] if value_bytes(batch) <= PART_BYTES else in_parts(batch, lambda entry: len(entry.value))
 
 
 async def _stream_entries(entries: Iterable[KVEntry], body_format: BodyFormat) -> AsyncGenerator[bytes, None]:
-    for part in in_parts(entries, _size):
+    for part in _parts(entries):
         yield encode_list(part, body_format)
 
 
@@ -130,7 +133,7 @@ class KeyNamesQuery(PrefixQuery):
         return index, self._encode(names) if names or not self.prefix else b""
 
     def _encode(self, names: list[bytes]) -> bytes:
-        return self._call.body_format.encode(list(map(to_text, names)))
+        return self._call.body_format.encode(to_texts(names))
 
     async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
         """Yields the encoded key names in chunks: first ``names``, then the lists in ``more``.

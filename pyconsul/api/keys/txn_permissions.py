@@ -21,6 +21,8 @@ def acl_errors(access: ResolvedToken, catalog: Catalog, ops: Sequence[TxnOp]) ->
     if access.authorizer is MANAGE_ALL:
         return errors
     for at, op in enumerate(ops):
+        if op.verb in _FILTERED:
+            continue
         for permission, name in _required(catalog, op):
             if not access.allows(permission, name):
                 errors.append(OpError(at, access.refusal(permission, name)))
@@ -29,8 +31,6 @@ def acl_errors(access: ResolvedToken, catalog: Catalog, ops: Sequence[TxnOp]) ->
 
 
 def _required(catalog: Catalog, op: TxnOp) -> Iterable[Requirement]:
-    if op.verb in _FILTERED:
-        return
     if isinstance(op, KVOp):
         yield _KV_PERMISSIONS.get(op.verb, "key:write"), op.key
     elif isinstance(op, NodeOp):
@@ -48,11 +48,20 @@ def _required(catalog: Catalog, op: TxnOp) -> Iterable[Requirement]:
             yield for_check(catalog, old_check)
 
 
-def filter_results(acl_filter: AclFilter, results: Iterable[OpResult]) -> list[OpResult]:
-    """Returns the results of a transaction that the ACL token may read."""
+def filter_results(acl_filter: AclFilter, ops: Sequence[TxnOp], results: list[OpResult]) -> list[OpResult]:
+    """Returns those results of the transaction ``ops`` that the ACL token may read.
+
+    The keys of a tree that is readable as a whole are not checked one by one.
+    """
     if acl_filter.allows_all:
-        return list(results)
-    return [result for result in results if _is_readable(acl_filter, result)]
+        return results
+    prefixes = (op.key for op in ops if op.verb == "get-tree" and type(op) is KVOp)
+    trees = tuple(prefix for prefix in prefixes if acl_filter.access.allows("key_prefix:read", prefix))
+    return [
+        result
+        for result in results
+        if (type(result) is KVResult and result.entry.key.startswith(trees)) or _is_readable(acl_filter, result)
+    ]
 
 
 def _is_readable(acl_filter: AclFilter, result: OpResult) -> bool:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from tests.kit.memory import MemoryAgent
+from tests.unit.api.guarded_agent import SomeTokens
 
 NODE = {"Node": {"Verb": "set", "Node": {"Node": "n", "Address": "1.2.3.4", "Partition": "", "PeerName": ""}}}
 
@@ -67,3 +68,18 @@ async def test_the_fast_and_general_kv_operation_decoders_give_the_same_result(o
 
 async def test_a_kv_operation_with_an_empty_partition_field_is_accepted() -> None:
     await MemoryAgent().ask("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "a", "Value": "", "Partition": ""}}])
+
+
+@pytest.mark.parametrize("first", [[], [{"KV": {"Verb": "set", "Key": "open/new"}}]], ids=["read", "write"])
+async def test_get_tree_returns_only_readable_keys_beside_a_tree_that_is_readable_as_a_whole(first: list[Any]) -> None:
+    api = MemoryAgent()
+    for key in ("open/a", "mixed/a", "mixed/secret", "secret"):
+        await api.ask("PUT", f"/v1/kv/{key}", b"x")
+    api.api.resolver = SomeTokens(
+        reader='key_prefix "open/" { policy = "write" } key_prefix "mixed/" { policy = "read" }'
+        'key "mixed/secret" { policy = "deny" }'
+    )
+    reads = [("get-tree", "open/a"), ("get-tree", "mixed/"), ("get-tree", "sec"), ("get", "secret")]
+    operations = [{"KV": {"Verb": verb, "Key": key}} for verb, key in reads]
+    answer = await api.ask("PUT", "/v1/txn", first + operations, token="reader")
+    assert [each["KV"]["Key"] for each in answer["Results"][len(first) :]] == ["open/a", "mixed/a"]
