@@ -31,6 +31,7 @@ from pyconsul.state.locks import Locks
 from pyconsul.state.prepared_queries import PreparedQueries
 from pyconsul.state.registration import Registration
 from pyconsul.state.sessions import SessionTable
+from pyconsul.state.shared_tags import SharedTags
 from pyconsul.state.status_history import StatusHistory
 from pyconsul.state.table import IndexTable, Part, Table
 from pyconsul.state.watch import Watches
@@ -273,6 +274,7 @@ class PendingRestore:
         self.id = id_
         self.pieces = 0
         self.store = Store()
+        self.shared_tags = SharedTags()
 
     def finish(self, before: Store, index: int, key_index: int) -> Store:
         """Prepares the restored store to replace ``before``, and returns it.

@@ -23,6 +23,7 @@ import msgspec
 
 from pyconsul.errors import DecodeError
 from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2
+from pyconsul.state.shared_tags import SharedTags
 from pyconsul.state.store import CA, HISTORY, Contents
 from pyconsul.state.table import Part
 
@@ -126,13 +127,14 @@ def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Content
         raise DecodeError(f"the state snapshot has data format {head.version}, this version of pyconsul reads {FORMAT}")
     decoders = {kind: rows_decoder(part.row_type) for kind, part in parts.items()}
     tables: dict[int, list[Any]] = {kind: [] for kind in parts}
+    shared_tags = SharedTags()
     for kind, payload in frames:
         if kind == _END:
             break
         decoder = decoders.get(kind)
         if decoder is None:
             raise DecodeError(f"the state snapshot has rows of an unknown kind: {kind}")
-        tables[kind].extend(_decoded(decoder, payload, f"rows of kind {kind}"))
+        tables[kind].extend(shared_tags.share(_decoded(decoder, payload, f"rows of kind {kind}")))
     else:
         raise DecodeError("the state snapshot ends too early")
     if next(frames, None) is not None:

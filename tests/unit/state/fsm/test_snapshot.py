@@ -12,10 +12,11 @@ from hypothesis import strategies as st
 
 from pyconsul.errors import DecodeError
 from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2
+from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm import state_stream
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.store import Store
+from pyconsul.state.store import CHECKS, Store
 from tests.releases import layouts
 
 
@@ -27,6 +28,34 @@ def restored(data: bytes, cut: int = 1 << 30) -> StateMachine:
 
 def test_rows_are_stored_as_released_versions_read_and_wrote_them() -> None:
     layouts.check("snapshots", {f"kind {kind}": part.row_type for kind, part in Store().parts.items()}, FORMAT)
+
+
+def with_many_tags_and_checks() -> StateMachine:
+    """Each check takes a frame of its own. The checks have their service's former tags."""
+    machine, node = StateMachine(Store()), Node("", "n", "10.0.0.1", "dc1")
+    checks = [Check("n", f"c{number}", "", service_id="web") for number in range(3)]
+    machine.apply(1, c.Register(node, Service("n", "web", "web", [f"tag{n}" for n in range(10_000)]), checks))
+    machine.apply(2, c.Register(node, Service("n", "web", "web", ["new"])))
+    return machine
+
+
+def assert_checks_share_their_tags(store: Store, original: Store) -> None:
+    checks = store.catalog.checks()
+    assert checks == original.catalog.checks()
+    assert len({(id(check.service_name), id(check.service_tags)) for check in checks}) == 1
+
+
+def test_checks_share_their_name_and_tags_after_a_snapshot_is_loaded() -> None:
+    machine = with_many_tags_and_checks()
+    assert_checks_share_their_tags(restored(b"".join(machine.snapshot())).store, machine.store)
+
+
+def test_checks_share_their_name_and_tags_in_a_restored_backup() -> None:
+    original, store = with_many_tags_and_checks().store, Store()
+    for number, rows in enumerate(state_stream.encode_rows(original.catalog.checks())):
+        assert c.RestorePiece("id", number, CHECKS, rows).apply(number + 1, store)
+    assert store.restoring is not None and store.restoring.pieces == 3
+    assert_checks_share_their_tags(store.restoring.store, original)
 
 
 def test_a_snapshot_restores_the_whole_state(machine: StateMachine) -> None:
