@@ -17,6 +17,7 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
 from pyconsul.local.check_runner import ScriptsDisabledError
 from pyconsul.local.definitions import CheckDefinition, InvalidCheckError
+from pyconsul.local.instance_limit import limit_configured
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import SIDECAR_SUFFIX
 from pyconsul.mesh.service_kinds import PROXIES
@@ -38,6 +39,7 @@ async def register_configured(local: LocalServices, config: RuntimeConfig) -> No
     checks = await asyncio.to_thread(configured_checks, config)
     secrets = await asyncio.to_thread(configured_secrets, config)
     try:
+        await asyncio.to_thread(limit_configured, services, checks)
         await local.configure(services, checks, secrets)
     except CallerError as error:
         raise ConfigError(str(error)) from error

@@ -22,6 +22,7 @@ from pyconsul.config.checks import check_protection, check_setup, check_start
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, StorageError
 from pyconsul.local.check_runner import PROBES
+from pyconsul.local.instance_limit import limit_configured
 from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import reject_orphan_checks
 from pyconsul.local.shared_check_ids import checks_in_files, shared_id_warnings
@@ -73,6 +74,7 @@ def check_all(config: RuntimeConfig) -> list[str]:
         if any(check.service_id not in ("", *known) for check in checks):
             known.update(service.id for service in files.load()[0])
         reject_orphan_checks(checks, known, files)
+        limit_configured(services, checks)
     except (CallerError, StorageError) as error:
         raise ConfigError(str(error)) from error
     kinds = {check.kind for check in chain(checks, *(own for _, own in services))}

@@ -1,0 +1,64 @@
+"""An agent refuses definitions that would make an instance's checks repeat too much of its name and tags."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyconsul.agent.definitions import register_configured
+from pyconsul.agent.validation import check_all
+from pyconsul.errors import ConfigError
+from pyconsul.model import instance_size
+from pyconsul.testing.config import agent_config
+from tests.kit.memory import MemoryAgent
+
+TAGS = ["t" * 1000] * 100
+CHECKS_MAX = 10
+TOO_LARGE = "and the limit is 1 MiB"
+
+
+@pytest.fixture(autouse=True)
+def low_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(instance_size, "REPEATED_BYTES_MAX", 1 << 20)
+
+
+def web(checks: int, tags: list[str] = TAGS) -> dict[str, Any]:
+    return {"name": "web", "tags": tags, "checks": [{"ttl": "1h"}] * checks}
+
+
+async def assert_refused(agent: MemoryAgent, target: str, body: dict[str, Any]) -> None:
+    before = await agent.ask("GET", "/v1/agent/checks"), await agent.ask("GET", "/v1/agent/services")
+    reply = await agent.fetch("PUT", target, body)
+    assert reply.status == 400 and TOO_LARGE.encode() in reply.body
+    assert before == (await agent.ask("GET", "/v1/agent/checks"), await agent.ask("GET", "/v1/agent/services"))
+
+
+async def test_registration_is_refused_with_nothing_changed() -> None:
+    agent, register = MemoryAgent(), "/v1/agent/service/register"
+    await assert_refused(agent, register, web(CHECKS_MAX + 1))
+    await agent.ask("PUT", register, web(CHECKS_MAX + 1, tags=[]))
+    await assert_refused(agent, register, web(0))
+    await agent.ask("PUT", register + "?replace-existing-checks", web(CHECKS_MAX))
+    await assert_refused(agent, "/v1/agent/check/register", {"Name": "more", "ServiceID": "web", "TTL": "1h"})
+    await agent.ask("PUT", "/v1/agent/service/maintenance/web?enable=true")
+    await agent.ask("PUT", register, web(CHECKS_MAX))
+
+
+async def test_stored_service_above_the_limit_can_be_registered_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    agent, register = MemoryAgent(), "/v1/agent/service/register"
+    with monkeypatch.context() as higher_limit:
+        higher_limit.setattr(instance_size, "REPEATED_BYTES_MAX", 1 << 30)
+        await agent.ask("PUT", register, web(2 * CHECKS_MAX))
+    await agent.ask("PUT", register, {**web(2 * CHECKS_MAX), "port": 81})
+    await assert_refused(agent, register, web(2 * CHECKS_MAX + 1))
+
+
+async def test_configuration_is_refused_by_validation_and_by_a_reload() -> None:
+    agent = MemoryAgent()
+    config = agent_config(services=[web(CHECKS_MAX)], checks=[{"name": "more", "service_id": "web", "ttl": "1h"}])
+    with pytest.raises(ConfigError, match=TOO_LARGE):
+        check_all(config)
+    with pytest.raises(ConfigError, match=TOO_LARGE):
+        await register_configured(agent.app.api.local, config)
+    assert "web" not in await agent.ask("GET", "/v1/agent/services")
