@@ -6,13 +6,14 @@ same items (``Subject.scope``).
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.feed.subscriber import Subscriber, WireFormat
-from pyconsul.state.cache import Cache
+from pyconsul.state.cache import ENTRY_BYTES, Cache
 from pyconsul.state.changes.feed import Event, FeedChange
 from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import BATCH_ROWS
@@ -25,6 +26,9 @@ KEEP_SECONDS = 5.0
 
 Subscribers get an event within moments of each other. For a late subscriber, the event is filtered and assembled again.
 Saving memory with a smaller cache instead would keep large events from being shared.
+
+The encodings of single changes are dropped too, since the feed buffers its events for much longer. Those made for a
+snapshot stay, because every new subscriber needs them.
 """
 
 ENCODINGS_PER_STEP = 16
@@ -53,6 +57,9 @@ class EventEncoder:
         self._by_content: Cache[bytes] = Cache(CACHE_BYTES_MAX)
         """Encoded events by their visible changes, so that different scopes with the same result share the bytes."""
         self._unfinished: dict[Hashable, Iterator[Encoded | None]] = {}
+        self._fresh: deque[tuple[FeedChange, int]] = deque()
+        """The changes that were encoded for events in this interval, oldest first, with the size of each encoding."""
+        self._fresh_bytes = 0
 
     @property
     def size(self) -> int:
@@ -73,6 +80,7 @@ class EventEncoder:
             if (now := self._clock.monotonic()) >= self._kept_until:
                 self._kept_until = now + KEEP_SECONDS
                 self._by_scope, self._by_content = Cache(CACHE_BYTES_MAX), Cache(CACHE_BYTES_MAX)
+                self._drop_encodings(down_to=0)
             steps = self._unfinished.pop(key, None) or self._steps(event, subscriber, access, scope, of_snapshot)
             found = next(steps)
             if found is None:
@@ -105,7 +113,7 @@ class EventEncoder:
             if old is not None and (new is None or wire.identity(old) != wire.identity(new)):
                 parts.append(self._removal(change, wire))
             if new is not None and new != old:
-                parts.append(self._upsert(change, wire, new))
+                parts.append(self._upsert(change, wire, new, of_snapshot))
         yield Encoded(self._joined(event, wire, parts, of_snapshot) if parts else b"", whole)
 
     def _removal(self, change: FeedChange, wire: WireFormat) -> bytes:
@@ -113,9 +121,10 @@ class EventEncoder:
         if found is None:
             self._encoded.total += 1
             found = change.encoded[wire, None] = wire.removal(change.index, change.old)
+            self._drop_later(change, found)
         return found
 
-    def _upsert(self, change: FeedChange, wire: WireFormat, item: object) -> bytes:
+    def _upsert(self, change: FeedChange, wire: WireFormat, item: object, of_snapshot: bool) -> bytes:
         """Encodes an added or changed item, and caches the bytes on the change.
 
         An item that the ACL filter has partly hidden is rare, so it is encoded again for each set of permissions.
@@ -126,7 +135,22 @@ class EventEncoder:
             found = wire.upsert(change.index, item)
             if item is change.new:
                 change.encoded[wire] = found
+                if not of_snapshot:
+                    self._drop_later(change, found)
         return found
+
+    def _drop_later(self, change: FeedChange, encoding: bytes) -> None:
+        size = ENTRY_BYTES + len(encoding)
+        self._fresh.append((change, size))
+        self._fresh_bytes += size
+        self._drop_encodings(down_to=CACHE_BYTES_MAX)
+
+    def _drop_encodings(self, down_to: int) -> None:
+        """Drops the oldest encodings of single changes until the others take at most ``down_to`` bytes."""
+        while self._fresh_bytes > down_to:
+            change, size = self._fresh.popleft()
+            change.encoded.clear()
+            self._fresh_bytes -= size
 
     def _joined(self, event: Event, wire: WireFormat, parts: list[bytes], of_snapshot: bool) -> bytes:
         # This key is cheap to look up: bytes objects cache their hash, and equal parts are the same object.
