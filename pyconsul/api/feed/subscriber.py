@@ -95,19 +95,21 @@ class EventSink(Protocol):
 class BufferedStream:
     """An ``EventSink`` that buffers events for the body of an HTTP response.
 
-    ``ending`` is the exception that ended the stream, or None while the stream is open.
+    ``ending`` is the exception that ended the stream, or None while the stream is open. What ``read`` returns counts as
+    unsent until the next ``read``, so that nothing is encoded ahead for a client that has stopped reading.
     """
 
-    __slots__ = ("_changed", "_unsent", "ending")
+    __slots__ = ("_changed", "_sending_bytes", "_unsent", "ending")
 
     def __init__(self) -> None:
         self.ending: Exception | None = None
         self._unsent: list[bytes] = []
+        self._sending_bytes = 0
         self._changed = asyncio.Event()
 
     @property
     def unsent_bytes(self) -> int:
-        return sum(map(len, self._unsent))
+        return self._sending_bytes + sum(map(len, self._unsent))
 
     def write(self, data: bytes) -> None:
         self._unsent.append(data)
@@ -119,11 +121,13 @@ class BufferedStream:
 
     async def read(self) -> bytes:
         """Waits for data, and returns everything written since the last read, or b"" at the end of the stream."""
+        self._sending_bytes = 0
         while not self.unsent_bytes and self.ending is None:
             self._changed.clear()
             await self._changed.wait()
-        unsent, self._unsent = self._unsent, []
-        return b"".join(unsent)
+        data, self._unsent = b"".join(self._unsent), []
+        self._sending_bytes = len(data)
+        return data
 
 
 class Subscriber(msgspec.Struct, frozen=True):

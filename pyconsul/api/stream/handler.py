@@ -30,6 +30,7 @@ HEARTBEAT_SECONDS = 10.0
 NAMES_MAX = 256
 
 INTERRUPTED = "the last snapshot was not complete"
+NOTHING = memoryview(b"")
 
 
 class _StoppingError(Exception):
@@ -48,6 +49,8 @@ class ChangeStream:
         self._index = index
         self._stream = BufferedStream()
         self._subscription: LogSubscription
+        self._rest = NOTHING
+        """The part of the subscription's last write that is not yielded yet."""
         self._due = 0.0
         self._is_stopping = False
 
@@ -65,13 +68,13 @@ class ChangeStream:
             subscription = self._subscription = api.subscribe(subscriber, LogSubscription)
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
             try:
-                while data := await stream.read():
+                while self._begin_to_send(await stream.read()):
                     # Send the reset only with new data: if no snapshot can follow, the client keeps its old data.
                     if reset:
-                        data, reset = reset + data, b""
-                    for begin in range(0, len(data), PIECE_BYTES):
-                        yield data[begin : begin + PIECE_BYTES]
-                    del data  # An idle stream must not keep its last event in memory.
+                        yield reset
+                        reset = b""
+                    while self._rest:
+                        yield self._next_piece()
                     subscription.drained()
             finally:
                 subscription.cancel()
@@ -82,6 +85,20 @@ class ChangeStream:
             elif ending is not None and not self._is_stopping:
                 yield events.end(error_response(ending))
                 return
+
+    def _begin_to_send(self, data: bytes) -> bool:
+        self._rest = memoryview(data)
+        return bool(data)
+
+    def _next_piece(self) -> bytes:
+        """Takes the next piece of the last write. With the last piece, the stream lets go of that write's bytes."""
+        rest = self._rest
+        self._rest = rest[PIECE_BYTES:] or NOTHING
+        return bytes(rest[:PIECE_BYTES])
+
+    def held_bytes(self) -> int:
+        """Returns the memory that is taken by the write that is being sent, unless other streams share it."""
+        return self._subscription.private_bytes if self._rest else 0
 
     def stop(self) -> None:
         self._is_stopping = True
@@ -148,7 +165,9 @@ async def stream(call: Call) -> StreamedResponse:
     if index and (index > store.state_index or (timeline and not store.timeline.includes(timeline, index))):
         await call.read(ReadMode.CONSISTENT)  # The client's previous server may have been ahead of this server.
     changes = ChangeStream(call, index)
-    return StreamedResponse(head=events.HEAD, pieces=changes.pieces(), hurry=changes.stop)
+    return StreamedResponse(
+        head=events.HEAD, pieces=changes.pieces(), hurry=changes.stop, held_bytes=changes.held_bytes
+    )
 
 
 class StreamRead(Read):

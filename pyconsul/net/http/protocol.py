@@ -218,7 +218,9 @@ class HttpProtocol(asyncio.Protocol):
         self._full = True
         self._server.stuck.add(self)
         self.stuck_since_seconds = self._loop.time()
-        self._unread.update(self, 0, self.unsent_bytes, self.stuck_since_seconds)
+        stream = self._stream
+        held_bytes = stream.held_bytes() if stream is not None and stream.held_bytes is not None else 0
+        self._unread.update(self, 0, self.unsent_bytes + held_bytes, self.stuck_since_seconds)
 
     def resume_writing(self) -> None:
         self._full = False
@@ -433,6 +435,7 @@ class HttpProtocol(asyncio.Protocol):
                     if piece:
                         self._out.append(http.piece(piece))
                         self.write_out()
+                    del piece  # While the client does not read, only the write buffer may hold the data.
                     # Yield after each chunk. An endless stream (one with `hurry`) is mostly waiting anyway, so it
                     # yields only when the time slice is over.
                     if response.hurry is None or self._time_slices.is_over():

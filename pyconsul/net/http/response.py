@@ -124,11 +124,13 @@ class StreamedResponse(Response, eq=False, kw_only=True):
     ``pieces`` yields the body, and may yield b"" to let the event loop run. With ``is_json``, the pieces are either
     JSON lists, which are joined into one, or a single JSON value. ``size`` is the length of the whole body, or None if
     unknown. ``hurry`` is set only for an endless body, and is called to end it when the server stops.
+    ``held_bytes`` returns how much ``pieces`` has encoded for this response alone and not yet yielded.
     """
 
     pieces: AsyncGenerator[bytes, None]
     size: int | None = None
     hurry: Callable[[], None] | None = None
+    held_bytes: Callable[[], int] | None = None
 
 
 Answer = Union[Response, Deferred]  # noqa: UP007

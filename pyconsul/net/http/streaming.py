@@ -1,9 +1,14 @@
-"""Streams large responses as fast as the client reads. Compression runs in a thread, not on the event loop."""
+"""Streams large responses as fast as the client reads. Compression runs in a thread, not on the event loop.
+
+A generator stays suspended for as long as its client does not read, and no budget counts its variables. So the
+generators here keep no piece in a variable, as ``async for`` would.
+"""
 
 from __future__ import annotations
 
 import zlib
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -52,19 +57,25 @@ async def join_json(parts: AsyncGenerator[bytes, None], indented: bool) -> Async
     Empty parts are passed through, so that the consumer can yield to the event loop.
     """
     end_size, end = len(b"\n]\n") if indented else len(b"]"), b""
-    async for part in parts:
+
+    def joined(part: bytes) -> bytes:
+        nonlocal end
         if not part:
-            yield part
-            continue
+            return part
         text = json.pretty(part) if indented else part
-        yield b"," + text[1:-end_size] if end else text[:-end_size]
-        end = text[-end_size:]
+        is_first, end = not end, text[-end_size:]
+        return text[:-end_size] if is_first else b"," + text[1:-end_size]
+
+    with suppress(StopAsyncIteration):
+        while True:
+            yield joined(await anext(parts))
     yield end
 
 
 async def compressed(pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
     """Compresses a stream with gzip. zlib releases the GIL while it works."""
     compressor = zlib.compressobj(GZIP_LEVEL, zlib.DEFLATED, GZIP_WINDOW)
-    async for piece in pieces:
-        yield await compressing.run(partial(compressor.compress, piece))
+    with suppress(StopAsyncIteration):
+        while True:
+            yield await compressing.run(partial(compressor.compress, await anext(pieces)))
     yield compressor.flush()

@@ -70,13 +70,15 @@ class FeedChange(msgspec.Struct, eq=False, gc=False):
 class Event(msgspec.Struct, eq=False, gc=False):
     """A batch of changes in one topic: those of one log entry, or a part of the topic's initial snapshot.
 
-    ``number`` identifies the event uniquely, for use in cache keys.
+    ``number`` identifies the event uniquely, for use in cache keys. ``is_published`` says that a topic has buffered it
+    for all its subscribers.
     """
 
     index: int
     changes: list[FeedChange]
     size: int = 0
     number: int = msgspec.field(default_factory=_numbers.__next__)
+    is_published: bool = False
 
 
 class Topic:
@@ -269,6 +271,7 @@ class Feed(Generic[T]):
                 self._bytes -= topic.evict()
 
     def _add(self, topic: T, event: Event) -> None:
+        event.is_published = True
         topic.append(event)
         self._buffered.append(topic)
         self._bytes += event.size

@@ -6,14 +6,20 @@ import asyncio
 import gc
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
 
 import pytest
 
-from pyconsul.api.feed import publisher
+from pyconsul.api.blocking import response_of
+from pyconsul.api.feed import event_encoder, publisher
 from pyconsul.api.stream import handler, subscription
+from pyconsul.api.stream.events import HEARTBEAT
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.txn import KVOp, ServiceOp
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import StreamedResponse
+from pyconsul.net.http.streaming import PIECE_BYTES
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.changes import feed, recent_changes
 from pyconsul.state.fsm.commands import (
@@ -456,3 +462,30 @@ async def test_no_heartbeat_is_sent_before_the_reader_has_caught_up(server, foll
     reader.reading.set()
     assert (await reader.got("")) is reader.seen[-1]
     assert reader.last_id == server.consensus.store.state_index
+
+
+async def test_large_event_is_charged_to_a_stream_only_if_it_is_not_shared(server: FeedServer) -> None:
+    async def held_after_first_piece(query: str, write: Callable[[], object] = lambda: None) -> int:
+        response = await response_of(server.app.handle(Request(b"GET", f"/v1/stream?{query}".encode())))
+        assert isinstance(response, StreamedResponse) and response.held_bytes is not None
+        async with aclosing(response.pieces) as pieces:
+            assert await anext(pieces) == HEARTBEAT
+            write()
+            assert len(await anext(pieces)) == PIECE_BYTES
+            return response.held_bytes()
+
+    large = KVSet(b"a/large", b"x" * 500_000)
+    assert await held_after_first_piece("kv=a/&index=10", lambda: server.apply(large)) == 0
+    assert await held_after_first_piece("kv=a/&index=10") > len(large.value)
+
+
+async def test_buffered_events_do_not_keep_their_encodings_for_long(
+    server: FeedServer, follow: Follow, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(event_encoder, "KEEP_SECONDS", 0)
+    reader = await follow(server)
+    for command in (KVSet(b"a/1", b"1"), KVDelete(b"a/1"), KVSet(b"a/2", b"2")):
+        server.apply(command)
+    await reader.got("change", 3)
+    newest_first = server.consensus.store.watches.recent.topics[b"a/"].after(0)
+    assert [bool(event.changes[0].encoded) for event in newest_first] == [True, False, False]
