@@ -152,7 +152,7 @@ def list_all(call: Call) -> Response:
     checks = [
         check.record
         for check in call.api.local.state.checks.values()
-        if _is_readable(call.api, acl_filter, check.record)
+        if acl_filter.allows_all or _is_readable(call.api, acl_filter, check.record)
     ]
     serialized = {check.check_id: serialize_check(check) for check in call.apply_filter(checks)}
     return json_response(a_map(serialized), info=acl_filter.report())

@@ -7,16 +7,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.api.agent.services import may_read_service, service_fields
+from pyconsul.api.agent.services import may_read_service, service_struct
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import serialize_check
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, Route, require_argument
 from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.codec.fields import as_dict
-from pyconsul.local.definitions import LocalCheck
-from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Service
+from pyconsul.model.catalog import CHECK, CRITICAL, PASSING, WARNING, Service
 from pyconsul.model.check_definition import NO_DEFINITION
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.net.http.response_info import ResponseInfo
@@ -25,6 +22,12 @@ PLAIN_HEAD = b"Content-Type: text/plain\r\n"
 MAINTENANCE = "maintenance"
 STATUS_CODES = {PASSING: 200, WARNING: 429, CRITICAL: 503, MAINTENANCE: 503}
 WORST_LAST = (PASSING, WARNING, CRITICAL, MAINTENANCE)
+
+_serialize_check = CHECK.view(
+    without=("Interval", "Timeout"),
+    Type={"attribute": "", "empty": ""},
+    Definition={"attribute": "", "empty": NO_DEFINITION},
+).serialize
 
 
 def by_id(call: Call) -> Response:
@@ -59,16 +62,9 @@ def _health(api: Api, service: Service) -> dict[str, Any]:
     status = _worst([MAINTENANCE if check.record.type == MAINTENANCE else check.record.status for check in checks])
     return {
         "AggregatedStatus": status,
-        "Service": service_fields(api, service),
-        "Checks": [_check(check) for check in checks],
+        "Service": service_struct(service, api.backend.datacenter),
+        "Checks": [_serialize_check(check.record) for check in checks],
     }
-
-
-def _check(check: LocalCheck) -> dict[str, Any]:
-    fields = as_dict(serialize_check(check.record)) | {"Type": "", "Definition": NO_DEFINITION}
-    for name in ("Interval", "Timeout"):
-        del fields[name]
-    return fields
 
 
 def _worst(statuses: list[str]) -> str:

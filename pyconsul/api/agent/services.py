@@ -7,7 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import islice
+from operator import attrgetter
 from typing import Any
+
+from msgspec import UNSET
 
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.agent.checks import (
@@ -30,7 +33,7 @@ from pyconsul.api.guards import by_handler, filtered
 from pyconsul.api.params import parse_wait
 from pyconsul.api.schemas import ANY_OBJECT, map_of
 from pyconsul.api.warnings import warned
-from pyconsul.codec.fields import a_map, as_dict, serializer
+from pyconsul.codec.fields import as_dict, serializer
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError
 from pyconsul.local.definitions import CheckDefinition
@@ -43,7 +46,9 @@ from pyconsul.net.http.response_info import ResponseInfo
 
 SYNC_WARNINGS_MAX = 5
 
-_serialize = serializer("LocalService", LOCAL_SERVICE)
+_serialize = serializer(
+    "LocalService", (field._replace(empty="") if field.name == "Datacenter" else field for field in LOCAL_SERVICE)
+)
 
 
 def may_read_service(call: Call) -> None:
@@ -115,35 +120,33 @@ async def deregister(call: Call) -> Response:
 
 def list_all(call: Call) -> Response:
     acl_filter = AclFilter(call.access)
-    found = acl_filter.only(call.api.local.state.services.values(), "service:read", lambda service: service.service)
-    listed = list(call.apply_filter(found))
-    serialized = {service.id: service_fields(call.api, service) for service in listed}
-    return warned(json_response(a_map(serialized), info=acl_filter.report()), _sync_warnings(call.api, listed))
+    found = acl_filter.only(call.api.local.state.services.values(), "service:read", attrgetter("service"))
+    listed, datacenter = list(call.apply_filter(found)), call.api.backend.datacenter
+    serialized = {each.id: service_struct(each, datacenter) for each in sorted(listed, key=attrgetter("id"))}
+    return warned(json_response(serialized, info=acl_filter.report()), _sync_warnings(call.api, listed))
 
 
-def service_fields(api: Api, service: Service) -> dict[str, Any]:
-    """Serializes a service of this agent as a JSON object.
+def service_struct(service: Service, datacenter: str) -> Any:
+    """Serializes a service of this agent as a Struct. Only proxies and gateways have a ``Proxy`` field."""
+    found = _serialize(service)
+    found.Datacenter = datacenter
+    found.Meta = service.meta or {}
+    found.Proxy = _as_of_agents(as_dict(found.Proxy)) if service.kind in PROXIES else UNSET
+    found.Connect = service.connect or UNSET
+    found.Locality = service.locality or UNSET
+    return found
 
-    Only proxies and gateways have a ``Proxy`` field.
-    """
-    fields = as_dict(_serialize(service)) | {"Meta": service.meta or {}}
-    if service.kind in PROXIES:
-        _as_of_agents(fields["Proxy"])
-    else:
-        del fields["Proxy"]
-    if not service.connect:
-        del fields["Connect"]
-    if service.locality:
-        fields["Locality"] = service.locality
-    return _in_order(fields | {"Datacenter": api.backend.datacenter})
+
+def _service_fields(api: Api, service: Service) -> dict[str, Any]:
+    return as_dict(service_struct(service, api.backend.datacenter))
 
 
 def _in_order(fields: dict[str, Any]) -> dict[str, Any]:
     return {field.name: fields[field.name] for field in LOCAL_SERVICE if field.name in fields}
 
 
-def _as_of_agents(proxy: dict[str, Any]) -> None:
-    """Converts a serialized ``Proxy`` field in place from the catalog API's form to the agent API's form.
+def _as_of_agents(proxy: dict[str, Any]) -> dict[str, Any]:
+    """Converts a serialized ``Proxy`` field in place from the catalog API's form to the agent API's, and returns it.
 
     The two APIs differ in which empty fields they omit.
     """
@@ -152,6 +155,7 @@ def _as_of_agents(proxy: dict[str, Any]) -> None:
             part.pop(name, None)
     for path in proxy["Expose"].get("Paths", ()):
         path.setdefault("ParsedFromCheck", False)
+    return proxy
 
 
 def one(call: Call) -> Answer:
@@ -177,7 +181,7 @@ class ServiceHashQuery:
         service = self._api.local.state.services.get(self._id)
         if not self._known or service is None:
             return True
-        return content_hash(service_fields(self._api, service)) != self._known
+        return content_hash(_service_fields(self._api, service)) != self._known
 
     def watch(self, wake: Wake) -> WatchHandle:
         return self._api.local.state.watch(wake)
@@ -186,7 +190,7 @@ class ServiceHashQuery:
         service = self._api.local.state.services.get(self._id)
         if service is None:
             return text_response(404, f"unknown service ID: {self._id}")
-        fields = service_fields(self._api, service)
+        fields = _service_fields(self._api, service)
         digest = content_hash(fields)
         return json_response(_in_order(fields | {"ContentHash": digest}), info=ResponseInfo(content_hash=digest))
 
