@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
-from typing import Any
+from functools import lru_cache
+from typing import Any, NamedTuple
 
 from pyconsul.codec.quote import escaped
-from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Interval, Labels, Metrics, Summary
+from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Interval, Labels, Metrics, Sample, Summary
 from pyconsul.telemetry.names import ALL, COUNTER, GAUGE, NETWORK, SAMPLE, Metric
 from pyconsul.telemetry.naming import Naming
 
 QUANTILES = (0.5, 0.9, 0.99)
+_QUANTILE_LABELS = tuple(f'quantile="{level}"' for level in QUANTILES)
 PROMETHEUS_KINDS = {GAUGE: "gauge", COUNTER: "counter", SAMPLE: "summary"}
 _NEVER_EXPIRING = ((), (NETWORK,))
 """The label sets whose series stay in the Prometheus output, however long they have been idle."""
@@ -85,39 +88,47 @@ def as_prometheus(metrics: Metrics) -> str:
 
     A gauge without a value is left out, because NaN would spoil every sum over the agents.
     """
-    naming, idle_max = metrics.naming, metrics.retention_seconds / INTERVAL_SECONDS
-    gauges = {**_gauges_of(metrics.last), **metrics.gauges}
-    series: dict[Metric, list[str]] = {metric: [] for metric in ALL if naming.allows(metric)}
-
-    def line(metric: Metric, labels: Labels, value: float, ending: str = "", quantile: float | None = None) -> None:
-        pairs = [f'{name}="{text.translate(_ESCAPED)}"' for name, text in zip(metric.labels, labels, strict=False)]
-        if quantile is not None:
-            pairs.append(f'quantile="{quantile}"')
-        inside = f"{{{','.join(pairs)}}}" if pairs else ""
-        visible = "NaN" if value != value else f"{value:.17g}"
-        series[metric].append(f"{_prometheus_name(naming, metric)}{ending}{inside} {visible}\n")
+    families, idle_max = _families(metrics.naming), metrics.retention_seconds / INTERVAL_SECONDS
+    series: defaultdict[Metric, list[str]] = defaultdict(list)
 
     def is_shown(metric: Metric, idle: int) -> bool:
-        return metric in series and (metric.labels in _NEVER_EXPIRING or idle <= idle_max)
+        return metric in families and (idle <= idle_max or metric.labels in _NEVER_EXPIRING)
 
-    for metric in series:
+    for metric, (name, _) in families.items():
         if metric.kind == COUNTER and metric.labels not in _NEVER_EXPIRING:
             # Like Consul, export an unlabelled series of 0, so that sum() has a value before the first event.
-            line(metric, (), 0)
-    for (metric, labels), value in gauges.items():
-        if metric in series:
-            line(metric, labels, value)
+            series[metric].append(f"{name} 0\n")
+    for (metric, labels), value in {**_gauges_of(metrics.last), **metrics.gauges}.items():
+        if metric in families:
+            series[metric].append(f"{families[metric].name}{_label_set(metric, labels)} {_number(value)}\n")
     for (metric, labels), count in metrics.counts.items():
         if is_shown(metric, count.idle):
-            line(metric, labels, count.total)
+            series[metric].append(f"{families[metric].name}{_label_set(metric, labels)} {_number(count.total)}\n")
     for (metric, labels), sample in metrics.samples.items():
         if is_shown(metric, sample.idle):
-            for level, value in zip(QUANTILES, sample.quantiles(QUANTILES), strict=True):
-                line(metric, labels, value, quantile=level)
-            number, total = sample.totals
-            line(metric, labels, total, "_sum")
-            line(metric, labels, number, "_count")
-    return "".join(_with_header(naming, metric, lines) for metric, lines in series.items() if lines)
+            series[metric].append(_summary_lines(families[metric].name, _label_set(metric, labels), sample))
+    return "".join([each.header + "".join(series[metric]) for metric, each in families.items() if metric in series])
+
+
+def _summary_lines(name: str, label_set: str, sample: Sample) -> str:
+    begin = f"{name}{label_set[:-1]}," if label_set else name + "{"
+    lines = ""
+    for label, value in zip(_QUANTILE_LABELS, sample.quantiles(QUANTILES), strict=True):
+        lines += f"{begin}{label}}} {_number(value)}\n"
+    number, total = sample.totals
+    return f"{lines}{name}_sum{label_set} {_number(total)}\n{name}_count{label_set} {number}\n"
+
+
+def _label_set(metric: Metric, labels: Labels) -> str:
+    """Formats a series' labels in braces, or returns "" if it has none."""
+    if not labels:
+        return ""
+    pairs = [f'{name}="{text.translate(_ESCAPED)}"' for name, text in zip(metric.labels, labels, strict=False)]
+    return f"{{{','.join(pairs)}}}"
+
+
+def _number(value: float) -> str:
+    return "NaN" if value != value else f"{value:.17g}"
 
 
 def _gauges_of(interval: Interval | None) -> dict[tuple[Metric, Labels], float]:
@@ -126,14 +137,22 @@ def _gauges_of(interval: Interval | None) -> dict[tuple[Metric, Labels], float]:
     return {(metric, labels): value for metric, labels, value in interval.gauges}
 
 
-def _prometheus_name(naming: Naming, metric: Metric) -> str:
-    return naming.name(metric).translate(_UNSAFE)
+class _Family(NamedTuple):
+    """A metric's name in Prometheus, and the HELP and TYPE lines that precede its series."""
+
+    name: str
+    header: str
 
 
-def _with_header(naming: Naming, metric: Metric, lines: list[str]) -> str:
-    name = _prometheus_name(naming, metric)
-    kind = "counter" if name.endswith("_total") else PROMETHEUS_KINDS[metric.kind]
-    return f"# HELP {name} {metric.help}\n# TYPE {name} {kind}\n{''.join(lines)}"
+@lru_cache(1)
+def _families(naming: Naming) -> dict[Metric, _Family]:
+    """Returns the metrics that are exported. The result is cached, so callers must not modify it."""
+    found = {}
+    for metric in filter(naming.allows, ALL):
+        name = naming.name(metric).translate(_UNSAFE)
+        kind = "counter" if name.endswith("_total") else PROMETHEUS_KINDS[metric.kind]
+        found[metric] = _Family(name, f"# HELP {name} {metric.help}\n# TYPE {name} {kind}\n")
+    return found
 
 
 # statsd

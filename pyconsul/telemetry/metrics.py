@@ -7,8 +7,11 @@ sets the gauges and calls ``end_interval`` regularly.
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import accumulate, chain
+from operator import itemgetter
 from typing import NamedTuple
 
 import msgspec
@@ -142,18 +145,11 @@ class Sample:
 
     def quantiles(self, shares: Iterable[float]) -> list[float]:
         """Returns the requested quantiles (0 to 1) of the last minute's values, or NaN for each if there are none."""
-        values = sorted(value for kept in (*self.recent, self._retained) for value in kept)
-        total = sum(times for _, times in values)
-        return [_quantile(values, share * total) for share in shares]
-
-
-def _quantile(values: list[WeightedValue], rank: float) -> float:
-    seen = 0
-    for value, times in values:
-        seen += times
-        if seen >= rank:
-            return value
-    return math.nan
+        values = sorted(chain(*self.recent, self._retained), key=itemgetter(0))
+        if not values:
+            return [math.nan for _ in shares]
+        ranks = list(accumulate(map(itemgetter(1), values)))
+        return [values[bisect_left(ranks, share * ranks[-1])][0] for share in shares]
 
 
 class SampledTimer:
