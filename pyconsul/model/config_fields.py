@@ -215,7 +215,12 @@ _FIELDS = {
     },
     **{part: _by_written(line) for part, line in _PARTS.items()},
 }
-
+_NAMES = {kind: [name for name, _ in fields.values()] for kind, fields in _FIELDS.items()}
+_NESTED = {
+    kind: [(name, type_.strip("[]")) for name, type_ in fields.values() if type_.strip("[]") in _FIELDS]
+    for kind, fields in _FIELDS.items()
+}
+"""For each kind of object, the name and kind of each field that holds an object or a list of objects."""
 
 KINDS = tuple(_KINDS)
 
@@ -241,15 +246,14 @@ def check_kind(kind: str) -> None:
 
 def in_order(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Returns the fields of a config entry, or of an object nested in one, in Consul's order."""
-    return {name: fields[name] for name, _ in _FIELDS[kind].values() if name in fields}
+    return {name: fields[name] for name in _NAMES[kind] if name in fields}
 
 
 def whole(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Returns the fields in Consul's order, adding at every depth the empty fields that Consul's responses have."""
-    found = in_order(kind, {**_SERIALIZED_EMPTY.get(kind, {}), **fields})
-    for name, inner in _FIELDS[kind].values():
-        part, value = inner.strip("[]"), found.get(name)
-        if part in _FIELDS and value is not None:
+    found = in_order(kind, _SERIALIZED_EMPTY[kind] | fields if kind in _SERIALIZED_EMPTY else fields)
+    for name, part in _NESTED[kind]:
+        if (value := found.get(name)) is not None:
             found[name] = [whole(part, item) for item in value] if isinstance(value, list) else whole(part, value)
     return found
 

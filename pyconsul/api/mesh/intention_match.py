@@ -32,11 +32,18 @@ def all_intentions(store: Store, *, peered: bool = False) -> Iterator[Intention]
     With ``peered``, intentions whose source is a cluster peer's service are included. Those come from Consul, through a
     snapshot or replication, and never apply to the local service of the same name.
     """
-    whole, acl_filter = (store.unfiltered, store.acl_filter) if isinstance(store, FilteredStore) else (store, None)
-    for entry in whole.config_entries.of_kind(INTENTIONS):
-        for source in entry.fields["Sources"] if acl_filter is None else acl_filter.sources(entry):
+    for entry, sources in _readable_sources(store):
+        for source in sources:
             if peered or "Peer" not in source:
                 yield entry, source
+
+
+def _readable_sources(store: Store) -> list[tuple[ConfigEntry, list[Source]]]:
+    """Returns each service-intentions entry with those of its sources that pass the store's ACL filter, if any."""
+    if isinstance(store, FilteredStore):
+        entries = store.unfiltered.config_entries.of_kind(INTENTIONS)
+        return [(entry, store.acl_filter.sources(entry)) for entry in entries]
+    return [(entry, entry.fields["Sources"]) for entry in store.config_entries.of_kind(INTENTIONS)]
 
 
 def matching_intentions(store: Store, by: str, name: str, *, peered: bool = True) -> list[Intention]:
@@ -44,11 +51,14 @@ def matching_intentions(store: Store, by: str, name: str, *, peered: bool = True
 
     As in Consul, destinations are compared ignoring case, and sources are not.
     """
-    return by_precedence(
-        (entry, source)
-        for entry, source in all_intentions(store, peered=peered)
-        if (source["Name"] in (name, "*") if by == "source" else entry.name.lower() in (name.lower(), "*"))
-    )
+    readable = _readable_sources(store)
+    if by == "source":
+        names = (name, "*")
+        found = [(entry, source) for entry, sources in readable for source in sources if source["Name"] in names]
+    else:
+        names = (name.lower(), "*")
+        found = [(entry, source) for entry, sources in readable if entry.name.lower() in names for source in sources]
+    return by_precedence(rule for rule in found if peered or "Peer" not in rule[1])
 
 
 def by_precedence(rules: Iterable[Intention]) -> list[Intention]:

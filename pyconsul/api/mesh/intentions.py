@@ -10,6 +10,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
+import msgspec
+
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CachedRead, CatalogQuery, watch_tables
@@ -30,7 +32,7 @@ from pyconsul.api.mesh.intention_match import (
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader
+from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader, as_dict
 from pyconsul.codec.filters import Filters, always_empty
 from pyconsul.codec.uuid import derived_uuid, is_uuid
 from pyconsul.errors import CallerError, DecodeError, NotFoundError, PyconsulError
@@ -112,28 +114,55 @@ def legacy_id(destination: str, source: Source) -> str:
     return source.get("LegacyID") or derived_uuid("intention", source["Name"], destination.lower())
 
 
-def serialize_intention(rule: Intention) -> dict[str, Any]:
+class _IntentionJson(msgspec.Struct, omit_defaults=True, gc=False):
+    """An intention in a response. Fields that are None are omitted."""
+
+    ID: str | None = None
+    Description: str | None = None
+    SourceNS: str | None = None
+    SourceName: str | None = None
+    DestinationNS: str | None = None
+    DestinationName: str | None = None
+    SourcePeer: str | None = None
+    SourceType: str | None = None
+    Action: str | None = None
+    Permissions: list[Any] | None = None
+    JWT: dict[str, Any] | None = None
+    Meta: dict[str, str] | None = None
+    Precedence: int | None = None
+    CreatedAt: str | None = None
+    UpdatedAt: str | None = None
+    CreateIndex: int | None = None
+    ModifyIndex: int | None = None
+
+
+def serialize_intention(rule: Intention) -> _IntentionJson:
     entry, source = rule
-    fields = {
-        "ID": source.get("LegacyID", ""),
-        "Description": source.get("Description", ""),
-        "SourceNS": "default",
-        "SourceName": source["Name"],
-        "DestinationNS": "default",
-        "DestinationName": entry.name,
-        "SourcePeer": source.get("Peer"),
-        "SourceType": source["Type"],
-        "Action": source.get("Action", ""),
-        "Permissions": source.get("Permissions"),
-        "JWT": entry.fields.get("JWT"),
-        "Meta": source.get("LegacyMeta") or (None if "LegacyID" in source else entry.fields.get("Meta")),
-        "Precedence": source["Precedence"],
-        "CreatedAt": source.get("LegacyCreateTime"),
-        "UpdatedAt": source.get("LegacyUpdateTime"),
-        "CreateIndex": entry.create_index,
-        "ModifyIndex": entry.modify_index,
-    }
-    return {name: value for name, value in fields.items() if value not in ("", None)}
+    get = source.get
+    return _IntentionJson(  # Keyword arguments would take twice as long.
+        get("LegacyID") or None,
+        get("Description") or None,
+        "default",
+        source["Name"] or None,
+        "default",
+        entry.name or None,
+        get("Peer") or None,
+        source["Type"] or None,
+        get("Action") or None,
+        get("Permissions"),
+        entry.fields.get("JWT"),
+        get("LegacyMeta") or (None if "LegacyID" in source else entry.fields.get("Meta")),
+        source["Precedence"],
+        get("LegacyCreateTime") or None,
+        get("LegacyUpdateTime") or None,
+        entry.create_index,
+        entry.modify_index,
+    )
+
+
+def intention_fields(rule: Intention) -> dict[str, Any]:
+    """Serializes an intention as a dict, for callers that filter or extend it."""
+    return as_dict(serialize_intention(rule))
 
 
 def intentions_query(call: Call, body: Callable[[Store], Any]) -> CatalogQuery:
@@ -176,7 +205,7 @@ def intentions(call: Call) -> CatalogQuery:
         rules = by_precedence(all_intentions(store, peered=True))
         if call.record_filter is None:
             return encode_rows(rules, serialize_intention)
-        return json.encode(list(call.apply_filter(map(serialize_intention, rules))))
+        return json.encode(list(call.apply_filter(map(intention_fields, rules))))
 
     return _encoded_query(call, body)
 
@@ -257,7 +286,7 @@ def _found(store: Store, wanted: Callable[[Intention], bool]) -> dict[str, Any]:
     rule = next(filter(wanted, all_intentions(store)), None)
     if rule is None:
         raise NotFoundError(NOT_FOUND, 404)
-    return serialize_intention(rule)
+    return intention_fields(rule)
 
 
 def _uuid(call: Call) -> str:

@@ -14,7 +14,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.mesh.intention_match import Intention, all_intentions, by_precedence
-from pyconsul.api.mesh.intentions import SELECTABLE, intentions_query, legacy_id, serialize_intention
+from pyconsul.api.mesh.intentions import SELECTABLE, intention_fields, intentions_query, legacy_id
 from pyconsul.codec import json
 from pyconsul.codec.filters import Filters
 from pyconsul.rpc.consul import shapes
@@ -38,7 +38,7 @@ def _serialized(rule: Intention) -> dict[str, Any]:
     An L7 intention becomes a deny, because those versions cannot inspect requests.
     """
     entry, source = rule
-    fields = serialize_intention(rule) | {"ID": legacy_id(entry.name, source), "Action": source.get("Action", "deny")}
+    fields = intention_fields(rule) | {"ID": legacy_id(entry.name, source), "Action": source.get("Action", "deny")}
     fields.pop("Permissions", None)
     return fields
 
