@@ -7,7 +7,7 @@ import socket
 
 from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING
-from pyconsul.net.outbound.addresses import dial, resolve
+from pyconsul.net.outbound.addresses import dial_socket, resolve
 from pyconsul.system.oserrors import errno_text
 
 
@@ -20,7 +20,7 @@ async def run_tcp(definition: CheckDefinition, timeout_seconds: float) -> Status
     address = definition.tcp
     try:
         async with asyncio.timeout(timeout_seconds):
-            (await dial(address)).close()
+            (await dial_socket(address)).close()
     except OSError as error:
         return CRITICAL, failure_text(address, error)
     return PASSING, f"TCP connect {address}: Success"

@@ -76,8 +76,24 @@ async def resolve(address: str, network: str = "tcp") -> list[Target]:
 
 
 async def dial(address: str) -> OutboundStream:
+    """Opens a stream to ``host:port`` (see ``dial_socket``). Raises OSError on failure."""
+    connection = await dial_socket(address)
+    transport, stream = await asyncio.get_running_loop().create_connection(OutboundStream, sock=connection)
+    stream.transports.append(transport)
+    return stream
+
+
+async def dial_socket(address: str) -> socket.socket:
     """Connects to ``host:port``, using whichever of the host's addresses accepts first. Raises OSError if all fail."""
     targets = await resolve(address)
+    result = await (_attempt(*targets[0]) if len(targets) == 1 else _race(targets))
+    if isinstance(result, OSError):
+        raise OSError(f"dial tcp {address}: connect: {errno_text(result)}")
+    return result
+
+
+async def _race(targets: list[Target]) -> socket.socket | OSError:
+    """Starts staggered attempts to connect, and returns the first connection, or the first attempt's error."""
     attempts: list[asyncio.Task[socket.socket | OSError]] = []
     chosen = None
     try:
@@ -90,14 +106,12 @@ async def dial(address: str) -> OutboundStream:
             results = [each.result() for each in attempts if each.done()]
             chosen = next((each for each in results if isinstance(each, socket.socket)), None)
             if not targets and chosen is None and len(results) == len(attempts) and isinstance(results[0], OSError):
-                raise OSError(f"dial tcp {address}: connect: {errno_text(results[0])}")
+                return results[0]
     finally:
         for each in attempts:
             if not each.cancel() and isinstance(spare := each.result(), socket.socket) and spare is not chosen:
                 spare.close()
-    transport, stream = await asyncio.get_running_loop().create_connection(OutboundStream, sock=chosen)
-    stream.transports.append(transport)
-    return stream
+    return chosen
 
 
 async def _attempt(family: socket.AddressFamily, target: tuple[Any, ...]) -> socket.socket | OSError:
@@ -125,6 +139,9 @@ async def _connect(connection: socket.socket, target: tuple[Any, ...]) -> None:
         return
     with suppress(BlockingIOError):
         connection.connect(target)
+    with suppress(OSError):
+        connection.getpeername()  # This succeeds if the connection is already open, as is usual on the same host.
+        return
     loop, is_over = asyncio.get_running_loop(), asyncio.Event()
     loop.add_writer(connection.fileno(), is_over.set)
     try:
