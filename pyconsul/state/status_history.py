@@ -111,8 +111,7 @@ class StatusHistory:
             if check.status == PASSING:  # Adding or removing a passing check changes no instance's health.
                 continue
             if not check.service_id:
-                for each in self._catalog.services_of_node(check.node):
-                    self.note_instance(each)
+                self._note_instances(check.node, self._catalog.services_of_node(check.node))
             elif service := self._catalog.service(check.node, check.service_id):
                 self.note_instance(service)
 
@@ -121,14 +120,18 @@ class StatusHistory:
 
         Call it before the instance is written or deleted, once with the old record and once with the new one.
         """
-        if not self.on:
-            return
-        self.has_notes = True
-        key, name = key_of(service.node, service.id), service.service.lower()
-        if key not in self._passed_before:
-            self._passed_before[key] = self._passing_service(key)
-        if name not in self._services_before:
-            self._services_before[name] = service.service, self._catalog.service_table.has("name", name)
+        if self.on:
+            self.has_notes = True
+            self._note_instances(service.node, [service])
+
+    def _note_instances(self, node: str, services: list[Service]) -> None:
+        node_passes = self._checks_pass(key_of(node, ""))
+        for service in services:
+            key, name = key_of(node, service.id), service.service.lower()
+            if key not in self._passed_before:
+                self._passed_before[key] = self._passing_service(key) if node_passes else None
+            if name not in self._services_before:
+                self._services_before[name] = service.service, self._catalog.service_table.has("name", name)
 
     def record(self, at: int) -> None:
         """Records the status changes that the current log entry has made, with the time ``at``.
@@ -137,7 +140,9 @@ class StatusHistory:
         """
         for key, old in self._checks_before.items():
             self._record_check(key, old, at)
-        lost = {name for key, name in self._passed_before.items() if name and self._passing_service(key) != name}
+        passed = [(key, name) for key, name in self._passed_before.items() if name]
+        failing = {node for node in {key[0] for key, _ in passed} if not self._checks_pass((node, ""))}
+        lost = {name for key, name in passed if key[0] in failing or self._passing_service(key) != name}
         for name, (spelling, existed) in self._services_before.items():
             is_changed = name in lost or not existed
             if not self._catalog.service_table.has("name", name) or (is_changed and not at):
@@ -159,11 +164,16 @@ class StatusHistory:
             rows[key_of(new.node, new.check_id)] = new.node, new.check_id, change + kept
 
     def _passing_service(self, key: Key) -> str | None:
-        """Returns an instance's lower-case service name if its checks and its node's all pass, and None otherwise."""
+        """Returns an instance's lower-case service name if it exists and its own checks pass, and None otherwise."""
         service = self._catalog.service_table.get(key)
-        if service is None or any(check.status != PASSING for check in self._catalog.checks_of_instance(*key)):
-            return None
-        return service.service.lower()
+        return service.service.lower() if service is not None and self._checks_pass(key) else None
+
+    def _checks_pass(self, key: Key) -> bool:
+        """Returns whether all checks of an instance pass, or with an empty ID all checks of the node itself."""
+        for check in self._catalog.check_table.find("instance", key):  # noqa: SIM110 - all() with a generator is slower
+            if check.status != PASSING:
+                return False
+        return True
 
 
 def _identity(check: Check) -> tuple[int, str]:
