@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from base64 import b64decode
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -79,7 +79,7 @@ class RemoteExec:
         self._logger = logger
         self._running = 0
 
-    async def receive(self, event: bytes, lamport_time: int, services: dict[str, list[str]]) -> None:
+    async def receive(self, event: bytes, lamport_time: int, services: Mapping[str, list[str]]) -> None:
         """Runs the job that an event announces, if the event's filters match this node.
 
         ``services`` has the tags of this node's services, by service ID.

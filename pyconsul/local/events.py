@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import uuid
 from collections import deque
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Mapping
 
 from pyconsul.codec.pattern import Pattern
 from pyconsul.errors import DecodeError, OverBudgetError
+from pyconsul.model.catalog import Service
 from pyconsul.model.user_event import EVENT_PREFIX, UserEvent, decode_user_event
 from pyconsul.state.watch import Handle, Wake, Watches
 
@@ -36,7 +37,7 @@ class EventBuffer:
         self._watches.fire_all()
 
     def receive(
-        self, serf_name: str, payload: bytes, lamport_time: int, node: str, services: dict[str, list[str]]
+        self, serf_name: str, payload: bytes, lamport_time: int, node: str, services: Mapping[str, list[str]]
     ) -> UserEvent | None:
         """Decodes a gossip event and stores it if it is meant for this agent (see ``concerns``).
 
@@ -71,6 +72,22 @@ def events_index(events: list[UserEvent]) -> int:
     return (number >> 64) ^ (number & (1 << 64) - 1)
 
 
+class ServiceTags(Mapping[str, list[str]]):
+    """A view of the tags of services, by service ID. It copies nothing, because few events filter by service."""
+
+    def __init__(self, services: Mapping[str, Service]) -> None:
+        self._services = services
+
+    def __getitem__(self, service_id: str) -> list[str]:
+        return self._services[service_id].tags or []
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._services)
+
+    def __len__(self) -> int:
+        return len(self._services)
+
+
 class _Filters:
     """Matches the filters of one event, within a limit on the total work."""
 
@@ -89,7 +106,7 @@ class _Filters:
         return [text for text in texts if pattern.search(text)]
 
 
-def concerns(event: UserEvent, node: str, services: dict[str, list[str]]) -> bool:
+def concerns(event: UserEvent, node: str, services: Mapping[str, list[str]]) -> bool:
     """Returns whether an event's node, service and tag filters match this agent.
 
     ``services`` has the tags of the agent's services by ID. Raises OverBudgetError if the filters cost too much to

@@ -7,7 +7,7 @@ catalog has their current version, or has refused it. Unlike in the catalog, IDs
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -23,6 +23,7 @@ from pyconsul.local.definitions import (
     LocalCheck,
     cut_output,
 )
+from pyconsul.local.events import ServiceTags
 from pyconsul.local.spellings import Spellings
 from pyconsul.local.timers import TimerHeap
 from pyconsul.model.catalog import CRITICAL, NODE_MAINTENANCE, PASSING, SERVICE_MAINTENANCE, Check, Service
@@ -141,9 +142,9 @@ class LocalState:
         """Returns the checks of a service, or the node's own checks if the ID is empty."""
         return list(self._by_service[service_id].values()) if service_id in self._by_service else []
 
-    def tags_by_service(self) -> dict[str, list[str]]:
+    def tags_by_service(self) -> Mapping[str, list[str]]:
         """Returns the tags of each service by service ID, for matching the filters of user events."""
-        return {service.id: service.tags or [] for service in self.services.values()}
+        return ServiceTags(self.services)
 
     # Checks
 
