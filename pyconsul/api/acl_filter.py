@@ -81,6 +81,8 @@ class AclFilter:
 
     def rows(self, rows: Sequence[T]) -> list[T]:
         """Returns the rows that the token may read, redacted where necessary. All rows must be from one table."""
+        if rows and self.access.authorizer.reads_catalog and isinstance(rows[0], Node | Coordinate | Service | Check):
+            return list(rows)
         readable = map(_FILTER_BY_TYPE[type(rows[0])], repeat(self), rows) if rows else ()
         return [row for row in readable if row is not None]
 
@@ -161,6 +163,8 @@ class FilteredStore(Store):
 
     @cached_property
     def catalog(self) -> Catalog:  # type: ignore[override]
+        if self.acl_filter.access.authorizer.reads_catalog:
+            return self.unfiltered.catalog
         acl_filter, catalog = self.acl_filter, copy(self.unfiltered.catalog)
         catalog.node_table = FilteredTable(catalog.node_table, acl_filter.node)
         catalog.service_table = FilteredTable(catalog.service_table, acl_filter.service)

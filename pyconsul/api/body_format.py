@@ -28,6 +28,7 @@ class BodyFormat(msgspec.Struct, frozen=True, eq=False):
 
     - ``head`` is the Content-Type header line.
     - ``form`` picks this format's serializer from a record type's ``Forms``.
+    - ``encode_each`` encodes several values one by one, and ``list_of`` makes a list of such encoded values.
     - ``join`` concatenates several encoded lists into one.
     - ``from_json`` converts a body that was assembled as JSON to this format.
     """
@@ -36,6 +37,8 @@ class BodyFormat(msgspec.Struct, frozen=True, eq=False):
     is_json: bool
     form: Callable[[Forms], Converter]
     encode: Callable[[Any], bytes]
+    encode_each: Callable[[Sequence[Any]], list[bytes]]
+    list_of: Callable[[Sequence[bytes]], bytes]
     join: Callable[[Sequence[bytes]], bytes]
     from_json: Callable[[bytes], bytes]
 
@@ -44,11 +47,21 @@ class BodyFormat(msgspec.Struct, frozen=True, eq=False):
         return chunks[0] if len(chunks) == 1 else self.join(chunks)
 
 
+def _json_list(items: Sequence[bytes]) -> bytes:
+    """Joins encoded items into a JSON list. The brackets are added to the items, so the list is copied only once."""
+    parts = list(items) or [b""]
+    parts[0] = b"[" + parts[0]
+    parts[-1] += b"]"
+    return b",".join(parts)
+
+
 JSON = BodyFormat(
     head=JSON_HEAD,
     is_json=True,
     form=attrgetter("json"),
     encode=json.encode,
-    join=lambda lists: b"[%b]" % b",".join(each[1:-1] for each in lists),
+    encode_each=json.encode_each,
+    list_of=_json_list,
+    join=lambda lists: _json_list([each[1:-1] for each in lists]),
     from_json=lambda body: body,
 )

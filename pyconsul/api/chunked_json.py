@@ -8,12 +8,14 @@ The set of records is fixed at the start, but related data that is looked up for
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
 from pyconsul.net.http.response_info import ResponseInfo
+from pyconsul.net.http.streaming import PART_BYTES
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS, in_batches
 
@@ -28,6 +30,16 @@ def encode_rows(rows: Sequence[T], serialize: Callable[[T], Any], body_format: B
         yield b""
     for begin in range(0, len(rows) or 1, BATCH_ROWS):
         yield body_format.encode(list(map(serialize, rows[begin : begin + BATCH_ROWS])))
+
+
+def join_items(items: Sequence[bytes], body_format: BodyFormat = JSON, whole_bytes: int = 0) -> Chunks:
+    """Yields items that are already encoded as lists. Items of up to ``whole_bytes`` together form a single list."""
+    size = sum(map(len, items))
+    per_part = max(BATCH_ROWS, len(items) * max(PART_BYTES, whole_bytes if size <= whole_bytes else 0) // (size or 1))
+    if len(items) > per_part:
+        yield b""
+    for begin in range(0, len(items) or 1, per_part):
+        yield body_format.list_of(items[begin : begin + per_part])
 
 
 def scan(store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Sequence[T]], object]) -> Chunks:
@@ -80,7 +92,8 @@ def _framed(begin: bytes, lists: Chunks, after: bytes) -> Chunks:
 async def _stream(chunks: Chunks) -> AsyncGenerator[bytes, None]:
     """Wraps the chunks in an async generator.
 
-    It never awaits: the consumer yields to the event loop after each chunk.
+    It never awaits: the consumer yields to the event loop after each chunk. It keeps no chunk while it is suspended.
     """
-    for piece in chunks:
-        yield piece
+    with suppress(StopIteration):
+        while True:
+            yield next(chunks)

@@ -20,13 +20,13 @@ from pyconsul.system.time_slices import TimeSlices
 
 BYTES_MAX = 16 * 1024 * 1024
 """The size limit for all shared results together. When it would be exceeded, all results are dropped."""
-COLLECTED_BYTES_MAX = 4 * 1024 * 1024
+COLLECTED_BYTES_MAX = BYTES_MAX
 """The size up to which a streamed response is buffered for sharing.
 
 Above it, each request gets its own stream, which advances as fast as the client reads.
 """
-COLLECTING_MAX = 8
-"""The maximum number of streamed responses that are being buffered for sharing at one time."""
+COLLECTING_MAX, COLLECTING_BYTES_MAX = 8, 2 * COLLECTED_BYTES_MAX
+"""The maximum number of streamed responses that are being buffered for sharing at one time, and their total size."""
 
 
 class SharedResult:
@@ -48,11 +48,11 @@ class SharedResult:
 class SharedResults:
     """A cache of the results of blocking queries, by request and permissions, valid until the state changes."""
 
-    __slots__ = ("_applied_index", "_collecting", "_epoch", "_results", "_time_slices", "size")
+    __slots__ = ("_applied_index", "_collecting", "_collecting_bytes", "_epoch", "_results", "_time_slices", "size")
 
     def __init__(self, clock: Clock) -> None:
         self._results: dict[Hashable, SharedResult] = {}
-        self.size = self._applied_index = 0
+        self.size = self._applied_index = self._collecting_bytes = 0
         self._epoch: object = None
         self._collecting: set[asyncio.Task[None]] = set()
         self._time_slices = TimeSlices(clock)
@@ -100,17 +100,21 @@ class SharedResults:
         return result
 
     async def _chunks_of(self, pieces: AsyncGenerator[bytes, None]) -> list[bytes]:
-        """Reads all chunks of a streamed body. Returns an empty list if they exceed ``COLLECTED_BYTES_MAX``."""
+        """Reads all chunks of a streamed body. Returns an empty list if there is no room for them."""
         chunks, size = [], 0
-        async with aclosing(pieces):
-            await self._time_slices.next()
-            async for piece in pieces:
-                size += len(piece)
-                if size > COLLECTED_BYTES_MAX:
-                    return []
-                if piece:
-                    chunks.append(piece)
+        try:
+            async with aclosing(pieces):
                 await self._time_slices.next()
+                async for piece in pieces:
+                    size += len(piece)
+                    self._collecting_bytes += len(piece)
+                    if size > COLLECTED_BYTES_MAX or self._collecting_bytes > COLLECTING_BYTES_MAX:
+                        return []
+                    if piece:
+                        chunks.append(piece)
+                    await self._time_slices.next()
+        finally:
+            self._collecting_bytes -= size
         return chunks
 
     def _count(self, size: int) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json as _json
 import re
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
@@ -36,7 +37,8 @@ _MARKUP = (
     (b"\xe2\x80\xa8", b"\\u2028"),
     (b"\xe2\x80\xa9", b"\\u2029"),
 )
-_encode = msgspec.json.Encoder().encode
+_encoder = msgspec.json.Encoder()
+_encode = _encoder.encode
 
 raw_items = msgspec.json.Decoder(list[msgspec.Raw]).decode
 """Splits a list that an agent has encoded into its items, which stay encoded. Raises ``msgspec.DecodeError``."""
@@ -45,8 +47,17 @@ raw_items = msgspec.json.Decoder(list[msgspec.Raw]).decode
 def encode(value: object) -> bytes:
     """Encodes a value as compact JSON, escaping markup characters as Go does. Dicts keep their order."""
     data = _encode(value)
-    if LESS in data or GREATER in data or AMPERSAND in data or 0xE2 in data:
-        for letter, escaped in _MARKUP:
+    return _escaped(data) if LESS in data or GREATER in data or AMPERSAND in data or 0xE2 in data else data
+
+
+def encode_each(values: Sequence[object]) -> list[bytes]:
+    """Encodes each value as ``encode`` does, but faster. The values must contain no JSON that is already encoded."""
+    return _escaped(_encoder.encode_lines(values)).split(b"\n")[:-1]
+
+
+def _escaped(data: bytes) -> bytes:
+    for letter, escaped in _MARKUP:
+        if letter[0] in data:
             data = data.replace(letter, escaped)
     return data
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Collection, Hashable
 from functools import partial
 from typing import Protocol
 
@@ -12,9 +12,9 @@ import msgspec
 from pyconsul.acl.resolver import Prefetch
 from pyconsul.codec.quote import shortened
 from pyconsul.dns import wire
-from pyconsul.dns.lookups import NOTHING, Fetch, Lookup, Lookups, after
+from pyconsul.dns.lookups import NOTHING, Fetch, Lookup, Lookups, Shuffled, after
 from pyconsul.dns.names import NODE, QUERY, ParsedName
-from pyconsul.dns.search import InstanceCache, is_healthy, search
+from pyconsul.dns.search import InstanceCache, Instances, is_healthy
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.warnings import OnceWarnings
 from pyconsul.dns.zone import Reply, Zone
@@ -22,7 +22,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import Health, Service
 from pyconsul.model.prepared_query import Failover, PreparedQuery
 from pyconsul.server.backend import ConsensusApi, LookupResult, ReadMeta, ReadMode, RemoteDatacenters, result_of
-from pyconsul.state.query_execution import QuerySource, candidates, matching_instances, sort_instances
+from pyconsul.state.query_execution import QuerySource, order_of_instances
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller, reported_as
@@ -149,7 +149,7 @@ class LocalDnsBackend:
         self._fetch_token: Prefetch = prefetch or (lambda secret: None)
         self._datacenter = datacenter
         self._random = random
-        self._services = instances or InstanceCache()
+        self._services = instances or InstanceCache(clock)
         self._remote = others
         self._cached = cached
         self._answerer = Answerer(datacenter, clock, random)
@@ -224,7 +224,7 @@ class LocalDnsBackend:
             return after(fetch_token and partial(result_of, fetch_token), lambda _: self._execute(query, request))
         catalog_instances = len(self._consensus.store.catalog.service_table)
         healthy = self._services.healthy(store, wanted, request.settings.only_passing, catalog_instances)
-        return after(healthy, lambda found: LookupResult(found, self._datacenter))
+        return after(healthy, lambda found: LookupResult(found.items, self._datacenter))
 
     async def _remote_lookup(self, others: RemoteDatacenters, wanted: ParsedName, request: DnsRequest) -> LookupResult:
         secret = self._secret(request)
@@ -239,17 +239,19 @@ class LocalDnsBackend:
 
     def _execute(self, query: PreparedQuery, request: DnsRequest) -> LookupResult | Fetch:
         secret, service, others = self._secret(request), query.service, self._remote
-        catalog = self._filtered_store(query.token or secret).catalog
-        asker = QuerySource(request.node or self._node, request.client)
-        searched = search(
-            candidates(catalog, service),
-            lambda part: matching_instances(catalog, service, part),
-            lambda found: sort_instances(catalog, service, asker, self._random.random, found),
-        )
+        store = self._filtered_store(query.token or secret)
+        searched = self._services.matching(store, service, len(self._consensus.store.catalog.service_table))
 
-        def finish(found: list[Health]) -> LookupResult | Fetch:
-            if found or others is None or service.failover == NO_FAILOVER:
-                return LookupResult(found, self._datacenter, service.service, query.dns.ttl)
+        def ordered(found: Instances) -> Collection[Health]:
+            if not service.near:
+                return Shuffled(found.items, self._random)
+            asker = QuerySource(request.node or self._node, request.client)
+            order = order_of_instances(store.catalog, service, asker, self._random.random, found.groups)
+            return list(map(found.items.__getitem__, order))
+
+        def finish(found: Instances) -> LookupResult | Fetch:
+            if found.items or others is None or service.failover == NO_FAILOVER:
+                return LookupResult(ordered(found), self._datacenter, service.service, query.dns.ttl)
 
             async def fail_over() -> LookupResult:
                 return await others.fail_over(query, secret, request.most) or NOTHING

@@ -50,12 +50,16 @@ class Cache(Generic[V]):
         found = self._entries.get(key)
         return found[1] if found is not None and found[0] == version else None
 
-    def put(self, key: Hashable, version: Hashable, value: V, size: int) -> None:
-        """Replaces the entry for the key. ``size``: the bytes of key and value together."""
-        size += ENTRY_BYTES
+    def drop(self, key: Hashable) -> None:
+        """Removes the entry for the key, if there is one."""
         old = self._entries.pop(key, None)
         if old is not None:
             self.size -= old[2]
+
+    def put(self, key: Hashable, version: Hashable, value: V, size: int) -> None:
+        """Replaces the entry for the key. ``size``: the bytes of key and value together."""
+        size += ENTRY_BYTES
+        self.drop(key)
         if size > self.bytes_max // self._share:
             return
         self._entries[key] = (version, value, size)

@@ -16,7 +16,7 @@ import msgspec
 from pyconsul.codec.ip import parse_ip
 from pyconsul.model.catalog import Check, Coordinate, Health, Node, Service
 from pyconsul.model.config_entry import TERMINATING
-from pyconsul.state.changes.changed_rows import ChangedRows
+from pyconsul.state.changes.changed_rows import ChangedNames, ChangedRows
 from pyconsul.state.changes.feed import CONNECT, ITEM_BYTES, SERVICE
 from pyconsul.state.changes.recent_changes import Record
 from pyconsul.state.config_entries import ConfigEntries
@@ -57,6 +57,12 @@ def _id_digits(node_id: str) -> str:
     return node_id.lower().replace("-", "")
 
 
+def _keys_on(node: str) -> tuple[tuple[str, str], tuple[str, str]]:
+    """Returns the bounds of the primary keys of a node's services or checks."""
+    lower = node.lower()
+    return (lower, ""), (lower + "\0", "")
+
+
 def _canonical_address(host: str) -> str:
     """Returns the address in lower case; an IPv6 address in its canonical, shortest form."""
     if ":" in host:
@@ -65,6 +71,12 @@ def _canonical_address(host: str) -> str:
         except ValueError:
             pass  # not an IP address
     return host.lower()
+
+
+def _find(table: Table[tuple[str, str], Row], index: str, name: str, node: str | None) -> list[Row]:
+    """Returns the services or checks that have this name in a secondary index, on one node or with None on all."""
+    lower = name.lower()
+    return table.find(index, lower) if node is None else table.find_between(index, lower, *_keys_on(node))
 
 
 def is_same(old: Row, new: Row) -> bool:
@@ -101,6 +113,10 @@ class Catalog:
         self._watches = watches
         self._index_table = index_table
         self.changed_rows = ChangedRows()
+        self.changed_nodes = ChangedNames()
+        """The nodes whose own row, services or checks have changed, in lower case."""
+        self.changed_services = ChangedNames()
+        """The services whose instances or Connect instances have changed, with their nodes or checks, in lower case."""
         self.node_table: Table[str, Node] = Table(
             journal,
             Node,
@@ -132,6 +148,11 @@ class Catalog:
     def nodes(self) -> list[Node]:
         """Returns all nodes, sorted by name."""
         return self.node_table.values()
+
+    def nodes_named(self, name: str) -> list[Node]:
+        """Returns the node with this name in a list, which is empty if there is no such node."""
+        node = self.node(name)
+        return [] if node is None else [node]
 
     def node(self, name: str) -> Node | None:
         return self.node_table.get(name.lower())
@@ -168,21 +189,27 @@ class Catalog:
         """Returns the names of all services, in lower case, sorted."""
         return sorted(self.service_table.values_in("name"))
 
+    def provided_names(self) -> list[str]:
+        """Returns the names of all services and of the destinations of all proxies, in lower case, sorted."""
+        return sorted({*self.service_table.values_in("name"), *self.service_table.values_in("connect")})
+
     def service(self, node: str, service_id: str) -> Service | None:
         return self.service_table.get((node.lower(), service_id.lower()))
 
     def services_of_node(self, node: str) -> list[Service]:
         """Returns the instances on a node, sorted by service ID."""
-        lower = node.lower()
-        return list(self.service_table.range((lower, ""), (lower + "\0", "")))
+        return list(self.service_table.range(*_keys_on(node)))
 
     def has_services(self, node: str) -> bool:
-        lower = node.lower()
-        return any(True for _ in self.service_table.range((lower, ""), (lower + "\0", "")))
+        return any(True for _ in self.service_table.range(*_keys_on(node)))
 
-    def instances(self, name: str) -> list[Service]:
-        """Returns the instances of a service, sorted by node and ID."""
-        return self.service_table.find("name", name.lower())
+    def instances(self, name: str, node: str | None = None) -> list[Service]:
+        """Returns the instances of a service, or only those on ``node``, sorted by node and ID."""
+        return _find(self.service_table, "name", name, node)
+
+    def proxies(self, name: str) -> list[Service]:
+        """Returns the proxies whose destination is this service, sorted by node and ID."""
+        return [each for each in self.service_table.find("connect", name.lower()) if each.kind == CONNECT_PROXY]
 
     def connect_instances(self, name: str) -> list[Service]:
         """Returns a service's proxies and Connect-native instances, followed by its terminating gateways."""
@@ -223,12 +250,11 @@ class Catalog:
 
     def checks_of_node(self, node: str) -> list[Check]:
         """Returns the checks of a node and of all services on it, sorted by check ID."""
-        lower = node.lower()
-        return list(self.check_table.range((lower, ""), (lower + "\0", "")))
+        return list(self.check_table.range(*_keys_on(node)))
 
-    def checks_of_service(self, name: str) -> list[Check]:
-        """Returns the checks of a service's instances, sorted by node and check ID."""
-        return self.check_table.find("service", name.lower())
+    def checks_of_service(self, name: str, node: str | None = None) -> list[Check]:
+        """Returns the checks of a service's instances, or only those on ``node``, sorted by node and check ID."""
+        return _find(self.check_table, "service", name, node)
 
     def checks_of_instance(self, node: str, service_id: str) -> list[Check]:
         """Returns the checks of the node itself, then those of the instance, each sorted by check ID."""
@@ -236,10 +262,11 @@ class Catalog:
         checks = self.check_table.find("instance", (lower, ""))
         return checks + self.check_table.find("instance", (lower, service_id.lower())) if service_id else checks
 
-    def checks_in_state(self, status: str) -> list[Check]:
-        """Returns the checks with this status (``any``: all), sorted by node and check ID."""
-        lower = status.lower()
-        return self.checks() if lower == "any" else self.check_table.find("status", lower)
+    def checks_in_state(self, status: str, node: str | None = None) -> list[Check]:
+        """Returns the checks with this status (``any``: all), or only those on ``node``, sorted by node and ID."""
+        if status.lower() != "any":
+            return _find(self.check_table, "status", status, node)
+        return self.checks() if node is None else self.checks_of_node(node)
 
     # Coordinates
 
@@ -274,6 +301,11 @@ class Catalog:
         return max(self.nodes_index, self.services_index)
 
     @property
+    def version(self) -> tuple[int, ...]:
+        """A value that changes with any node, service, check or config entry, and so with every link of a gateway."""
+        return self.nodes_index, self.services_index, self.checks_index, self._entries.index
+
+    @property
     def missing_node_index(self) -> int:
         """The index of reads about a missing node: that of the last node deregistration."""
         return self._index_table.get(_NODE_EXTINCTION) or 1
@@ -305,9 +337,11 @@ class Catalog:
 
     def row_changed(self, table: str, index: int, node: str) -> None:
         """Bumps a table's index after a row changed, and triggers the watches on the table and the row's node."""
+        lower = node.lower()
         self._index_table.set(table, index)
+        self.changed_nodes.add(lower)
         self._watches.touch("table", table)
-        self._watches.touch("node", node.lower())
+        self._watches.touch("node", lower)
 
     def node_changed(self, node: str, index: int) -> None:
         self.changed_rows.add(index, (NODES, node, "", ""))
@@ -377,6 +411,7 @@ class Catalog:
         """Bumps the index of all reads that return this changed instance, and triggers their watches."""
         name, key = service.service.lower(), self.service_table.key_of(service)
         self._index_table.set(_SERVICE + name, index)
+        self.changed_services.add(name)
         self._watches.touch("service", name)
         self._watches.touch_item(SERVICE, name, key)
         self.gateways.health_changed(name, key)
@@ -384,6 +419,7 @@ class Catalog:
         connect = connect_name(service)
         if connect is not None:
             self._index_table.set(_CONNECT + connect, index)
+            self.changed_services.add(connect)
             self._watches.touch("connect", connect)
             self._watches.touch_item(CONNECT, connect, key)
 

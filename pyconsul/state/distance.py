@@ -3,21 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
-from typing import Protocol, TypeVar
+from collections.abc import Iterable, Sequence
 
-from pyconsul.model.catalog import Coordinate, Node
+from pyconsul.model.catalog import Coordinate
 from pyconsul.state.catalog import Catalog
-
-
-class OnNode(Protocol):
-    """A record that belongs to a node, or is one."""
-
-    @property
-    def node(self) -> Node | str: ...
-
-
-Record = TypeVar("Record", bound=OnNode)
 
 
 def round_trip(one: Coordinate, other: Coordinate) -> float:
@@ -27,29 +16,23 @@ def round_trip(one: Coordinate, other: Coordinate) -> float:
     return adjusted if adjusted > 0 else distance
 
 
-def nearest_first(catalog: Catalog, near: str, records: Iterable[Record]) -> list[Record]:
+def nearest_first(catalog: Catalog, near: str, nodes: Sequence[str], order: Iterable[int] | None = None) -> list[int]:
     """Sorts records by the estimated round-trip time from the node ``near`` to their nodes.
 
-    Records on ``near`` itself come first, and those on nodes without a coordinate come last. Ties keep their order. If
-    ``near`` has no coordinate, the order is unchanged.
+    ``nodes`` has the node of each record, and the result has the records' positions in it. Records on ``near`` itself
+    come first, and those on nodes without a coordinate come last. Ties keep their ``order``, by default that of
+    ``nodes``. If ``near`` has no coordinate, the order is unchanged.
     """
-    origin = catalog.coordinate(near)
+    origin, order = catalog.coordinate(near), range(len(nodes)) if order is None else order
     if origin is None:
-        return list(records)
+        return list(order)
 
-    def distance_of(node: str) -> float:
-        if node.lower() == origin.node.lower():
-            return -1.0
-        coordinate = catalog.coordinate(node)
-        return math.inf if coordinate is None else round_trip(origin, coordinate)
+    def distance_of(coordinate: Coordinate | None) -> float:
+        if coordinate is None:
+            return math.inf
+        return -1.0 if coordinate is origin else round_trip(origin, coordinate)
 
-    distances: dict[str, float] = {}  # Distances are cached by node, since many records may share a node.
-
-    def distance(record: Record) -> float:
-        node = record.node if isinstance(record.node, str) else record.node.node
-        found = distances.get(node)
-        if found is None:
-            found = distances[node] = distance_of(node)
-        return found
-
-    return sorted(records, key=distance)
+    distinct = set(nodes)  # Many records may share a node.
+    coordinates = map(catalog.coordinate_table.get, map(str.lower, distinct))
+    distances = dict(zip(distinct, map(distance_of, coordinates), strict=True))
+    return sorted(order, key=list(map(distances.__getitem__, nodes)).__getitem__)

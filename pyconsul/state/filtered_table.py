@@ -14,7 +14,7 @@ V = TypeVar("V")
 class FilteredTable(Table[K, V]):
     """A read-only, filtered view of a table. ``filter_row`` returns a row, possibly redacted, or None to hide it.
 
-    ``keys_with``, ``values_in`` and ``size`` are not filtered, and so reveal hidden rows.
+    ``keys_with``, ``count``, ``values_in`` and ``size`` are not filtered, and so reveal hidden rows.
     """
 
     def __init__(self, table: Table[K, V], filter_row: Callable[[V], V | None]) -> None:

@@ -118,6 +118,12 @@ class Table(Generic[K, V]):
             return list(map(rows.__getitem__, filter(keys.__contains__, rows)))
         return [rows[key] for key in sorted(keys)]  # type: ignore[type-var]
 
+    def find_between(self, index: str, value: Hashable, low: K, high: K) -> list[V]:
+        """Returns the rows of ``find`` with ``low <= key < high``, in time proportional to all rows in that range."""
+        keys = self._indexes[index].get(value, ())
+        found = (self.get(key) for key in self._rows.irange(low, high, inclusive=(True, False)) if key in keys)
+        return [row for row in found if row is not None]
+
     def first(self, index: str, value: Hashable, matches: Callable[[V], bool]) -> V | None:
         """Returns the first row with this value in a secondary index for which ``matches`` is true, or None.
 
@@ -130,6 +136,10 @@ class Table(Generic[K, V]):
     def keys_with(self, index: str, value: Hashable) -> list[K]:
         """Returns the primary keys of the rows with this value in a secondary index, in no particular order."""
         return list(self._indexes[index].get(value, ()))
+
+    def count(self, index: str, value: Hashable) -> int:
+        """Returns the number of rows with this value in a secondary index."""
+        return len(self._indexes[index].get(value, ()))
 
     def has(self, index: str, value: Hashable) -> bool:
         """Returns whether any row has this value in a secondary index."""

@@ -6,6 +6,7 @@ import math
 
 import msgspec
 
+from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
@@ -14,14 +15,14 @@ from pyconsul.api.chunked_json import chunked_response, encode_readable
 from pyconsul.api.endpoint import BlockingRead, GlobalEndpoint, Route, Write
 from pyconsul.api.guards import argument, body_field
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.state_query import read_info
+from pyconsul.api.state_query import SharedQuery
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.codec.fields import Field, Reader, properties
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import COORDINATE, Coordinate
 from pyconsul.net.http.response import EMPTY, JSON_HEAD, Response, json_response
-from pyconsul.server.backend import ReadMeta
+from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.state.store import Store
 
 DIMENSIONS = 8
@@ -31,7 +32,7 @@ UPDATE = (Field("Datacenter", "datacenter", A_TEXT), *COORDINATE, *WRITE_REQUEST
 node_fields = COORDINATE.serialize
 
 
-class CoordinatesQuery:
+class CoordinatesQuery(SharedQuery):
     """A query for the coordinates of all nodes.
 
     All nodes are in the default segment.
@@ -48,11 +49,14 @@ class CoordinatesQuery:
     def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.table("coordinates", wake)
 
-    def respond(self, store: Store, meta: ReadMeta) -> Response:
+    def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
+        return authorizer.reads_catalog
+
+    def evaluate(self, store: Store) -> tuple[int, Response]:
         def rows(store: Store) -> list[Coordinate]:
             return [] if self.segment else store.catalog.coordinates()
 
-        return chunked_response(encode_readable(store, rows, node_fields), read_info(self.index(store), meta))
+        return self.index(store), chunked_response(encode_readable(store, rows, node_fields), NO_INFO)
 
 
 class NodeCoordinateQuery(CoordinatesQuery):
@@ -64,13 +68,12 @@ class NodeCoordinateQuery(CoordinatesQuery):
         super().__init__(segment)
         self.node = node
 
-    def respond(self, store: Store, meta: ReadMeta) -> Response:
-        info = read_info(self.index(store), meta)
+    def evaluate(self, store: Store) -> tuple[int, Response]:
         found = store.catalog.coordinate(self.node)
         if found is None or self.segment:
-            return Response(404, info=info)
+            return self.index(store), Response(404)
         as_written = msgspec.structs.replace(found, node=self.node)
-        return Response(200, json.encode([node_fields(as_written)]), JSON_HEAD, True, info)
+        return self.index(store), Response(200, json.encode([node_fields(as_written)]), JSON_HEAD, True)
 
 
 def nodes(call: Call) -> CoordinatesQuery:

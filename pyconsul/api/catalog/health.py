@@ -5,11 +5,12 @@ See docs/reference/http/catalog.md, "Health".
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import CHECK_FORMS, HEALTH_FORMS
+from pyconsul.api.catalog.encoded_lists import RowsOn
 from pyconsul.api.catalog.health_stream import StreamQuery, is_subscription
 from pyconsul.api.catalog.queries import (
     CachedRead,
@@ -55,28 +56,34 @@ def checks(call: Call) -> CatalogQuery:
         several.add(store.watches.nodes_of_checks(name, several.fire))
         return several
 
-    return _checks(call, rows=lambda store: store.catalog.checks_of_service(name), watch=watch)
+    return _checks(
+        call,
+        rows=lambda store: store.catalog.checks_of_service(name),
+        rows_on=lambda store, node: store.catalog.checks_of_service(name, node),
+        watch=watch,
+    )
 
 
 def state(call: Call) -> CatalogQuery:
     status = call.argument_text
     watch = watch_tables("checks", "nodes") if "node-meta" in call.query else watch_tables("checks")
-    return _checks(call, rows=lambda store: store.catalog.checks_in_state(status), watch=watch)
+    return _checks(
+        call,
+        rows=lambda store: store.catalog.checks_in_state(status),
+        rows_on=lambda store, node: store.catalog.checks_in_state(status, node),
+        watch=watch,
+    )
 
 
 def service(call: Call) -> CatalogQuery | StreamQuery:
     name, tags = call.argument_text, tag_filter(call.query)
-
-    def index(store: Store) -> int:
-        return store.catalog.service_index(name)
-
     query = _instances(
         call,
         rows=lambda store: store.catalog.instances(name),
         matches=lambda instance: has_tags(instance, tags),
-        index=index,
+        index=lambda store: store.catalog.service_index(name),
         watch=lambda store, wake: store.watches.service(name, wake),
-        version=index,
+        rows_on=lambda store, node: store.catalog.instances(name, node),
     )
     return StreamQuery(call, query, connect=False) if is_subscription(call) else query
 
@@ -143,7 +150,7 @@ def _instances(
     rows: Callable[[Store], list[Service]],
     index: Callable[[Store], int],
     watch: Callable[[Store, Wake], WatchHandle],
-    version: Callable[[Store], int] | None = None,
+    rows_on: RowsOn | None = None,
     matches: Callable[[Service], bool] = lambda instance: True,
 ) -> CatalogQuery:
     """Builds a query for service instances with their nodes and checks, filtered by ``?node-meta`` and ``?passing``."""
@@ -164,7 +171,7 @@ def _instances(
                 yield Health(its_node, instance, its_checks)
 
     return instances_query(
-        call, index=index, watch=watch, rows=own_rows, find=find, forms=HEALTH_FORMS, version=version
+        call, index=index, watch=watch, rows=own_rows, find=find, forms=HEALTH_FORMS, rows_on=rows_on
     )
 
 
@@ -173,14 +180,15 @@ def _checks(
     *,
     rows: Callable[[Store], list[Check]],
     watch: Callable[[Store, Wake], WatchHandle],
+    rows_on: RowsOn | None = None,
 ) -> CatalogQuery:
     wanted = node_meta_filter(call.query)
 
-    def find(store: Store, some: Sequence[Check]) -> Iterator[Check]:
-        for check in some:
-            its_node = store.catalog.node(check.node)
-            if not wanted or (its_node is not None and has_meta(its_node, wanted)):
-                yield check
+    def find(store: Store, some: Sequence[Check]) -> Iterable[Check]:
+        if not wanted:
+            return some
+        node_named = store.catalog.node
+        return [check for check in some if (node := node_named(check.node)) is not None and has_meta(node, wanted)]
 
     return records_query(
         call,
@@ -189,6 +197,7 @@ def _checks(
         rows=rows,
         find=find,
         forms=CHECK_FORMS,
+        rows_on=rows_on,
     )
 
 

@@ -6,10 +6,13 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
+import msgspec
+
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import INSTANCE_FORMS, NODE_FORMS, SERVICE_FORMS
+from pyconsul.api.catalog.encoded_lists import RowsOn, ServiceList, cached_list
 from pyconsul.api.catalog.queries import (
     CachedRead,
     CatalogQuery,
@@ -24,7 +27,6 @@ from pyconsul.api.catalog.queries import (
 )
 from pyconsul.api.catalog.selectors import INSTANCE_FILTERS, NODE_FILTERS, SERVICE_FILTERS
 from pyconsul.api.chunked_json import Chunks, scan
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.mesh.central_config import instances_query, is_merged, merge_central_config, with_entries
 from pyconsul.api.schemas import TEXTS, list_of, map_of, or_null, ref
@@ -33,8 +35,8 @@ from pyconsul.codec.fields import a_map
 from pyconsul.model.catalog import NODE_IN_INSTANCE, Instance, Node, Service
 from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.catalog import may_be_node_id
+from pyconsul.state.derived import Steps
 from pyconsul.state.store import Store
-from pyconsul.system.time_slices import BATCH_ROWS
 
 NO_SERVICES: dict[str, Any] = {}
 NO_NODE = {"Node": None, "Services": None}
@@ -50,18 +52,15 @@ ID_PREFIX_MIN = 8
 
 def nodes(call: Call) -> CatalogQuery:
     wanted = node_meta_filter(call.query)
-
-    def index(store: Store) -> int:
-        return store.catalog.nodes_index
-
     return records_query(
         call,
-        index=index,
+        index=lambda store: store.catalog.nodes_index,
         watch=watch_tables("nodes"),
         rows=lambda store: store.catalog.nodes(),
         find=lambda store, nodes: (node for node in nodes if has_meta(node, wanted)),
         forms=NODE_FORMS,
-        version=index,
+        rows_on=lambda store, node: store.catalog.nodes_named(node),
+        caches_body=True,
     )
 
 
@@ -69,50 +68,38 @@ def services(call: Call) -> CatalogQuery:
     """Lists the names of all services, each with the tags of its instances."""
     wanted, body_format = node_meta_filter(call.query), call.body_format
     reads_nodes = bool(wanted or _NODE_SELECTOR.search(call.filter))
+    selects = bool(wanted or call.record_filter)
     tables = ("services", "nodes") if reads_nodes else ("services",)
 
     def index(store: Store) -> int:
         return store.catalog.node_services_index if reads_nodes else store.catalog.services_index
 
     def chosen(instances: Iterable[Service]) -> Iterable[Service]:
+        if not selects:
+            return instances
         # The response contains no nodes, so ``node:read`` is not needed.
         return (service for _, service in call.apply_filter(_with_nodes(call.api.consensus.store, instances, wanted)))
 
+    def summarize(store: Store, name: str, instances: Sequence[Service]) -> Steps[dict[str, bytes]]:
+        """Encodes one service as the members ``"name":["tag"]`` of the response."""
+        tags = Tags()
+        yield from scan(store, lambda _: instances, lambda part: tags.add(chosen(part)))
+        by_name = tags.by_name
+        return {name: json.encode(by_name)[1:-1]} if by_name else {}
+
     def encode(store: Store) -> Chunks:
-        if wanted or call.record_filter:
-            tags = Tags()
-            yield from scan(store, lambda store: store.catalog.services(), lambda part: tags.add(chosen(part)))
-            yield body_format.encode(tags.by_name)
-            return
-        found = []
-        for at, name in enumerate(store.catalog.service_names()):
-            if at % BATCH_ROWS == BATCH_ROWS - 1:
-                yield b""
-            for step in _name_with_tags(call.api, store, name):
-                if step:
-                    found.append(step[1:-1])
-                else:
-                    yield step
-        yield body_format.from_json(b"{%b}" % b",".join(sorted(filter(None, found))))
+        summaries = ServiceList(store, lambda store, name: store.catalog.instances(name), summarize)
+        found = yield from cached_list(call.api, store, call.cache_key, index, summaries)
+        body = b"{%b}" % b",".join(sorted(found.items))
+        if selects:  # The order of the names can differ from that of the encoded members.
+            yield body_format.encode(dict(sorted(msgspec.json.decode(body).items())))
+        else:
+            yield body_format.from_json(body)
 
     def body(store: Store) -> Chunks:
         return cached_chunks(call.api, store, call.cache_key, version=index, make=encode, body_format=body_format)
 
     return SharedCatalogQuery(call.options.mode, index, watch_tables(*tables), body, body_format)
-
-
-def _name_with_tags(api: Api, store: Store, name: str) -> Chunks:
-    """Encodes one service's name and tags as ``{"name":["tag"]}``.
-
-    The result is cached per service, because usually only one of many services has changed.
-    """
-
-    def encode(store: Store) -> Chunks:
-        tags = Tags()
-        yield from scan(store, lambda store: store.catalog.instances(name), tags.add)
-        yield json.encode(tags.by_name)
-
-    return cached_chunks(api, store, (name,), version=lambda store: store.catalog.service_index(name), make=encode)
 
 
 class Tags:
@@ -132,17 +119,13 @@ class Tags:
 
 def service(call: Call) -> CatalogQuery:
     name, tags = call.argument_text, tag_filter(call.query)
-
-    def index(store: Store) -> int:
-        return store.catalog.service_index(name)
-
     return _instances(
         call,
         rows=lambda store: store.catalog.instances(name),
         matches=lambda service: has_tags(service, tags),
-        index=index,
+        index=lambda store: store.catalog.service_index(name),
         watch=lambda store, wake: store.watches.service(name, wake),
-        version=index,
+        rows_on=lambda store, node: store.catalog.instances(name, node),
     )
 
 
@@ -175,7 +158,7 @@ def _instances(
     rows: Callable[[Store], Sequence[Service]],
     index: Callable[[Store], int],
     watch: Callable[[Store, Wake], WatchHandle],
-    version: Callable[[Store], int] | None = None,
+    rows_on: RowsOn | None = None,
     matches: Callable[[Service], bool] = lambda service: True,
 ) -> CatalogQuery:
     """Builds a query for service instances with their nodes, filtered by ``node-meta``."""
@@ -184,7 +167,7 @@ def _instances(
     def find(store: Store, services: Sequence[Service]) -> Iterator[Instance]:
         return _with_nodes(store, filter(matches, services), wanted)
 
-    return instances_query(call, index=index, watch=watch, rows=rows, find=find, forms=INSTANCE_FORMS, version=version)
+    return instances_query(call, index=index, watch=watch, rows=rows, find=find, forms=INSTANCE_FORMS, rows_on=rows_on)
 
 
 def _with_nodes(store: Store, services: Iterable[Service], wanted: dict[str, str]) -> Iterator[Instance]:

@@ -14,9 +14,11 @@ from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
+from pyconsul.api.body_format import JSON
 from pyconsul.api.cache.cached import FILLS_CACHE, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
+from pyconsul.api.catalog.encoded_lists import RecordList, cached_list
 from pyconsul.api.catalog.selectors import HEALTH_FILTERS
 from pyconsul.api.chunked_json import (
     Chunks,
@@ -24,7 +26,6 @@ from pyconsul.api.chunked_json import (
     chunked_response,
     encode_readable,
     encode_rows,
-    scan,
 )
 from pyconsul.api.endpoint import BlockingRead, Endpoint, Read, Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
@@ -43,18 +44,19 @@ from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError, DecodeError, NotFoundError, PermissionDeniedError, PyconsulError
 from pyconsul.model.addresses import translated
 from pyconsul.model.catalog import Health
-from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
+from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery, ServiceQuery
 from pyconsul.net.http.response import Answer, Response, json_bytes, json_response, text_response
 from pyconsul.net.http.response_info import ResponseInfo, with_cache_status
 from pyconsul.server.backend import LookupResult, ReadMeta, resolve_token
+from pyconsul.state.derived import DerivedList
 from pyconsul.state.fsm.commands import PreparedQueryDelete, PreparedQuerySet
 from pyconsul.state.metadata import meta_filter_error
 from pyconsul.state.prepared_queries import PREPARED_QUERIES
-from pyconsul.state.query_execution import QuerySource, candidates, matching_instances, sort_instances
+from pyconsul.state.query_execution import QuerySource, candidates, matching_instances, order_of_instances, selection_of
 from pyconsul.state.query_templates import render_template
 from pyconsul.state.store import Store
 from pyconsul.system.clock import random_uuid
-from pyconsul.system.time_slices import BATCH_ROWS, in_steps
+from pyconsul.system.time_slices import in_steps
 from pyconsul.telemetry.names import PREPARED_QUERY_EXECUTE, PREPARED_QUERY_EXPLAIN
 
 NOT_FOUND = "Query not found"
@@ -328,25 +330,27 @@ class ExecuteQuery(ExplainQuery):
         near = call.query.get("near") or query.service.near
         asker = QuerySource(call.caller.node, client_address(call))
         wanted = msgspec.structs.replace(query.service, near=near, connect=self._connect or query.service.connect)
-        catalog, found = visible.catalog, list[Health]()
-        for _ in scan(
+        instances = RecordList(
+            api,
             visible,
-            lambda store: candidates(store.catalog, wanted),
-            lambda part: found.extend(call.apply_filter(matching_instances(catalog, wanted, part))),
-        ):
-            await call.caller.time_slices.next()
-        if len(found) > BATCH_ROWS:
-            await call.caller.time_slices.next()
-        found = sort_instances(catalog, wanted, asker, api.random.random, found)
+            rows=lambda store: candidates(store.catalog, wanted),
+            rows_on=None if wanted.connect else lambda store, node: candidates(store.catalog, wanted, node),
+            find=lambda store, part: call.apply_filter(matching_instances(store.catalog, wanted, part)),
+            serialize=_serialize,
+            body_format=JSON,
+        )
+        found = await self._matching(visible, wanted, instances)
+        limit = self._limit if self._limit > 0 else None
+        order = order_of_instances(visible.catalog, wanted, asker, api.random.random, found.groups)
+        chunks = instances.chunks(found, order[:limit])
         datacenter, failovers, remote = api.backend.datacenter, 0, None
-        if not found and self._may_fail_over and api.remote_datacenters is not None:
+        if not order and self._may_fail_over and api.remote_datacenters is not None:
             failover_query = msgspec.structs.replace(query, service=wanted)
             remote = await api.remote_datacenters.fail_over(failover_query, call.effective_token, self._limit)
             if remote is not None:
                 datacenter, failovers, wan = remote.datacenter, remote.tried, call.caller.settings.translate_wan_addrs
-                found = [translated(each) if wan else each async for each in in_steps(remote.instances)]
-        if self._limit > 0:
-            del found[self._limit :]
+                others = [translated(each) if wan else each async for each in in_steps(remote.instances)]
+                chunks = encode_rows(others[:limit], _serialize)
         result = {
             "Service": query.service.service,
             "Nodes": [],
@@ -356,9 +360,23 @@ class ExecuteQuery(ExplainQuery):
             "Failovers": failovers,
             **self._query_meta(meta, filtered_by_acls=acl_filter.reports_filtering),
         }
-        return chunked_object_response(
-            json.encode(result), b"Nodes", encode_rows(found, _serialize), acl_filter.report(info)
-        ), remote
+        return chunked_object_response(json.encode(result), b"Nodes", chunks, acl_filter.report(info)), remote
+
+    async def _matching(self, store: Store, query: ServiceQuery, instances: RecordList) -> DerivedList[Any]:
+        """Returns the instances that pass the filters of the prepared query and of the request."""
+
+        def version(store: Store) -> Hashable:
+            return store.catalog.version if query.connect else store.catalog.service_index(query.service)
+
+        key = selection_of(query), self._call.filter if self._call.record_filter else ""
+        steps = cached_list(self._api, store, key, version, instances)
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                found: DerivedList[Any] = end.value
+                return found
+            await self._call.caller.time_slices.next()
 
 
 class ExecuteRemoteQuery(ExecuteQuery):

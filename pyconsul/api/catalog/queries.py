@@ -11,7 +11,8 @@ from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import JSON, BodyFormat, Forms
 from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.api.call import Call
-from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
+from pyconsul.api.catalog.encoded_lists import Find, RecordList, Rows, RowsOn, cached_list
+from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.context import CACHE_BYTES_MAX, Api, CachedBody
 from pyconsul.api.endpoint import AnyHandler, BlockingRead, Handler
 from pyconsul.api.errors import error_response
@@ -24,8 +25,12 @@ from pyconsul.net.http.response import Answer, Response
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_cache_status
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.cache import SHARE_MAX
+from pyconsul.state.derived import with_pauses
 from pyconsul.state.distance import nearest_first
 from pyconsul.state.store import Store
+
+BODY_BYTES_MAX = CACHE_BYTES_MAX // SHARE_MAX
+"""The size up to which a whole response body is cached."""
 
 
 class WatchSet:
@@ -114,8 +119,6 @@ class SharedCatalogQuery(CatalogQuery, SharedQuery):
 
     __slots__ = ()
 
-    collects_streams = True
-
     def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
         return authorizer.reads_catalog
 
@@ -128,30 +131,46 @@ def records_query(
     *,
     index: Callable[[Store], int],
     watch: Callable[[Store, Wake], WatchHandle],
-    rows: Callable[[Store], Sequence[Any]],
-    find: Callable[[Store, Sequence[Any]], Iterable[Any]],
+    rows: Rows,
+    find: Find,
     forms: Forms,
-    version: Callable[[Store], int] | None = None,
+    rows_on: RowsOn | None = None,
+    caches_body: bool = False,
 ) -> CatalogQuery:
     """Builds a query for the catalog records that match ``?filter``, sorted by distance from ``?near``.
 
-    ``rows`` returns the candidate rows, and ``find`` turns a batch of them into results. ``version`` returns a number
-    that changes whenever the response would; the response is cached until then. Without ``version``, nothing is cached.
+    ``rows``, ``find`` and ``rows_on`` are as in ``RecordList``. A long list is cached until the catalog changes. With
+    ``rows_on``, it is then updated. With ``caches_body``, the response is cached too, whatever its length. Both require
+    that ``index`` changes whenever the records would.
     """
     near, body_format = call.near, call.body_format
+    caches_body = caches_body and not near
+
+    def version(store: Store) -> Hashable:
+        return store.catalog.version if rows_on is None else index(store)
+
+    def chosen(store: Store, part: Sequence[Any]) -> Iterable[Any]:
+        return call.apply_filter(find(store, part))
 
     def encode(store: Store) -> Chunks:
-        found: list[Any] = []
-        yield from scan(store, rows, lambda part: found.extend(call.apply_filter(find(store, part))))
-        ordered = nearest_first(store.catalog, near, found) if near else found
-        yield from encode_rows(ordered, body_format.form(forms), body_format)
+        records = RecordList(call.api, store, rows, rows_on, chosen, body_format.form(forms), body_format)
+        found, has_paused = yield from with_pauses(cached_list(call.api, store, _unsorted_key(call), version, records))
+        order = nearest_first(store.catalog, near, found.groups) if near else None
+        # A body that is ready at once, and will be cached, is not streamed: the next requests can then share it.
+        yield from records.chunks(found, order, BODY_BYTES_MAX if caches_body and not has_paused else 0)
 
     def body(store: Store) -> Chunks:
-        if version is None or near:
+        if not caches_body:
             return encode(store)
-        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode, body_format=body_format)
+        return cached_chunks(call.api, store, call.cache_key, version=index, make=encode, body_format=body_format)
 
     return SharedCatalogQuery(call.options.mode, index, watch, body, body_format)  # positional arguments are faster
+
+
+def _unsorted_key(call: Call) -> Hashable:
+    """Returns a cache key that is equal for calls that select the same records, in whatever order."""
+    selectors = tuple(pair for pair in call.query.selectors if pair[0] != b"near")
+    return call.access_rules, call.argument, selectors, call.body_format
 
 
 def cached_chunks(
@@ -179,12 +198,12 @@ def cached_chunks(
     parts, size = [], 0
     for part in make(store):
         size += len(part)
-        if part and size <= CACHE_BYTES_MAX // SHARE_MAX:
+        if part and size <= BODY_BYTES_MAX:
             parts.append(part)
         yield part
     newest = api.consensus.store
     # Cache the body only if it is small enough, and the data has not changed while it was encoded.
-    if size <= CACHE_BYTES_MAX // SHARE_MAX and now == (newest.epoch, version(newest)):
+    if size <= BODY_BYTES_MAX and now == (newest.epoch, version(newest)):
         body = body_format.whole(parts)
         left_out = acl_filter is not None and acl_filter.filtered_by_acls
         api.cache.put(key, now, CachedBody(now[1], body, left_out), len(body) + len(repr(cache_key)))
@@ -235,8 +254,7 @@ def node_meta_filter(query: Query) -> dict[str, str]:
 
 
 def has_meta(node: Node, wanted: dict[str, str]) -> bool:
-    meta = node.meta or {}
-    return all(meta.get(key) == value for key, value in wanted.items())
+    return not wanted or wanted.items() <= (node.meta or {}).items()
 
 
 def tag_filter(query: Query) -> frozenset[str]:
@@ -249,4 +267,4 @@ def tag_filter(query: Query) -> frozenset[str]:
 
 def has_tags(service: Service, wanted: frozenset[str]) -> bool:
     """Returns whether the service has all ``wanted`` tags, ignoring case. ``wanted`` comes from ``tag_filter``."""
-    return not wanted or wanted <= {tag.lower() for tag in service.tags or ()}
+    return not wanted or wanted <= set(map(str.lower, service.tags or ()))

@@ -13,6 +13,7 @@ import msgspec
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import Forms
 from pyconsul.api.call import Call
+from pyconsul.api.catalog.encoded_lists import Find, Rows, RowsOn
 from pyconsul.api.catalog.queries import CatalogQuery, WatchSet, records_query
 from pyconsul.mesh.lookup import Fields
 from pyconsul.mesh.resolved_config import TRANSPARENT, ProxyRequest, ResolvedConfig, Upstream, resolve_config
@@ -39,17 +40,27 @@ def instances_query(
     *,
     index: Index,
     watch: Watch,
-    rows: Callable[[Store], Sequence[Any]],
-    find: Callable[[Store, Sequence[Any]], Iterable[Any]],
+    rows: Rows,
+    find: Find,
     forms: Forms,
-    version: Callable[[Store], int] | None,
+    rows_on: RowsOn | None,
 ) -> CatalogQuery:
     """Builds a ``records_query`` for service instances that supports ``?merge-central-config``.
 
     Each record must have a ``service`` field. If the parameter is given, changes to config entries also wake the query.
+    Otherwise, the response of a query with ``rows_on`` is cached.
     """
     if not is_merged(call):
-        return records_query(call, index=index, watch=watch, rows=rows, find=find, forms=forms, version=version)
+        return records_query(
+            call,
+            index=index,
+            watch=watch,
+            rows=rows,
+            find=find,
+            forms=forms,
+            rows_on=rows_on,
+            caches_body=rows_on is not None,
+        )
 
     def found(store: Store, some: Sequence[Any]) -> Iterable[Any]:
         return (

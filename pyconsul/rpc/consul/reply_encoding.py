@@ -46,6 +46,8 @@ MSGPACK = BodyFormat(
     is_json=False,
     form=attrgetter("msgpack"),
     encode=pack,
+    encode_each=lambda values: list(map(pack, values)),
+    list_of=lambda items: b"".join([pack_list_head(len(items)), *items]),
     join=_join_lists,
     from_json=lambda body: pack(_decode(body)),
 )

@@ -62,7 +62,7 @@ TERMS = AccessRules()
 
 def asked(kept: Cache[CachedBody], prefix: bytes, **parameters: bytes) -> Call:
     query = Query([(name.encode(), value) for name, value in parameters.items()])
-    return Call(cast(Api, SimpleNamespace(cache=kept)), None, TERMS, prefix, query)
+    return Call(cast(Api, SimpleNamespace(cache=kept, key_lists=kept)), None, TERMS, prefix, query)
 
 
 def memory(bytes_max: int = 1_000_000) -> Cache[CachedBody]:
@@ -235,7 +235,7 @@ async def test_a_response_built_in_batches_equals_the_unbatched_response(
     in_steps = await reply_of(answer)
     assert in_steps == at_once
     again = agent.begin("GET", target)
-    assert (type(again) is Response) is (target in KEPT or "/catalog/services" in target or at_once.status != 200)
+    assert (type(again) is Response) is (target in KEPT or "/services" in target or at_once.status != 200)
     assert (await reply_of(again)).body == at_once.body
 
 
@@ -265,7 +265,7 @@ async def test_a_cached_response_does_not_keep_the_rules_of_a_deleted_token(targ
     agent.api.resolver = tokens = SomeTokens(job='key "a" { policy = "read" }')
     authorizer = weakref.ref(tokens.resolve("job").authorizer)
     await agent.ask("GET", target, token="job")
-    assert agent.api.cache.size or agent.api.response_cache._cache.size
+    assert agent.api.cache.size or agent.api.key_lists.size or agent.api.response_cache._cache.size
     tokens.revoke("job")
     await agent.ask("PUT", "/v1/kv/b", b"1", token="managing")
     gc.collect()
@@ -296,7 +296,7 @@ async def test_a_long_key_list_is_streamed_with_bounded_work_per_chunk(
     """However many keys there are, and whatever part of them is shown."""
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
     monkeypatch.setattr("pyconsul.api.keys.kv_lists.UNSTREAMED_ENTRIES_MAX", 64)
-    monkeypatch.setattr("pyconsul.net.http.streaming.PART_ROWS", 64)
+    monkeypatch.setattr("pyconsul.api.keys.kv_lists.PART_ROWS", 64)
     looked: set[Block[Any]] = set()
     names = vars(Block)["names"].fget
 

@@ -40,7 +40,7 @@ def store_with(names, instances=1, text_bytes=0):
 
 async def instances_of(cache, store, name, tag="", catalog_instances=0):
     found = cache.healthy(store, ParsedName(SERVICE, name, tag), False, catalog_instances)
-    return await found() if callable(found) else found
+    return (await found() if callable(found) else found).items
 
 
 def viewed_with(rules, store):

@@ -119,12 +119,12 @@ async def test_a_large_service_is_looked_up_asynchronously_and_then_cached(
     """Changes meanwhile do no harm, and what was found is kept."""
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 10)
     zone.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("web")), True))
-    for name, is_kept in (("web.service.consul", True), ("q.query.consul", False)):
+    for name in ("web.service.consul", "q.query.consul"):
         query = dns.message.make_query(name, "A").to_wire()
         for again in (False, True):
             answer = asyncio.get_running_loop().create_future()
             zone.responder.respond(query, False, answer.set_result)
-            assert answer.done() is (again and is_kept)
+            assert answer.done() is again
             assert len(dns.message.from_wire(await answer).answer[0]) == 3
     zone.register(1, status=CRITICAL)
     answer = asyncio.get_running_loop().create_future()

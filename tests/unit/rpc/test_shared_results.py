@@ -187,6 +187,39 @@ async def test_a_streamed_result_is_shared_unless_it_is_too_long(
     assert with_acls.api.evaluated.total == (5 if is_too_long else 1)
 
 
+async def test_a_streamed_list_of_keys_is_shared(server: MemoryAgent, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyconsul.api.keys.kv_lists.UNSTREAMED_ENTRIES_MAX", 1)
+    add(server, "a")
+    waiting = [by_http(server, KEYS) for _ in range(3)]
+    add(server, "b")
+    assert await asyncio.gather(*waiting) == [Seen(["a", "b"])] * 3
+    assert server.api.evaluated.total == 1
+
+
+async def test_streamed_results_are_buffered_only_up_to_a_total_size(
+    server: MemoryAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Two different results are buffered at once, and there is room for one. The other's watchers get own streams."""
+    monkeypatch.setattr("pyconsul.api.keys.kv_lists.UNSTREAMED_ENTRIES_MAX", 1)
+    for name in "ab":
+        add(server, name)
+    monkeypatch.setattr(shared_results, "COLLECTING_BYTES_MAX", 2 * len((await server.fetch("GET", KEYS.target)).body))
+    for evaluated in (4, 8):
+        waiting = [by_http(server, KEYS._replace(target=f"{KEYS.target}{mark}&")) for mark in "xxyy"]
+        server.apply(KVSet(b"k/c", b"%d" % evaluated))
+        assert await asyncio.gather(*waiting) == [Seen(list("abc"))] * 4
+        assert server.api.evaluated.total == evaluated
+
+
+async def test_watchers_of_the_coordinates_share_a_result(server: MemoryAgent) -> None:
+    add(server, "a")
+    read = KEYS._replace(target="/v1/coordinate/nodes?", name=lambda row: row["Node"])
+    waiting = [by_http(server, read) for _ in range(3)]
+    server.apply(CoordinateBatch([("a", [0.0] * 8, 0.1, 0.0, 0.0)]))
+    assert await asyncio.gather(*waiting) == [Seen(["a", "local"])] * 3
+    assert server.api.evaluated.total == 1
+
+
 async def test_near_agent_results_are_sorted_separately_for_each_client_agent(server: MemoryAgent) -> None:
     for name in "ab":
         add(server, name)

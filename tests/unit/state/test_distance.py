@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.model.catalog import Check, Coordinate, Instance, Node, Service
+from pyconsul.model.catalog import Coordinate, Node
 from pyconsul.state.distance import nearest_first, round_trip
 from pyconsul.state.store import Store
 
@@ -29,13 +29,13 @@ def store() -> Store:
     ("near", "order"),
     [("c", "c b a unknown"), ("A", "a b c unknown"), ("unknown", "a b c unknown"), ("nobody", "a b c unknown")],
 )
-def test_nodes_instances_and_checks_are_sorted_nearest_first(store: Store, near: str, order: str) -> None:
-    nodes = store.catalog.nodes()
-    assert " ".join(node.node for node in nearest_first(store.catalog, near, nodes)) == order
-    instances = [Instance(node, Service(node.node, "w", "w")) for node in nodes]
-    assert " ".join(one.node.node for one in nearest_first(store.catalog, near, instances)) == order
-    checks = [Check(node.node, "c", "c") for node in nodes]
-    assert " ".join(check.node for check in nearest_first(store.catalog, near, checks)) == order
+def test_records_are_sorted_by_the_distance_of_their_nodes(store: Store, near: str, order: str) -> None:
+    nodes = [node.node for node in store.catalog.nodes()]
+    assert " ".join(nodes[at] for at in nearest_first(store.catalog, near, nodes)) == order
+
+
+def test_records_on_the_same_node_keep_their_given_order(store: Store) -> None:
+    assert nearest_first(store.catalog, "a", ["b", "a", "B", "A"], [2, 3, 0, 1]) == [3, 1, 2, 0]
 
 
 def test_round_trip_estimate_includes_adjustments_unless_it_would_be_negative() -> None:

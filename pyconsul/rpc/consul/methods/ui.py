@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.ui import ServiceSummary, Summaries
-from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows
+from pyconsul.api.catalog.ui import Summaries, encoded_by_name, join_summaries
+from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.mesh.topology import Neighbours, Topology, check_kind, encode_topology
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import Response
@@ -53,8 +53,9 @@ def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
         yield from in_batches(list(rows.values()), lambda part: summaries.add(map(responses.health, part)))
         links = [row["GatewayService"] for row in instances or () if row.get("GatewayService")]
         yield from in_batches(links, lambda part: summaries.add_linked(call, map(responses.readable, part)))
-        yield from in_batches(reply.get("Gateways") or (), summaries.count_links)
-        yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
+        encoded: dict[str, bytes] = {}
+        yield from in_batches(summaries.sorted(), lambda part: encoded.update(encoded_by_name(part)))
+        yield from join_summaries(encoded, reply.get("Gateways") or ())
 
     return chunked_response(steps(), render.reply_info(reply))
 
