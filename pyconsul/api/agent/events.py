@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from pyconsul.acl.resolver import UnknownTokenError
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle
 from pyconsul.api.bodies import read_body
 from pyconsul.api.call import Call
+from pyconsul.api.callbacks import respond_when_fresh
 from pyconsul.api.endpoint import BYTES, AgentEndpoint, Route, Write
 from pyconsul.api.guards import filtered
 from pyconsul.api.params import blocking_options
@@ -81,11 +84,12 @@ def event_of(call: Call) -> UserEvent:
     )
 
 
-async def fire(call: Call) -> Response:
-    """Sends an event to all agents of the datacenter."""
-    event = event_of(call)
-    if call.api.consensus.read_now(ReadMode.DEFAULT) is None:
-        await call.read(ReadMode.DEFAULT)  # firing requires a leader
+def fire(call: Call) -> Answer:
+    """Sends an event to all agents of the datacenter. As in Consul, that requires a leader."""
+    return respond_when_fresh(call, ReadMode.DEFAULT, partial(_fire, call, event_of(call)))
+
+
+def _fire(call: Call, event: UserEvent) -> Response:
     serf_name, data = EVENT_PREFIX + event.name, encode_user_event(event)
     check_size(serf_name, data)
     call.api.backend.agent.fire_event(serf_name, data)

@@ -16,18 +16,19 @@ import msgspec
 from pyconsul.api.bodies import Body
 from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.api.call import Call
+from pyconsul.api.callbacks import respond_when_fresh
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, Route
 from pyconsul.api.forwarding import UNLIMITED
 from pyconsul.api.guards import body_field
-from pyconsul.api.mesh.intention_match import Decision, decisions
+from pyconsul.api.mesh.intention_match import Decision, decide, decisions
 from pyconsul.api.mesh.vital_reads import VitalRead
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT, Field, Reader
 from pyconsul.errors import CallerError
-from pyconsul.net.http.response import Response, json_response
+from pyconsul.net.http.response import Answer, Response, json_response
 
 AUTHORIZE = "/v1/agent/connect/authorize"
 DECISIONS = "/v1/internal/connect/decisions"
@@ -77,15 +78,23 @@ def connection_of(call: Call) -> MeshConnection:
     return MeshConnection(uri[1], unquote(uri[4]), call.fields["target"])
 
 
-def _decisions(api: Api, target: str) -> Decisions:
+def _trust_domain(api: Api) -> str:
     authority = api.consensus.store.ca.current
-    return Decisions(authority.trust_domain if authority is not None else "", decisions(api, target))
+    return authority.trust_domain if authority is not None else ""
 
 
-async def authorize(call: Call) -> Response:
+def _decisions(api: Api, target: str) -> Decisions:
+    return Decisions(_trust_domain(api), decisions(api, target))
+
+
+def authorize(call: Call) -> Answer:
     connection = connection_of(call)
-    await call.read()
-    return json_response(_decisions(call.api, connection.target).decide(connection))
+
+    def respond() -> Response:
+        for_source = {"*": decide(call.api, connection.source, connection.target)}
+        return json_response(Decisions(_trust_domain(call.api), for_source).decide(connection))
+
+    return respond_when_fresh(call, call.options.mode, respond)
 
 
 def decisions_query(call: Call) -> CatalogQuery:

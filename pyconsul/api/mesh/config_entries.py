@@ -8,9 +8,10 @@ from typing import Any
 from pyconsul.acl.config_entries import read_permission, write_permission
 from pyconsul.api.bodies import Body, read_body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.catalog.queries import CatalogQuery
 from pyconsul.api.endpoint import BlockingRead, PrimaryWrite, Route
 from pyconsul.api.mesh.chain_validation import check_chains
+from pyconsul.api.mesh.entries_query import EntriesQuery
 from pyconsul.api.schemas import ANY_OBJECT, DONE
 from pyconsul.api.warnings import logged_warnings
 from pyconsul.codec import json
@@ -76,9 +77,7 @@ def read(call: Call) -> CatalogQuery:
             raise CallerError(f'Config entry not found for "{kind}" / "{name}"', 404)
         return json.encode(serialize_config_entry(entry))
 
-    return CatalogQuery(
-        call.options.mode, index=lambda store: store.config_entries.index, watch=watch_tables("config"), body=body
-    )
+    return EntriesQuery(call, body)
 
 
 def _named(call: Call) -> tuple[str, str]:

@@ -14,13 +14,14 @@ import msgspec
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.queries import CachedRead, CatalogQuery, watch_tables
+from pyconsul.api.catalog.queries import CachedRead, CatalogQuery
 from pyconsul.api.chunked_json import Chunks, encode_rows
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, PrimaryWrite, Route
 from pyconsul.api.guards import body_field
 from pyconsul.api.mesh.chain_validation import check_chains
 from pyconsul.api.mesh.connect_ca import check_enabled
+from pyconsul.api.mesh.entries_query import EntriesQuery
 from pyconsul.api.mesh.intention_match import (
     Intention,
     Source,
@@ -171,12 +172,7 @@ def intentions_query(call: Call, body: Callable[[Store], Any]) -> CatalogQuery:
 
 def _encoded_query(call: Call, body: Callable[[Store], bytes | Chunks]) -> CatalogQuery:
     check_enabled(call.api)
-    return CatalogQuery(
-        call.options.mode,
-        index=lambda store: store.config_entries.index,
-        watch=watch_tables("config"),
-        body=body,
-    )
+    return EntriesQuery(call, body)
 
 
 def service_named(call: Call, parameter: str) -> str:
