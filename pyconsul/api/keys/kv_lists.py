@@ -51,7 +51,7 @@ class PrefixQuery(SharedQuery):
     __slots__ = ("_cache", "_cache_key", "_call", "prefix")
 
     def __init__(self, call: Call) -> None:
-        self._cache = call.api.cache
+        self._cache = call.api.key_lists
         self._call = call
         self._cache_key = call.cache_key
         self.prefix = call.argument
