@@ -91,23 +91,25 @@ def refreshed(old: DerivedList[T] | None, version: Hashable, derivation: Derivat
     position = 0 if changes is None else changes.position
     if old is not None and changes is not None:
         changed = changes.since(old.position, old.changes_max)
-        # After a change in `hidden_in`, only a look at all groups can tell whether anything is still hidden.
-        if changed is not None and old.hidden_in.isdisjoint(changed):
-            found = yield from _updated(old, sorted(changed), derivation)
+        if changed is not None:
+            found = yield from _updated(old, set(changed), derivation)
     if found is None:
         found = yield from derivation.derive(None)
     found.version, found.position = version, position
     return found
 
 
-def _updated(old: DerivedList[T], changed: list[str], derivation: Derivation[T]) -> Steps[DerivedList[T] | None]:
-    """Returns a copy of a list whose changed groups were derived again, or None if they cannot be part of it."""
-    new = yield from derivation.derive(changed)
-    if not new.is_complete:
+def _updated(old: DerivedList[T], changed: set[str], derivation: Derivation[T]) -> Steps[DerivedList[T] | None]:
+    """Returns a copy of a list whose changed groups were derived again, or None if that is not enough."""
+    may_hide_nothing = not changed.isdisjoint(old.hidden_in)
+    names = sorted(changed | old.hidden_in if may_hide_nothing else changed)
+    new = yield from derivation.derive(names)
+    # If nothing is hidden in `hidden_in` any more, only a look at all groups can tell whether anything else is.
+    if not new.is_complete or (may_hide_nothing and not new.hidden_in):
         return None
     found = msgspec.structs.replace(old, groups=old.groups.copy(), items=old.items.copy())
-    found.size, found.hidden_in = old.size + new.size, old.hidden_in or new.hidden_in
-    for count, name in enumerate(changed, 1):
+    found.size, found.hidden_in = old.size + new.size, new.hidden_in or old.hidden_in
+    for count, name in enumerate(names, 1):
         replaced, added = _span(found.groups, name), _span(new.groups, name)
         found.size -= derivation.size_of(found.items[replaced])
         found.groups[replaced], found.items[replaced] = new.groups[added], new.items[added]

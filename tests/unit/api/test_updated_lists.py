@@ -272,6 +272,24 @@ async def test_a_list_of_services_reads_only_the_service_that_has_changed(
     assert names == ["db"]
 
 
+@pytest.mark.access_control
+@pytest.mark.parametrize("target", ["/v1/health/state/any", "/v1/catalog/services", "/v1/internal/ui/services"])
+async def test_an_updated_list_says_whether_acls_still_hide_anything(large: Site, target: str) -> None:
+    large.tokens.give("some", f'{READS_ALL} service_prefix "secret" {{ policy = "deny" }}')
+
+    async def is_filtered() -> bool:
+        return "X-Consul-Results-Filtered-By-Acls" in (await large.read(target, "some")).headers
+
+    assert not await is_filtered()
+    for node in ("n0", "n99"):
+        service, check = Service("", "s", f"secret-{node}"), Check("", "s", "s", service_id="s")
+        large.agent.apply(Register(Node("", node, "10.0.0.1", "dc1"), service, [check], False))
+        assert await is_filtered()
+    for node, is_any_left in (("n99", True), ("n0", False)):
+        await large.agent.ask("PUT", "/v1/catalog/deregister", {"Node": node, "ServiceID": "s"})
+        assert await is_filtered() is is_any_left
+
+
 async def test_a_failed_dns_search_fails_each_question_and_is_not_kept(
     large: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
