@@ -146,13 +146,13 @@ def records_query(
     near, body_format = call.near, call.body_format
     caches_body = caches_body and not near
 
-    def version(store: Store) -> Hashable:
-        return store.catalog.version if rows_on is None else index(store)
-
-    def chosen(store: Store, part: Sequence[Any]) -> Iterable[Any]:
-        return call.apply_filter(find(store, part))
-
     def encode(store: Store) -> Chunks:
+        def version(store: Store) -> Hashable:
+            return store.catalog.version if rows_on is None else index(store)
+
+        def chosen(store: Store, part: Sequence[Any]) -> Iterable[Any]:
+            return call.apply_filter(find(store, part))
+
         records = RecordList(call.api, store, rows, rows_on, chosen, body_format.form(forms), body_format)
         found, has_paused = yield from with_pauses(cached_list(call.api, store, _unsorted_key(call), version, records))
         order = nearest_first(store.catalog, near, found.groups) if near else None
@@ -169,7 +169,9 @@ def records_query(
 
 def _unsorted_key(call: Call) -> Hashable:
     """Returns a cache key that is equal for calls that select the same records, in whatever order."""
-    selectors = tuple(pair for pair in call.query.selectors if pair[0] != b"near")
+    selectors = call.query.selectors
+    if "near" in call.query:
+        selectors = tuple(pair for pair in selectors if pair[0] != b"near")
     return call.access_rules, call.argument, selectors, call.body_format
 
 

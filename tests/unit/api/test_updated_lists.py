@@ -144,9 +144,9 @@ async def test_an_updated_list_equals_a_fresh_one(seed: int, monkeypatch: pytest
     random, site = Random(seed), Site()
     for module in (encoded_lists, search):
         monkeypatch.setattr(module, "ROWS_PER_UPDATE", 1)
+        monkeypatch.setattr(module, "SHORT_ROWS_MAX", 1)
     for module_name in ("system.time_slices", "api.chunked_json", "api.catalog.encoded_lists"):
         monkeypatch.setattr(f"pyconsul.{module_name}.BATCH_ROWS", 3 + seed % 3 * 4)
-    monkeypatch.setattr(encoded_lists, "SHORT_ROWS_MAX", 1)
     monkeypatch.setattr(changed_rows, "CHANGES_MAX", 6)
     agent, saved = site.agent, None
 

@@ -98,6 +98,24 @@ async def test_a_change_of_a_service_drops_its_lists_for_tags_that_are_not_asked
     assert sys.getrefcount(of_old_build) == references - 1
 
 
+async def test_a_large_service_keeps_only_its_newest_outdated_lists_for_an_update(monkeypatch):
+    monkeypatch.setattr(search, "OUTDATED_LISTS_MAX", 2)
+    cache, store = InstanceCache(), store_with(["web"], 40)
+    lists = [await instances_of(cache, store, "web", f"web-{number}") for number in range(3)]
+    references = list(map(sys.getrefcount, lists))
+    store.catalog.service_changed(store.catalog.service("host", "web-0"), 7)
+    await instances_of(cache, store, "web")
+    assert list(map(sys.getrefcount, lists)) == [references[0] - 1, *references[1:]]
+
+
+async def test_questions_for_unknown_tags_of_a_large_service_cache_only_a_few_empty_lists():
+    cache, store = InstanceCache(), store_with(["web"], 40)
+    tags = [f"unknown-{number}" for number in range(2 * search.EMPTY_LISTS_MAX)]
+    first = [await instances_of(cache, store, "web", tag) for tag in tags]
+    again = [await instances_of(cache, store, "web", tag) for tag in tags]
+    assert sum(one is other for one, other in zip(first, again, strict=True)) == search.EMPTY_LISTS_MAX
+
+
 @pytest.mark.access_control
 async def test_only_tokens_that_may_read_the_whole_catalog_share_their_entries():
     cache, store = InstanceCache(), store_with(["web"])
