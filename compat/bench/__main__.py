@@ -20,6 +20,7 @@ PROGRAM = "python -m compat.bench"
 BENCHMARKS = {
     "deployed": ("deployed", "requests through a client agent, with TLS and ACLs, beside Consul or another build"),
     "requests": ("requests", "throughput, latency and CPU time, beside etcd, Consul or another build"),
+    "survey": ("survey.run", "CPU time of a hundred operations on much data, beside Consul or another build"),
     "bulk": ("bulk", "import, export and snapshots of many keys, beside Consul or another build"),
     "fleet": ("fleet.scenarios", "thousands of client agents"),
     "stream": ("stream", "watching a prefix"),

@@ -201,18 +201,25 @@ class Pyconsul(Peer):
         return commands
 
     @contextlib.contextmanager
-    def client_agent(self, token: str = "") -> Iterator[PeerProcess]:
-        """One that has joined the running servers and forwarded a write."""
+    def joining_agent(self, token: str = "", is_server: bool = False) -> Iterator[PeerProcess]:
+        """One that has just been started, and will join the running servers."""
         count = len(self.servers)
         words = self.commands(count + 1)[count]
-        command = [word for word in words if word != "-server" and not word.startswith("-bootstrap-expect")]
-        agent = PeerProcess(self.address(count), self.http_port, command, self.folder / "client.log", token)
+        unwanted = ("-bootstrap-expect",) if is_server else ("-bootstrap-expect", "-server")
+        command = [word for word in words if word.partition("=")[0] not in unwanted]
+        agent = PeerProcess(self.address(count), self.http_port, command, self.folder / "joining.log", token)
         try:
             agent.start()
-            self.wait_for_write(agent)
             yield agent
         finally:
             agent.kill()
+
+    @contextlib.contextmanager
+    def client_agent(self, token: str = "") -> Iterator[PeerProcess]:
+        """One that has joined the running servers and forwarded a write."""
+        with self.joining_agent(token) as agent:
+            self.wait_for_write(agent)
+            yield agent
 
     def _https_flags(self) -> list[str]:
         for arguments in (["ca", "create"], ["cert", "create", "-server"]):

@@ -14,8 +14,9 @@ from compat.bench import deployed
 from compat.bench.__main__ import BENCHMARKS, main
 from compat.bench.peers import peer_makers
 from compat.bench.requests import full_title
-from compat.bench.results import Cell, Results
+from compat.bench.results import Cell, Results, Table
 from compat.bench.rows import ROWS
+from compat.bench.survey import run as survey
 from tests.support.browser_settings import CHROMIUM
 from tests.support.paths import ROOT
 
@@ -77,6 +78,14 @@ def test_benchmark_row_titles_are_unique():
     assert len(set(map(full_title, ROWS))) == len(ROWS)
 
 
+def test_survey_summarizes_the_ratios_of_rows_that_cost_both_programs_something():
+    table = Table()
+    for title, (ours, theirs) in {"behind": (2, 1), "even": (1, 1), "ahead": (1, 16), "free": (0, 1)}.items():
+        survey.record(table, title, {"pyconsul": ours, "consul": theirs})
+    summary = "The ratio to consul, in 3 rows: median 1.00, geometric mean 2.00, 1 below 0.7."
+    assert survey.summary_of(table, "ratio to consul") == summary
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BENCHMARKS)
 def test_each_benchmark_loads_and_has_help(name, capsys):
@@ -111,6 +120,13 @@ def test_deployed_benchmark_reports_results_for_the_leader_and_a_follower(bench)
     rows = bench("deployed", "--tiny", "--rounds=1", "--seconds=1")
     assert rows["GET, 1 at a time"]["leader: pyconsul"] > 0 and rows["GET, 32 at a time"]["follower: pyconsul"] > 0
     assert set(deployed.ROWS) < set(rows)
+
+
+@pytest.mark.slow
+def test_survey_reports_a_cost_for_every_row(bench):
+    rows = bench("survey", "--tiny", "--scale=0.02")
+    assert list(rows) == [title for kind in survey.SUBJECTS for title in survey.titles_of(kind)]
+    assert rows["kv: command `members`"]["pyconsul"] > 0
 
 
 @pytest.mark.slow
