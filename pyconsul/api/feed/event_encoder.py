@@ -21,7 +21,7 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED
 
 CACHE_BYTES_MAX = 32 * 1024 * 1024
-KEEP_SECONDS = 5.0
+KEEP_SECONDS = 1.0
 """The interval at which the caches of encoded events are emptied.
 
 Subscribers get an event within moments of each other. For a late subscriber, the event is filtered and assembled again.
