@@ -7,7 +7,7 @@ from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
     from typing import Any
 
     from pyconsul_cli.command import Context
@@ -73,7 +73,7 @@ class RecordFormat:
 
     def text(self, record: dict[str, Any], *, meta: bool = False) -> str:
         """Formats one record as labelled lines, followed by a policy's rules or an auth method's configuration."""
-        text = "".join(f"{line}\n" for line in self._lines(record, meta=meta))
+        text = "\n".join([*self._lines(record, meta=meta), ""])
         if "Rules" in self._fields:
             return f"{text}Rules:\n{record.get('Rules', '')}"
         if record.get("Config"):
@@ -83,7 +83,7 @@ class RecordFormat:
     def _lines(self, record: dict[str, Any], *, meta: bool, in_list: bool = False) -> list[str]:
         width = min(self._width, 14) if in_list else self._width
         lines = [
-            f"{label:<{width}}{_value(record.get(field))}"
+            label.ljust(width) + _value(record.get(field))
             for label, field in self._labels
             if not (in_list and field == self._head) and (field in record or field in self._always)
         ]
@@ -91,7 +91,8 @@ class RecordFormat:
             shown = [("Hash:", _hex(record["Hash"]))] if "Hash" in record else []
             shown += [("Create Index:", record["CreateIndex"]), ("Modify Index:", record["ModifyIndex"])]
             lines += [f"{label:<{width}}{value}" for label, value in shown]
-        return [one_line(line) for line in (*lines, *_grants(record))]
+        lines += _grants(record)
+        return lines if "".join(lines).isprintable() else [one_line(line) for line in lines]
 
     def _ordered(self, record: dict[str, Any]) -> dict[str, Any]:
         return {
@@ -124,21 +125,21 @@ def _hex(hash_: str) -> str:
     return b64decode(hash_).hex()
 
 
-def _grants(record: dict[str, Any]) -> Iterable[str]:
-    """Yields the lines that list a record's policies, roles and identities, with a title above each kind."""
+def _grants(record: dict[str, Any]) -> list[str]:
+    """Returns the lines that list a record's policies, roles and identities, with a title above each kind."""
+    lines = []
     for title in ("Policies", "Roles"):
-        yield from _titled(title, [f"{link['ID']} - {link['Name']}" for link in record.get(title) or ()])
-    services = [
-        f"{each['ServiceName']} (Datacenters: {', '.join(each.get('Datacenters') or ['all'])})"
-        for each in record.get("ServiceIdentities") or ()
-    ]
-    yield from _titled("Service Identities", services)
-    nodes = [f"{each['NodeName']} (Datacenter: {each['Datacenter']})" for each in record.get("NodeIdentities") or ()]
-    yield from _titled("Node Identities", nodes)
-
-
-def _titled(title: str, lines: list[str]) -> Iterable[str]:
-    return [f"{title}:", *(INDENT + line for line in lines)] if lines else ()
+        if links := record.get(title):
+            lines += [f"{title}:", *[f"{INDENT}{link['ID']} - {link['Name']}" for link in links]]
+    if services := record.get("ServiceIdentities"):
+        lines.append("Service Identities:")
+        for each in services:
+            datacenters = ", ".join(each.get("Datacenters") or ["all"])
+            lines.append(f"{INDENT}{each['ServiceName']} (Datacenters: {datacenters})")
+    if nodes := record.get("NodeIdentities"):
+        lines.append("Node Identities:")
+        lines += [f"{INDENT}{each['NodeName']} (Datacenter: {each['Datacenter']})" for each in nodes]
+    return lines
 
 
 TOKENS = RecordFormat(

@@ -19,11 +19,15 @@ from pyconsul_cli.terminal import is_binary, one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
     from typing import Any
 
     from pyconsul.client.http.client import Answer, Client, Query
 
 LABEL_WIDTH = 17
+_DETAILS = "".join(
+    f"{label:<{LABEL_WIDTH}}%s\n" for label in ("CreateIndex", "Flags", "Key", "LockIndex", "ModifyIndex", "Session")
+)
 ENTRIES_PER_WRITE = 32
 
 
@@ -86,11 +90,11 @@ def run(context: Context) -> int:
         context.out(to_json(entries if recurse else entries[0]))
         return 0
     if flags.boolean("detailed"):
-        context.write(b"\n".join(_detailed(context, entry) for entry in entries))
+        context.write(b"\n".join(_detailed(context, entries)))
     elif recurse:
         _print_pairs(context, entries)
     else:
-        shown = _printable_value(context, entries[0])
+        shown = _value_printer(context)(entries[0])
         context.out(shown)
         if not flags.boolean("base64") and shown != value_of(entries[0]):
             from pyconsul_cli.hint_tools import command_line
@@ -102,12 +106,11 @@ def run(context: Context) -> int:
 
 def _print_pairs(context: Context, entries: list[dict[str, Any]]) -> None:
     """Prints ``key:value`` for each entry, in batches to save system calls: there may be millions of entries."""
-    is_verbatim = not context.io.stdout.isatty() and not context.flags.boolean("base64")
+    printable = _value_printer(context)
     for begin in range(0, len(entries), ENTRIES_PER_WRITE):
         lines = []
         for entry in entries[begin : begin + ENTRIES_PER_WRITE]:
-            value = value_of(entry) if is_verbatim else _printable_value(context, entry)
-            lines.append(b"%b:%b\n" % (to_bytes(_name(context, entry.get("Key", ""))), value))
+            lines.append(b"%b:%b\n" % (to_bytes(_name(context, entry.get("Key", ""))), printable(entry)))
         context.write(b"".join(lines))
 
 
@@ -121,7 +124,9 @@ def _print_keys(context: Context, client: Client, prefix: str, as_json: bool) ->
 
         context.out(to_json(names))
         return 0
-    context.write(to_bytes("".join(f"{_name(context, name)}\n" for name in names)))
+    if context.io.stdout.isatty():
+        names = [_name(context, name) for name in names]
+    context.write(to_bytes("\n".join([*names, ""])))
     return 0
 
 
@@ -130,30 +135,31 @@ def _name(context: Context, key: str) -> str:
     return one_line(key) if not key.isprintable() and context.io.stdout.isatty() else key
 
 
-def _printable_value(context: Context, entry: dict[str, Any]) -> bytes:
-    """Returns an entry's value for printing. On a terminal, a binary value is replaced by a note of its size."""
+def _value_printer(context: Context) -> Callable[[dict[str, Any]], bytes]:
+    """Returns the function that gives an entry's value for printing."""
     if context.flags.boolean("base64"):
-        return to_bytes(entry.get("Value") or "")
+        return lambda entry: to_bytes(entry.get("Value") or "")
+    return _value_for_terminal if context.io.stdout.isatty() else value_of
+
+
+def _value_for_terminal(entry: dict[str, Any]) -> bytes:
+    """Returns an entry's value, or a note of its size if it is binary."""
     value = value_of(entry)
-    if context.io.stdout.isatty() and is_binary(value):
-        return to_bytes(f"(binary, {len(value):,} bytes)")
-    return value
+    return to_bytes(f"(binary, {len(value):,} bytes)") if is_binary(value) else value
 
 
-def _detailed(context: Context, entry: dict[str, Any]) -> bytes:
-    lines = [
-        ("CreateIndex", entry.get("CreateIndex", 0)),
-        ("Flags", entry.get("Flags", 0)),
-        ("Key", _name(context, entry.get("Key", ""))),
-        ("LockIndex", entry.get("LockIndex", 0)),
-        ("ModifyIndex", entry.get("ModifyIndex", 0)),
-        ("Session", entry.get("Session") or "-"),
-    ]
-    head = to_bytes("".join(f"{label:<{LABEL_WIDTH}}{value}\n" for label, value in lines))
-    if context.flags.boolean("keys"):
-        return head + b"\n"  # Consul leaves the line of the value empty
-    value = _printable_value(context, entry)
-    return head + (b"Value".ljust(LABEL_WIDTH) + value if value else b"Value") + b"\n"
+def _detailed(context: Context, entries: list[dict[str, Any]]) -> Iterator[bytes]:
+    """Yields a block of labelled lines for each entry."""
+    printable, has_values = _value_printer(context), not context.flags.boolean("keys")
+    label = b"Value".ljust(LABEL_WIDTH)
+    for entry in entries:
+        get = entry.get
+        name, session = _name(context, get("Key", "")), get("Session") or "-"
+        details = get("CreateIndex", 0), get("Flags", 0), name, get("LockIndex", 0), get("ModifyIndex", 0), session
+        last = b""  # With -keys, Consul leaves the line of the value empty.
+        if has_values:
+            last = label + value if (value := printable(entry)) else b"Value"
+        yield b"%b%b\n" % (to_bytes(_DETAILS % details), last)
 
 
 COMMANDS = {
