@@ -52,13 +52,15 @@ def after(first: T | Callable[[], Awaitable[T]], then: Callable[[T], LookupResul
 class Shuffled:
     """Service instances in random order, shuffled lazily because a response usually needs only the first few.
 
-    Every iteration yields the same order.
+    Every iteration yields the same order. The given list is neither copied nor changed, so a cache may share it.
     """
 
-    __slots__ = ("_items", "_placed", "_random")
+    __slots__ = ("_items", "_moved", "_placed", "_random")
 
     def __init__(self, items: Iterable[Health], random: Random) -> None:
-        self._items = list(items)
+        self._items = items if isinstance(items, list) else list(items)
+        self._moved: dict[int, Health] = {}
+        """The instances that the Fisher-Yates shuffle has moved so far, by their new position."""
         self._placed = 0
         self._random = random.random
 
@@ -69,13 +71,13 @@ class Shuffled:
         return item in self._items
 
     def __iter__(self) -> Iterator[Health]:
-        items = self._items
+        items, moved = self._items, self._moved
         for at in range(len(items)):
             if at == self._placed:
                 other = at + int(self._random() * (len(items) - at))
-                items[at], items[other] = items[other], items[at]
+                moved[at], moved[other] = moved.get(other) or items[other], moved.get(at) or items[at]
                 self._placed += 1
-            yield items[at]
+            yield moved[at]
 
 
 class Lookups:
