@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.blocking import wait_seconds
+from pyconsul.api.body_format import JSON
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.catalog.queries import CatalogQuery, has_tags, tag_filter
@@ -185,7 +186,7 @@ class InstanceRows:
             self.size += len(row)
 
     def as_json(self) -> bytes:
-        return _json_list(self._rows)
+        return JSON.list_of(self._rows)
 
     def as_chunks(self) -> Chunks:
         """Yields the instances as one or more JSON lists, so that a long result does not block the event loop.
@@ -197,11 +198,7 @@ class InstanceRows:
             return
         rows = self._rows.copy()
         yield b""
-        yield from map(_json_list, in_parts(rows, len))
-
-
-def _json_list(rows: list[bytes]) -> bytes:
-    return b"[%b]" % b",".join(rows)
+        yield from map(JSON.list_of, in_parts(rows, len))
 
 
 async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:
