@@ -77,6 +77,7 @@ class ChangeStream:
                         yield self._next_piece()
                     subscription.drained()
             finally:
+                self._rest = NOTHING
                 subscription.cancel()
                 api.timeouts.cancel(self._due, self._on_timer)
             ending, index = stream.ending, 0

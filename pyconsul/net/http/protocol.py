@@ -536,6 +536,9 @@ class HttpProtocol(asyncio.Protocol):
         """Closes the connection at once, and logs the reason."""
         if self._transport is not None:
             self._server.refusals.log(self._transport, why)
+        task, self._task = self._task, None
+        if task is not None:
+            task.cancel()  # This frees a streamed response's memory, for which `_clean_up` may come too late.
         self.abort()
 
     def fail(self, error: Exception) -> None:

@@ -472,7 +472,9 @@ async def test_large_event_is_charged_to_a_stream_only_if_it_is_not_shared(serve
             assert await anext(pieces) == HEARTBEAT
             write()
             assert len(await anext(pieces)) == PIECE_BYTES
-            return response.held_bytes()
+            held = response.held_bytes()
+        assert response.held_bytes() == 0
+        return held
 
     large = KVSet(b"a/large", b"x" * 500_000)
     assert await held_after_first_piece("kv=a/&index=10", lambda: server.apply(large)) == 0
