@@ -57,6 +57,8 @@ def filter_results(acl_filter: AclFilter, ops: Sequence[TxnOp], results: list[Op
         return results
     prefixes = (op.key for op in ops if op.verb == "get-tree" and type(op) is KVOp)
     trees = tuple(prefix for prefix in prefixes if acl_filter.access.allows("key_prefix:read", prefix))
+    if len(trees) == len(ops):
+        return results
     return [
         result
         for result in results

@@ -31,7 +31,6 @@ from pyconsul.net.http import streaming
 from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.net.http.response import Response, StreamedResponse, json_bytes
 from pyconsul.net.http.server import HttpServer
-from pyconsul.net.http.streaming import PART_ROWS
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, HttpExchange
@@ -297,7 +296,7 @@ async def test_large_txn_response_arrives_complete() -> None:
     backend = LocalBackend()
     server = await local_server(DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
-    names = [f"k/{number:05d}" for number in range(2 * PART_ROWS + 1)]
+    names = [f"k/{number:05d}" for number in range(UNSTREAMED_ENTRIES_MAX + 1)]
     for name in names:
         backend.consensus.store.kv.set(2, name.encode(), b"", 0)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
