@@ -38,7 +38,7 @@ def connect_name(service: Service) -> str | None:
     """Returns the service that this instance provides over Connect, in lower case; None if it provides none."""
     if service.kind == CONNECT_PROXY:
         return str((service.proxy or {}).get("DestinationServiceName", "")).lower()
-    if (service.connect or {}).get("Native") is True:
+    if service.connect and service.connect.get("Native") is True:
         return service.service.lower()
     return None
 
@@ -89,8 +89,13 @@ def is_same(old: Row, new: Row) -> bool:
 def size_of(instance: Health) -> int:
     """Estimates the bytes that a service instance, with its node and checks, takes in the change feed."""
     node, service, checks = instance
-    texts = [*(service.tags or ()), *(service.meta or {}).values(), *(node.meta or {}).values()]
-    return ITEM_BYTES + sum(map(len, texts)) + sum(ITEM_BYTES // 2 + len(c.output) + len(c.notes) for c in checks)
+    size = ITEM_BYTES
+    for texts in (service.tags, service.meta and service.meta.values(), node.meta and node.meta.values()):
+        for text in texts or ():
+            size += len(text)
+    for check in checks:
+        size += ITEM_BYTES // 2 + len(check.output) + len(check.notes)
+    return size
 
 
 def spelling_of(instance: Health) -> tuple[str, str, str]:
@@ -391,7 +396,10 @@ class Catalog:
 
         ``node`` and ``service`` are the rows as they were when the log entry first reported the instance.
         """
-        before, now = Health(node or Node("", service.node, "", ""), service, []), self.health(key, name)
+        now = self.health(key, name)
+        if now is not None and now.node is node and now.service is service:  # Only its checks have changed.
+            return index, name, None, now, size_of(now)
+        before = Health(node or Node("", service.node, "", ""), service, [])
         is_gone = now is None or spelling_of(now) != spelling_of(before)
         return index, name, before if is_gone else None, now, size_of(now or before)
 
@@ -409,24 +417,31 @@ class Catalog:
 
     def service_changed(self, service: Service, index: int) -> None:
         """Bumps the index of all reads that return this changed instance, and triggers their watches."""
-        name, key = service.service.lower(), self.service_table.key_of(service)
-        self._index_table.set(_SERVICE + name, index)
-        self.changed_services.add(name)
-        self._watches.touch("service", name)
-        self._watches.touch_item(SERVICE, name, key)
-        self.gateways.health_changed(name, key)
-        self.note_instance(service, index)
-        connect = connect_name(service)
-        if connect is not None:
-            self._index_table.set(_CONNECT + connect, index)
-            self.changed_services.add(connect)
-            self._watches.touch("connect", connect)
-            self._watches.touch_item(CONNECT, connect, key)
+        self._services_changed(service.node.lower(), (service,), index)
 
     def node_services_changed(self, node: str, index: int) -> None:
         """Bumps the index of all reads that return any instance on the node, after a change that affects them all."""
-        for service in self.services_of_node(node):
-            self.service_changed(service, index)
+        self._services_changed(node.lower(), self.services_of_node(node), index)
+
+    def _services_changed(self, node: str, services: Iterable[Service], index: int) -> None:
+        """Does the work of ``service_changed`` for instances on one node, whose name is in lower case."""
+        watches, row, bumped = self._watches, self.node_table.get(node), set()
+        for service in services:
+            name, key = service.service.lower(), (node, service.id.lower())
+            if name not in bumped:
+                bumped.add(name)
+                self._index_table.set(_SERVICE + name, index)
+                self.changed_services.add(name)
+                watches.touch("service", name)
+            watches.touch_item(SERVICE, name, key)
+            self.gateways.health_changed(name, key)
+            watches.touch_instance(index, name, key, partial(self._change_of, index, name, key, row, service))
+            connect = connect_name(service)
+            if connect is not None:
+                self._index_table.set(_CONNECT + connect, index)
+                self.changed_services.add(connect)
+                watches.touch("connect", connect)
+                watches.touch_item(CONNECT, connect, key)
 
     def service_removed(self, service: Service, index: int) -> None:
         """Bumps the index of all reads that returned an instance that was removed or renamed.

@@ -113,7 +113,8 @@ class Table(Generic[K, V]):
             return []
         rows, found = self._rows, len(keys)
         if found == 1:
-            return [rows[key] for key in keys]
+            [key] = keys
+            return [rows[key]]
         if found * found.bit_length() > len(rows):  # a full scan is faster than sorting this many keys
             return list(map(rows.__getitem__, filter(keys.__contains__, rows)))
         return [rows[key] for key in sorted(keys)]  # type: ignore[type-var]
