@@ -59,7 +59,7 @@ class AclFilter:
 
     def only(self, rows: Iterable[T], permission: str, name_of: Callable[[T], str | bytes]) -> list[T]:
         """Returns the rows that the token may read."""
-        return [row for row in rows if self.allows(permission, name_of(row))]
+        return list(rows) if self.allows_all else [row for row in rows if self.allows(permission, name_of(row))]
 
     def keys(self, prefix: bytes, entries: Slice[T]) -> Slice[T]:
         """Returns the KV entries that the token may read, out of ``entries``, whose keys all start with ``prefix``.

@@ -53,7 +53,10 @@ def scan(store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Seq
 def encode_readable(store: Store, rows: Callable[[Store], Sequence[T]], serialize: Callable[[T], Any]) -> Chunks:
     """Serializes the rows that pass the ACL filter, and yields them in batches as JSON lists."""
     found: list[T] = []
-    yield from scan(store, rows, found.extend)
+    if isinstance(store, FilteredStore):
+        yield from scan(store, rows, found.extend)
+    else:
+        found += rows(store)
     yield from encode_rows(found, serialize)
 
 
