@@ -61,7 +61,7 @@ class DiscoverySimulation(AgentSimulation):
 
         with (
             mock.patch.object(AntiEntropy, "_write", watched_write),
-            mock.patch.object(check_sockets, "dial", self._dial),
+            mock.patch.object(check_sockets, "dial_socket", self._dial),
             mock.patch.object(time_slices, "SystemClock", SimpleNamespace(monotonic=lambda: self.runtime.now)),
         ):
             super().run()
