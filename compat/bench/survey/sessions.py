@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import json
+import time
 from typing import Any
 
 from compat.bench.survey.subject import Done, Row, Subject, after, wait_until
 
 LOCKS = 96
 ENDING_AT_ONCE = 500
+SHORT_TTL_SECONDS = 3
+"""Such a session expires after twice this time."""
+LEAD_SECONDS = 0.5
 NODE = "bench0"
 
 
@@ -33,7 +37,9 @@ class Sessions(Subject):
             Row("acquire and release", self.acquire_and_release, 2),
             Row("a node with 500 locks goes", self.remove_node, 1, setting=after(self.add_node), warms_up=False),
             Row("create", lambda: Done(len(self.create(160, TTL="1h"))), 2),
-            Row("expire", self.wait_for_expiry, 1, turns=1, setting=after(self.create_short_lived), warms_up=False),
+            Row(
+                "expire", self.wait_for_expiry, 1, 1, after(self.create_short_lived), warms_up=False, is_continuous=True
+            ),
         ]
 
     def create(self, count: int, **fields: object) -> list[str]:
@@ -60,7 +66,11 @@ class Sessions(Subject):
         self.put("/v1/catalog/deregister", {"Node": "doomed"})
 
     def create_short_lived(self) -> None:
-        self._last_to_expire = f"/v1/session/info/{self.create(self.scaled(ENDING_AT_ONCE), TTL='3s')[-1]}"
+        """Returns shortly before the first of them expires, since the cost would vanish in a long idle time."""
+        due = time.monotonic() + 2 * SHORT_TTL_SECONDS - LEAD_SECONDS
+        *_, last = self.create(self.scaled(ENDING_AT_ONCE), TTL=f"{SHORT_TTL_SECONDS}s")
+        self._last_to_expire = f"/v1/session/info/{last}"
+        time.sleep(max(0.0, due - time.monotonic()))
 
     def wait_for_expiry(self) -> Done:
         if not self.connection.read_json(self._last_to_expire):
