@@ -28,6 +28,7 @@ from pyconsul.agent.process.crash_marker import CrashMarker
 from pyconsul.agent.process.file_watch import FileWatch, Stamp, stamp_files
 from pyconsul.agent.process.forced_exit import ForcedExit, is_memory_short
 from pyconsul.agent.process.gc_tuning import create_task, tune_gc
+from pyconsul.agent.process.heap import keep_spare_heap
 from pyconsul.agent.process.systemd import Systemd
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
@@ -269,6 +270,7 @@ class _Process:
         return code
 
     async def _serve(self, agent: MemberAgent, watchdog: LoopWatchdog) -> int:
+        keep_spare_heap()
         watchdog.on_tick = tune_gc().tick
         self._systemd.ready()
         self._systemd.start_watchdog()

@@ -1,0 +1,30 @@
+"""An agent reuses the memory of a response's chunks, instead of getting it from the kernel for each chunk."""
+
+from __future__ import annotations
+
+import platform
+import subprocess
+import sys
+
+import pytest
+
+COUNT_PAGE_FAULTS = """
+import resource, sys
+from pyconsul.agent.process.heap import keep_spare_heap
+
+if sys.argv[1] == "tuned":
+    keep_spare_heap()
+before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+for _ in range(100):
+    copies = [b"x" * (262_144 + number) for number in range(5)]
+    del copies
+print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
+"""
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs Linux with glibc")
+def test_a_spare_heap_saves_the_page_faults_of_chunks_that_are_freed_at_once() -> None:
+    plain, tuned = (
+        int(subprocess.check_output([sys.executable, "-c", COUNT_PAGE_FAULTS, mode])) for mode in ("", "tuned")
+    )
+    assert tuned < plain / 10
