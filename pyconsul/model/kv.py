@@ -11,11 +11,6 @@ from pyconsul.codec.json import encode
 from pyconsul.codec.utf8 import to_text
 from pyconsul.model.common import INDEXES
 
-LOCK_FLAGS = 0x2DDCCBC058A50C18
-"""The KV flags that Consul's clients set on the key of a lock."""
-SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
-"""The KV flags that Consul's clients set on the keys of a semaphore: the list of holders, and each contender's key."""
-
 
 class KVEntry(msgspec.Struct, gc=False, array_like=True, frozen=True):
     """A stored key. Replaced as a whole, never changed in place (readers may hold it).
