@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pyconsul.client.arguments import Strings, list_of_tags
-from pyconsul.client.recipes.registration import AsyncRegistration
+from pyconsul.client.recipes.registration import AsyncRegistration, probe_id
 from pyconsul.client.requests import Requests, objects
 from pyconsul.codec.duration import format_seconds
 
@@ -74,12 +74,14 @@ class AsyncServices:
         """
         if ttl_s <= 0:
             raise ValueError(f"ttl_s must be positive, not {ttl_s:g}")
+        if check is not None and not isinstance(check, Mapping):
+            raise TypeError('check is one mapping, such as {"HTTP": "http://127.0.0.1:8000/", "Interval": "1s"}')
         if check and "ttl" in map(str.lower, check):
             raise ValueError("the instance has a TTL check already: set its time with ttl_s, and its status by report")
         ttl = {"TTL": format_seconds(ttl_s), "DeregisterCriticalServiceAfter": format_seconds(deregister_after_s)}
         definition = _definition(name, port, address, id or name, tags, meta, ttl)
         if check:
-            definition["Checks"] = [{"CheckID": f"service:{id or name}:answers", **check}]
+            definition["Checks"] = [{"CheckID": probe_id(id or name), **check}]
         return AsyncRegistration(self._requests, definition, ttl_s)
 
     async def deregister(self, id: str) -> None:  # noqa: A002

@@ -89,6 +89,8 @@ def test_raw_stores_every_file_unchanged_under_its_whole_name(sync):
 def test_hidden_files_are_not_read_and_a_dotenv_file_among_them_is_mentioned(sync):
     code, output, keys = sync({".env": "A=1", ".git/config": "x", ".gitignore": "x", "b": "1"})
     assert (code, keys) == (0, {"b": "1"}) and ".env is hidden" in output and ".git" not in output
+    code, output, keys = sync({}, "conf", "conf/.env")
+    assert (code, keys) == (0, {"A": "1", "b": "1"}) and "hidden" not in output
 
 
 @pytest.mark.parametrize(
@@ -106,6 +108,7 @@ def test_hidden_files_are_not_read_and_a_dotenv_file_among_them_is_mentioned(syn
         ({"z.yaml": f"a: 1\nb: !{SECRET}"}, "z.yaml: line 2: could not determine a constructor"),
         ({"z.yaml": f"a: 1\nb: {SECRET}: x"}, "z.yaml: line 2: mapping values are not allowed"),
         ({"z.yaml": f"a: 1\nb: {SECRET}\x01"}, "z.yaml: the file has a character"),
+        ({"z.yaml": f"password:{SECRET}"}, "z.yaml: expected fields or a list"),
         ({"z.yaml": "a: 1\na: 2"}, "z.yaml: line 2: this field is there twice"),
         ({"z.yaml": "a: 1\n---\nb: 2"}, "z.yaml: line 2: expected a single document"),
         ({"z.yaml": "a: &a [*a]"}, "contains itself"),

@@ -61,3 +61,14 @@ async def test_a_heartbeat_that_arrives_after_the_drain_does_not_undo_it(link, m
 async def test_a_second_ttl_check_is_refused(link):
     with pytest.raises(ValueError, match="ttl_s"):
         link.client.services.registered("shop", check={"TTL": "5s"})
+
+
+async def test_the_check_of_a_crashed_predecessor_is_removed_but_maintenance_stays(link):
+    client = link.client
+    await client.services.register("shop", check={"CheckID": "service:shop:answers", "TTL": "1h"})
+    await client.request("PUT", "/v1/agent/service/maintenance/shop", [("enable", "true")])
+    async with client.services.registered("shop"):
+        assert set((await client.request("GET", "/v1/agent/checks")).json()) == {
+            "service:shop",
+            "_service_maintenance:shop",
+        }

@@ -33,7 +33,7 @@ async def client(has_streams):
     return MemoryTransport(MemoryAgent(), has_streams=has_streams).client
 
 
-async def test_keys_are_nested_and_only_json_lists_objects_and_null_are_decoded(client):
+async def test_keys_are_nested_and_only_json_lists_empty_objects_and_null_are_decoded(client):
     values = {"a/b": "1.10", "list": '["x", 1]', "none": "null", "address": "[::1]:80", "icon": b"\xff", "folder/": ""}
     await client.transaction([put("apple", "x"), *(put(f"app/{key}", value) for key, value in values.items())])
     async with client.settings("app", dict) as settings:
@@ -44,6 +44,20 @@ async def test_keys_are_nested_and_only_json_lists_objects_and_null_are_decoded(
             "address": "[::1]:80",
             "icon": b"\xff",
         }
+
+
+async def test_a_string_that_holds_a_json_object_stays_a_string(client):
+    await client.transaction([put("app/credentials", '{"a": 1}'), put("app/empty", "{}")])
+    async with client.settings("app", dict) as settings:
+        assert settings.value == {"credentials": '{"a": 1}', "empty": {}}
+
+
+async def test_a_folder_that_is_emptied_later_causes_a_warning(client, caplog):
+    await client.kv.put("app/a", "1")
+    async with client.settings("app", dict):
+        await client.kv.delete("app/a")
+        await asyncio.sleep(1)
+    assert caplog.text.count("no settings below app/") == 1
 
 
 async def test_a_bad_value_keeps_the_last_good_one_even_if_nobody_has_read_that(client, caplog):
