@@ -7,8 +7,9 @@ which index: docs/reference/http/catalog.md. Writes are in registration.py.
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from functools import partial
+from itertools import groupby
 from typing import TypeVar
 
 import msgspec
@@ -18,7 +19,7 @@ from pyconsul.model.catalog import Check, Coordinate, Health, Node, Service
 from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.changes.changed_rows import ChangedNames, ChangedRows
 from pyconsul.state.changes.feed import CONNECT, ITEM_BYTES, SERVICE
-from pyconsul.state.changes.recent_changes import Record
+from pyconsul.state.changes.recent_changes import NotedInstances, Record
 from pyconsul.state.config_entries import ConfigEntries
 from pyconsul.state.gateways import Gateways
 from pyconsul.state.journal import Journal
@@ -89,10 +90,16 @@ def is_same(old: Row, new: Row) -> bool:
 def size_of(instance: Health) -> int:
     """Estimates the bytes that a service instance, with its node and checks, takes in the change feed."""
     node, service, checks = instance
-    size = ITEM_BYTES
-    for texts in (service.tags, service.meta and service.meta.values(), node.meta and node.meta.values()):
-        for text in texts or ():
-            size += len(text)
+    return ITEM_BYTES + _size_of_part(None, node.meta, ()) + _size_of_part(service.tags, service.meta, checks)
+
+
+def _size_of_part(tags: Iterable[str] | None, meta: Mapping[str, str] | None, checks: Iterable[Check]) -> int:
+    """Estimates the bytes that a node or a service, with these tags, metadata and checks, adds to ``size_of``."""
+    size = 0
+    for text in tags or ():
+        size += len(text)
+    for text in meta.values() if meta else ():
+        size += len(text)
     for check in checks:
         size += ITEM_BYTES // 2 + len(check.output) + len(check.notes)
     return size
@@ -264,8 +271,11 @@ class Catalog:
     def checks_of_instance(self, node: str, service_id: str) -> list[Check]:
         """Returns the checks of the node itself, then those of the instance, each sorted by check ID."""
         lower = node.lower()
-        checks = self.check_table.find("instance", (lower, ""))
-        return checks + self.check_table.find("instance", (lower, service_id.lower())) if service_id else checks
+        return self.check_table.find("instance", (lower, "")) + self._own_checks((lower, service_id.lower()))
+
+    def _own_checks(self, key: tuple[str, str]) -> list[Check]:
+        """Returns the checks of the instance with this primary key, without those of its node."""
+        return self.check_table.find("instance", key) if key[1] else []
 
     def checks_in_state(self, status: str, node: str | None = None) -> list[Check]:
         """Returns the checks with this status (``any``: all), or only those on ``node``, sorted by node and ID."""
@@ -388,20 +398,25 @@ class Catalog:
         Also call it before a write that may change the spelling of the instance's names, to capture the old spelling.
         """
         name, key = service.service.lower(), self.service_table.key_of(service)
-        read = partial(self._change_of, index, name, key, self.node_table.get(key[0]), service)
-        self._watches.touch_instance(index, name, key, read)
+        self._watches.touch_instances(self._changes_of).setdefault(
+            (index, name, key), (self.node_table.get(key[0]), service)
+        )
 
-    def _change_of(self, index: int, name: str, key: tuple[str, str], node: Node | None, service: Service) -> Record:
-        """Builds the ``RecentChanges`` record of a service instance, after a log entry was applied.
-
-        ``node`` and ``service`` are the rows as they were when the log entry first reported the instance.
-        """
-        now = self.health(key, name)
-        if now is not None and now.node is node and now.service is service:  # Only its checks have changed.
-            return index, name, None, now, size_of(now)
-        before = Health(node or Node("", service.node, "", ""), service, [])
-        is_gone = now is None or spelling_of(now) != spelling_of(before)
-        return index, name, before if is_gone else None, now, size_of(now or before)
+    def _changes_of(self, instances: NotedInstances) -> Iterator[Record]:
+        """Builds the ``RecentChanges`` records of the service instances that a log entry has reported."""
+        for node_name, on_node in groupby(instances.items(), lambda item: item[0][2][0]):
+            node, node_checks = self.node_table.get(node_name), self.checks_of_instance(node_name, "")
+            node_size = ITEM_BYTES + _size_of_part(None, node and node.meta, node_checks)
+            for (index, name, key), (old_node, old) in on_node:
+                if node is not None and node is old_node and self.service_table.get(key) is old:
+                    # Only checks have changed. A check of the node does that to every instance on the node.
+                    checks = self._own_checks(key)
+                    size = node_size + _size_of_part(old.tags, old.meta, checks)
+                    yield index, name, None, Health(node, old, node_checks + checks), size
+                else:
+                    now, before = self.health(key, name), Health(old_node or Node("", old.node, "", ""), old, [])
+                    is_gone = now is None or spelling_of(now) != spelling_of(before)
+                    yield index, name, before if is_gone else None, now, size_of(now or before)
 
     def _remember_instance(self, service: Service, index: int) -> None:
         node = self.node(service.node) or service
@@ -425,17 +440,20 @@ class Catalog:
 
     def _services_changed(self, node: str, services: Iterable[Service], index: int) -> None:
         """Does the work of ``service_changed`` for instances on one node, whose name is in lower case."""
-        watches, row, bumped = self._watches, self.node_table.get(node), set()
+        watches, row = self._watches, self.node_table.get(node)
+        noted = watches.touch_instances(self._changes_of)
+        is_followed: dict[str, bool] = {}  # By service: whether it has subscribers or is a terminating gateway.
         for service in services:
             name, key = service.service.lower(), (node, service.id.lower())
-            if name not in bumped:
-                bumped.add(name)
+            if name not in is_followed:
+                is_followed[name] = (SERVICE, name) in watches.feed.topics or self.gateways.is_terminating(name)
                 self._index_table.set(_SERVICE + name, index)
                 self.changed_services.add(name)
                 watches.touch("service", name)
-            watches.touch_item(SERVICE, name, key)
-            self.gateways.health_changed(name, key)
-            watches.touch_instance(index, name, key, partial(self._change_of, index, name, key, row, service))
+            if is_followed[name]:
+                watches.touch_item(SERVICE, name, key)
+                self.gateways.health_changed(name, key)
+            noted.setdefault((index, name, key), (row, service))
             connect = connect_name(service)
             if connect is not None:
                 self._index_table.set(_CONNECT + connect, index)

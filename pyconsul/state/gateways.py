@@ -134,6 +134,10 @@ class Gateways:
     # The catalog calls these methods, with names in lower case, to notify the watchers of Connect instances about
     # changes of terminating gateways.
 
+    def is_terminating(self, name: str) -> bool:
+        """Returns whether a terminating gateway of this name is configured, so that ``health_changed`` has an effect."""
+        return (TERMINATING, name) in self._entries.table
+
     def health_changed(self, name: str, key: tuple[str, str]) -> None:
         """Notifies the Connect watchers of a terminating gateway's services that one of its instances changed.
 

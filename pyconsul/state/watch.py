@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar
 
 from pyconsul.model.kv import KVEntry
 from pyconsul.state.changes.feed import CONNECT, ChangeFeed
-from pyconsul.state.changes.recent_changes import RecentChanges, Record
+from pyconsul.state.changes.recent_changes import NotedInstances, ReadInstances, RecentChanges
 from pyconsul.state.sorted_map import Slice
 
 Wake = Callable[[], None]
@@ -208,9 +208,10 @@ class Watches:
         self.recent.note_tree(index, prefix, deleted)
         self.pending = True
 
-    def touch_instance(self, index: int, name: str, key: Hashable, read: Callable[[], Record]) -> None:
-        self.recent.note_instance(index, name, key, read)
+    def touch_instances(self, read: ReadInstances) -> NotedInstances:
+        """Reports that service instances have changed. The caller adds them to the result; see ``note_instances``."""
         self.pending = True
+        return self.recent.note_instances(read)
 
     def touch_item(self, kind: str, name: str, key: Hashable) -> None:
         """Reports that an item, such as a service instance, may have changed in a topic of the change feed."""

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Iterable
 from itertools import groupby
 from operator import attrgetter, itemgetter
 from typing import Any
 
 import msgspec
 
+from pyconsul.model.catalog import Node, Service
 from pyconsul.model.kv import KVEntry
 from pyconsul.state.changes.feed import Event, Feed, FeedChange, Topic
 from pyconsul.state.sorted_map import Slice, prefix_end
@@ -41,6 +42,13 @@ Record = tuple[int, Name, Any, Any, int]
 
 ``old`` is set only for a removal. For a deleted key, it is the key itself. For a bulk change, it is a ``Many``.
 """
+
+NotedInstances = dict[tuple[int, str, tuple[str, str]], tuple[Node | None, Service]]
+"""The service instances that a log entry has changed, by Raft index, service name and primary key.
+
+Each has the rows of its node and of itself as they were when the log entry first reported it under that name.
+"""
+ReadInstances = Callable[[NotedInstances], Iterable[Record]]
 
 
 class Many(msgspec.Struct, frozen=True, gc=False):
@@ -127,7 +135,8 @@ class RecentChanges(Feed[Topic]):
         self._records: deque[Record] = deque()
         self._record_bytes = 0
         self._keys: list[Record] = []
-        self._instances: dict[tuple[int, str, Hashable], Callable[[], Record]] = {}
+        self._instances: NotedInstances = {}
+        self._read: ReadInstances | None = None
         self._deleted = 0
         """How many keys the current log entry deleted recursively. ``_keys`` and ``_instances`` collect its changes."""
         self._prefix_lengths: Counter[int] = Counter()
@@ -199,13 +208,13 @@ class RecentChanges(Feed[Topic]):
         keys = tuple(deleted.names()) if self._deleted <= DELETED_KEYS_MAX else ()
         self._keys.append((index, prefix, Many(keys), None, _size_of(keys or (prefix,))))
 
-    def note_instance(self, index: int, name: str, key: Hashable, read: Callable[[], Record]) -> None:
-        """Records that the current log entry changed a service instance.
+    def note_instances(self, read: ReadInstances) -> NotedInstances:
+        """Returns the service instances that the current log entry has changed, for the caller to add to.
 
-        The callback ``read`` builds the record after the whole entry. If an instance is reported several times under
-        one service name, only the first callback is used.
+        The callback ``read`` builds the records of all of them after the whole entry.
         """
-        self._instances.setdefault((index, name, key), read)
+        self._read = read
+        return self._instances
 
     def discard(self) -> None:
         self._keys.clear()
@@ -234,8 +243,9 @@ class RecentChanges(Feed[Topic]):
         if len(self._instances) > INSTANCES_MAX:
             services = dict.fromkeys(each[:2] for each in self._instances)
             return [(index, name, Many(), None, CHANGE_BYTES) for index, name in services]
+        assert self._read is not None
         # Removals come first: a renamed instance keeps its node and ID, so a later removal would cancel its addition.
-        return sorted((read() for read in self._instances.values()), key=lambda each: each[3] is not None)
+        return sorted(self._read(self._instances), key=lambda each: each[3] is not None)
 
     def _by_topic(self, records: list[Record]) -> dict[Name, list[Record]]:
         found: dict[Name, list[Record]] = {}
