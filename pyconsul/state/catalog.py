@@ -271,11 +271,8 @@ class Catalog:
     def checks_of_instance(self, node: str, service_id: str) -> list[Check]:
         """Returns the checks of the node itself, then those of the instance, each sorted by check ID."""
         lower = node.lower()
-        return self.check_table.find("instance", (lower, "")) + self._own_checks((lower, service_id.lower()))
-
-    def _own_checks(self, key: tuple[str, str]) -> list[Check]:
-        """Returns the checks of the instance with this primary key, without those of its node."""
-        return self.check_table.find("instance", key) if key[1] else []
+        checks = self.check_table.find("instance", (lower, ""))
+        return checks + self.check_table.find("instance", (lower, service_id.lower())) if service_id else checks
 
     def checks_in_state(self, status: str, node: str | None = None) -> list[Check]:
         """Returns the checks with this status (``any``: all), or only those on ``node``, sorted by node and ID."""
@@ -406,11 +403,11 @@ class Catalog:
         """Builds the ``RecentChanges`` records of the service instances that a log entry has reported."""
         for node_name, on_node in groupby(instances.items(), lambda item: item[0][2][0]):
             node, node_checks = self.node_table.get(node_name), self.checks_of_instance(node_name, "")
-            node_size = ITEM_BYTES + _size_of_part(None, node and node.meta, node_checks)
+            node_size = ITEM_BYTES + _size_of_part(None, node.meta if node else None, node_checks)
             for (index, name, key), (old_node, old) in on_node:
                 if node is not None and node is old_node and self.service_table.get(key) is old:
                     # Only checks have changed. A check of the node does that to every instance on the node.
-                    checks = self._own_checks(key)
+                    checks = self.check_table.find("instance", key) if old.id else []
                     size = node_size + _size_of_part(old.tags, old.meta, checks)
                     yield index, name, None, Health(node, old, node_checks + checks), size
                 else:

@@ -135,7 +135,7 @@ class Gateways:
     # changes of terminating gateways.
 
     def is_terminating(self, name: str) -> bool:
-        """Returns whether a terminating gateway of this name is configured, so that ``health_changed`` has an effect."""
+        """Returns whether a terminating gateway has this name. If not, ``health_changed`` has no effect."""
         return (TERMINATING, name) in self._entries.table
 
     def health_changed(self, name: str, key: tuple[str, str]) -> None:
