@@ -105,3 +105,8 @@ def with_rpc_prefix(text: str) -> str:
 def without_rpc_prefix(text: str) -> str:
     """Strips one ``rpc error`` prefix from a message for a reply in Consul's RPC, whose receiver adds the prefix."""
     return text.removeprefix(FORWARDED_PREFIX)
+
+
+def is_instance_too_large(error: PyconsulError) -> bool:
+    """Returns whether the leader has refused a write because of the size limit of a service instance."""
+    return "is too large: each of its " in str(error)

@@ -45,6 +45,13 @@ class SharedResult:
         self.collecting: asyncio.Task[None] | None = None
 
 
+ASKED_ONCE = SharedResult(0, None)
+"""The entry for a streamed response that one request has got for itself. It is buffered only if a second one asks.
+
+Buffering would delay a lone watcher, and a slow one would keep the whole response in memory.
+"""
+
+
 class SharedResults:
     """A cache of the results of blocking queries, by request and permissions, valid until the state changes."""
 

@@ -32,7 +32,7 @@ from pyconsul.local.sync_plan import SyncPlan, Turns
 from pyconsul.local.sync_schedule import SyncSchedule
 from pyconsul.local.sync_status import Subject, SyncStatus
 from pyconsul.model.catalog import Check, Node
-from pyconsul.peer_errors import is_unanswered
+from pyconsul.peer_errors import is_instance_too_large, is_unanswered
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.fsm.commands import Deregister, Register
@@ -348,6 +348,8 @@ class AntiEntropy:
                 self.ownership.lose(str(error))
                 return False
             else:
+                if isinstance(command, Register) and is_instance_too_large(error):
+                    await self._withdraw(command, plan)
                 self._refused(command, error)
                 if _is_denied(error) and not operator_secret:
                     await self._write_as_operator(command, plan)
@@ -362,6 +364,14 @@ class AntiEntropy:
             self.status.waiting_since = None
         mark_synced(self._state, command, self._node())
         return True
+
+    async def _withdraw(self, refused: Register, plan: SyncPlan) -> None:
+        """Removes an instance from the catalog that has no room there for all its checks.
+
+        An earlier release may have stored such an instance. With only some checks, it could pass while another fails.
+        """
+        service_id = refused.checks[0].service_id if refused.service is None else refused.service.id
+        await self._write(Deregister(self._state.node, service_id=service_id), plan)
 
     async def _write_as_operator(self, denied: Register | Deregister, plan: SyncPlan) -> None:
         """Retries a denied change of a service's maintenance mode with the ACL token of whoever requested it.

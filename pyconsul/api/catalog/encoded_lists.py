@@ -178,12 +178,12 @@ def cached_list(
     key = (DerivedList, cache_key, None if _limits_of(store) is None else store.viewer_key)
 
     def refresh(now: Hashable) -> Steps[DerivedList[Any]]:
-        old = api.cache.find(key, epoch)
+        old = api.lists.find(key, epoch)
         found = yield from refreshed(old, now, derivation)
         if not found.is_complete:
-            api.cache.drop(key)
+            api.lists.drop(key)
         elif found is not old:
-            api.cache.put(key, epoch, found, found.size + len(repr(cache_key)) + _size_of(found.hidden_in))
+            api.lists.put(key, epoch, found, found.size + len(repr(cache_key)) + _size_of(found.hidden_in))
         return found
 
     found = yield from api.list_work.run((key, epoch), lambda: version(store), refresh)

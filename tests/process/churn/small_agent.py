@@ -29,6 +29,7 @@ LIMITS = {
     "api.cache.agent_cache.VITAL_ENTRIES_MAX": ENTRIES,
     "api.cache.cached.REQUESTS_MAX": ENTRIES,
     "api.context.CACHE_BYTES_MAX": BYTES,
+    "api.context.LISTS_BYTES_MAX": BYTES,
     "api.feed.event_encoder.CACHE_BYTES_MAX": BYTES,
     "api.keys.audit.CACHE_SIZE": ENTRIES,
     "api.shared_results.BYTES_MAX": BYTES,

@@ -151,7 +151,7 @@ def change(chance: random.Random) -> tuple[str, Any]:
 @pytest.mark.gate
 async def test_cached_catalog_responses_follow_every_change() -> None:
     chance, agent = random.Random(1), MemoryAgent()
-    api, app, kept, nothing = agent.api, agent.app, agent.api.cache, memory(0)
+    api, app, kept = agent.api, agent.app, (agent.api.cache, agent.api.lists)
 
     def answer(method: bytes, target: str, body: Any = "") -> tuple[int, dict[str, str], bytes]:
         found = app.handle(Request(method, target.encode(), body=json.dumps(body).encode()))
@@ -165,9 +165,9 @@ async def test_cached_catalog_responses_follow_every_change() -> None:
             with suppress(ApplyError):  # of what is not there
                 await done
         for target in TARGETS:
-            api.cache = kept
+            api.cache, api.lists = kept
             known = answer(b"GET", target)
-            api.cache = nothing
+            api.cache, api.lists = memory(0), memory(0)
             assert known == answer(b"GET", target), (path, body, target)
 
 
@@ -227,7 +227,7 @@ async def test_a_response_built_in_batches_equals_the_unbatched_response(
         monkeypatch.setattr(Caller, "resolve_token", lambda self, token: access)
         api.resolver = SimpleNamespace(prefetch=None)
     at_once = await reply_of(agent.begin("GET", target))
-    api.cache = memory()
+    api.cache, api.lists = memory(), memory()
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 4)
     monkeypatch.setattr("pyconsul.api.chunked_json.BATCH_ROWS", 4)
     answer = agent.begin("GET", target)

@@ -119,14 +119,14 @@ class Site:
 
     async def read_afresh(self, what: Any, token: str) -> Any:
         api = self.agent.api
-        caches = api.cache, api.list_work, self.dns
-        api.cache, api.list_work, self.dns = Cache(0), SharedWork(), InstanceCache()
+        caches = api.cache, api.lists, api.list_work, self.dns
+        api.cache, api.lists, api.list_work, self.dns = Cache(0), Cache(0), SharedWork(), InstanceCache()
         try:
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(encoded_lists, "SHORT_ROWS_MAX", 10**9)
                 return await self.read(what, token)
         finally:
-            api.cache, api.list_work, self.dns = caches
+            api.cache, api.lists, api.list_work, self.dns = caches
 
     def register(self, number: int, status: str = PASSING) -> None:
         node, check = Node("", f"n{number}", "10.0.0.1", "dc1"), Check("", "c", "c", status, service_id="a")
@@ -313,7 +313,12 @@ async def test_a_search_goes_on_when_the_question_that_began_it_is_cancelled(lar
 async def test_a_list_above_the_limit_is_complete_and_not_cached(large: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(encoded_lists, "LIST_BYTES_MAX", 100_000)
     assert len((await large.read("/v1/health/state/any", "all")).json()) >= INSTANCES
-    assert large.agent.api.cache.size == 0
+    assert large.agent.api.lists.size == 0
+
+
+async def test_the_items_of_a_list_take_no_room_in_the_cache_of_responses(large: Site) -> None:
+    body = (await large.read("/v1/health/service/web", "all")).body
+    assert len(body) < large.agent.api.cache.size < 1.1 * len(body) < large.agent.api.lists.size
 
 
 async def test_the_memory_of_a_list_follows_its_updates(large: Site) -> None:
@@ -323,17 +328,17 @@ async def test_the_memory_of_a_list_follows_its_updates(large: Site) -> None:
     for number in range(100):
         large.register(number, CRITICAL)
     await large.read(target, "all")
-    updated = api.list_memory.used, api.cache.size
-    api.cache = Cache(api.cache.bytes_max)
+    updated = api.list_memory.used, api.lists.size
+    api.lists = Cache(api.lists.bytes_max, share=1)
     await large.read(target, "all")
-    assert updated == (api.list_memory.used, api.cache.size)
+    assert updated == (api.list_memory.used, api.lists.size)
     assert updated[0] < before
 
 
 async def test_lists_that_stalled_clients_keep_alive_stay_within_a_budget(large: Site) -> None:
     api = large.agent.api
     await large.read("/v1/health/service/web", "all")
-    api.cache, api.list_memory.bytes_max = Cache(0), 3 * api.list_memory.used
+    api.cache, api.lists, api.list_memory.bytes_max = Cache(0), Cache(0), 3 * api.list_memory.used
     stalled = [await large.agent.respond("GET", f"/v1/health/service/web?mark={number}") for number in range(6)]
     assert api.list_memory.used == api.list_memory.bytes_max
     bodies = {(await reply_of(response)).body for response in stalled}

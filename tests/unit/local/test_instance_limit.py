@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,8 +11,12 @@ from pyconsul.agent.definitions import register_configured
 from pyconsul.agent.validation import check_all
 from pyconsul.errors import ConfigError
 from pyconsul.model import instance_size
+from pyconsul.model.catalog import CRITICAL, PASSING
+from pyconsul.server.instance_gate import InstanceGate
+from pyconsul.state.fsm.commands import Register
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
+from tests.unit.local.harness import AgentOnDisk, Replicated, passing, service
 
 TAGS = ["t" * 1000] * 100
 CHECKS_MAX = 10
@@ -62,3 +67,34 @@ async def test_configuration_is_refused_by_validation_and_by_a_reload() -> None:
     with pytest.raises(ConfigError, match=TOO_LARGE):
         await register_configured(agent.app.api.local, config)
     assert "web" not in await agent.ask("GET", "/v1/agent/services")
+
+
+class LimitedCatalog(Replicated):
+    """A catalog whose leader checks the size of instances."""
+
+    async def write(self, command: Any) -> bool:
+        if isinstance(command, Register):
+            admitted = InstanceGate().admit(command, self.store.catalog, lambda _: None)
+            if isinstance(admitted, Exception):
+                raise admitted
+        return await super().write(command)
+
+
+async def test_a_stored_instance_that_no_longer_fits_the_catalog_never_passes_there_while_it_fails(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    agent, names = AgentOnDisk(tmp_path), [f"c{number}" for number in range(3 * CHECKS_MAX)]
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(instance_size, "REPEATED_BYTES_MAX", 1 << 30)
+        await agent.start()
+        await agent.here.register_service(service(tags=TAGS), [passing(name, "web") for name in names])
+    agent.catalog = LimitedCatalog()
+    await agent.start()
+    for name in names:
+        await agent.here.update_ttl(name, CRITICAL, "")
+        await agent.here.sync.sync_changes()
+        assert agent.healthy() == set()
+        await agent.here.update_ttl(name, PASSING, "")
+        await agent.here.sync.sync_changes()
+    await agent.here.sync.sync_full()
+    assert "is too large" in agent.here.sync.refusal_of("web")

@@ -184,7 +184,7 @@ async def test_a_streamed_result_is_shared_unless_it_is_too_long(
     for name in "ab":
         add(with_acls, name)
     assert await asyncio.gather(*waiting) == [Seen(["a", *names], True)] * 4
-    assert with_acls.api.evaluated.total == (5 if is_too_long else 1)
+    assert with_acls.api.evaluated.total == (5 if is_too_long else 2)
 
 
 async def test_a_streamed_list_of_keys_is_shared(server: MemoryAgent, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -193,7 +193,18 @@ async def test_a_streamed_list_of_keys_is_shared(server: MemoryAgent, monkeypatc
     waiting = [by_http(server, KEYS) for _ in range(3)]
     add(server, "b")
     assert await asyncio.gather(*waiting) == [Seen(["a", "b"])] * 3
-    assert server.api.evaluated.total == 1
+    assert server.api.evaluated.total == 2
+
+
+async def test_a_streamed_result_is_not_buffered_for_one_watcher(
+    server: MemoryAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul.api.keys.kv_lists.UNSTREAMED_ENTRIES_MAX", 1)
+    monkeypatch.delattr(shared_results.SharedResults, "collect")
+    add(server, "a")
+    waiting = by_http(server, KEYS)
+    add(server, "b")
+    assert await waiting == Seen(["a", "b"])
 
 
 async def test_streamed_results_are_buffered_only_up_to_a_total_size(
@@ -204,10 +215,10 @@ async def test_streamed_results_are_buffered_only_up_to_a_total_size(
     for name in "ab":
         add(server, name)
     monkeypatch.setattr(shared_results, "COLLECTING_BYTES_MAX", 2 * len((await server.fetch("GET", KEYS.target)).body))
-    for evaluated in (4, 8):
-        waiting = [by_http(server, KEYS._replace(target=f"{KEYS.target}{mark}&")) for mark in "xxyy"]
+    for evaluated in (6, 12):
+        waiting = [by_http(server, KEYS._replace(target=f"{KEYS.target}{mark}&")) for mark in "xxxyyy"]
         server.apply(KVSet(b"k/c", b"%d" % evaluated))
-        assert await asyncio.gather(*waiting) == [Seen(list("abc"))] * 4
+        assert await asyncio.gather(*waiting) == [Seen(list("abc"))] * 6
         assert server.api.evaluated.total == evaluated
 
 

@@ -162,7 +162,7 @@ class Checker:
             block(RENEWAL_SECONDS)
             await settle()
         subjects = self._subjects(agent)
-        with mock.patch.object(agent.api, "cache", Cache(0)):
+        with mock.patch.multiple(agent.api, cache=Cache(0), lists=Cache(0), key_lists=Cache(0)):
             for watcher in watchers:
                 now, target = await watcher.fetch(), watcher.read.target
                 for violation in watcher.violations(write, now, subjects[watcher.read.subject]):
