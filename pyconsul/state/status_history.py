@@ -125,10 +125,12 @@ class StatusHistory:
             self._note_instances(service.node, [service])
 
     def _note_instances(self, node: str, services: list[Service]) -> None:
-        node_passes = self._checks_pass(key_of(node, ""))
+        node_passes = None  # Only a new note looks at the node's checks, of which one entry may write thousands.
         for service in services:
             key, name = key_of(node, service.id), service.service.lower()
             if key not in self._passed_before:
+                if node_passes is None:
+                    node_passes = self._checks_pass(key_of(node, ""))
                 self._passed_before[key] = self._passing_service(key) if node_passes else None
             if name not in self._services_before:
                 self._services_before[name] = service.service, self._catalog.service_table.has("name", name)

@@ -34,7 +34,7 @@ EXEMPT = {
         local/check_sockets:run_udp migration/agent_probe:silent_members""",
     "decodes a message that is complete": """
         gossip/msgpack_codec:Cursor.__init__ rpc/consul/accounting:counting rpc/wire/calls:unpack_all
-        server/secondary/config_entry_replication:_unpacked
+        keys/formats:_parse_dotenv server/secondary/config_entry_replication:_unpacked
         state/archive/config_entry_records:config_entry_from_record""",
     "leaves the framing to a buffered reader of the standard library": """
         agent/auto_join/exec:output_of agent/auto_join/lookup:_results_of_process
