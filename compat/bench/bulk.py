@@ -24,7 +24,8 @@ from compat.bench.peers import Pyconsul, peer_makers
 from compat.bench.results import Results
 
 VALUE_BYTES = 100
-KEYS_PER_FOLDER = 100
+KEYS_PER_FOLDER = 50
+"""A folder is written by one transaction, in which older versions of Consul accept 64 operations."""
 PROBE_EVERY_SECONDS = 0.05
 MIB = 1_048_576
 

@@ -52,8 +52,8 @@ EXEMPT = {
         rpc/forwarding/http_service:HttpService._fetch rpc/wire/router:WanRouter.stream
         server/verification/repair:Repair._save_copy system/pipes:OutputPipe._read testing/cut_agent:end_with_stdin""",
     "takes the parts of a response or snapshot as its producer has made them": """
-        api/catalog/health_stream:StreamQuery._pieces api/chunked_json:_stream
-        api/shared_results:SharedResults._chunks_of net/http/streaming:compressed rpc/consul/endpoints:chunks_of
+        api/catalog/health_stream:StreamQuery._pieces
+        api/shared_results:SharedResults._chunks_of rpc/consul/endpoints:chunks_of
         rpc/consul/endpoints:joined_body server/replication/snapshotter:_grouped""",
     "reads no bytes": """
         gossip/merger:Merger._check_versions net/listener:InboundProtocol.data_received
