@@ -21,16 +21,16 @@ from compat.bench.results import Results, Table
 from compat.bench.survey.acl import AccessControl
 from compat.bench.survey.agent import OwnServices
 from compat.bench.survey.catalog import LargeCatalog
-from compat.bench.survey.follower import NewFollower
 from compat.bench.survey.keys import Keys
 from compat.bench.survey.mesh import Mesh
 from compat.bench.survey.meter import Meter, meters_of
 from compat.bench.survey.service import LargeService, LargeServiceAtClient
 from compat.bench.survey.sessions import Sessions
+from compat.bench.survey.start import Start
 from compat.bench.survey.subject import Row, Subject
 
 SUBJECTS: tuple[type[Subject], ...] = (
-    LargeService, LargeServiceAtClient, LargeCatalog, Keys, Sessions, AccessControl, OwnServices, Mesh, NewFollower
+    LargeService, LargeServiceAtClient, LargeCatalog, Keys, Sessions, AccessControl, OwnServices, Mesh, Start
 )  # fmt: skip
 AGENTS_MAX = 2
 BEHIND = 0.7

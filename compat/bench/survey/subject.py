@@ -90,7 +90,7 @@ class Subject:
         self.cleanup = ExitStack()
         self.next_number = itertools.count(1).__next__
         self._scale = scale
-        self._commands_seconds = 0.0
+        self._ended_seconds = 0.0
 
     # What a subclass defines
 
@@ -127,9 +127,16 @@ class Subject:
         self.agents.append(agent)
         self.agent, self.connection = agent, self.cleanup.enter_context(closing(Connection(agent)))
 
+    def restart_agent(self) -> None:
+        """Kills the agent, and starts it again without waiting for it."""
+        self._ended_seconds += self.agent.processor_seconds()
+        self.agent.kill()
+        self.connection.close()
+        self.agent.start()
+
     def processor_seconds(self) -> float:
         """What all agents and all commands have used so far."""
-        return self._commands_seconds + sum(agent.processor_seconds() for agent in self.agents)
+        return self._ended_seconds + sum(agent.processor_seconds() for agent in self.agents)
 
     def scaled(self, count: int) -> int:
         return max(1, round(count * self._scale))
@@ -178,7 +185,7 @@ class Subject:
         }
         before = _children_seconds()
         subprocess.run([*self.peer.program(), *line.split()], env=variables, stdout=subprocess.DEVNULL, check=True)
-        self._commands_seconds += _children_seconds() - before
+        self._ended_seconds += _children_seconds() - before
 
     # The usual kinds of row
 

@@ -1,16 +1,16 @@
-"""The survey's row for a server that joins, and gets the state as a snapshot."""
+"""The survey's rows for a server that loads the state: from its own disk, or from the leader as a snapshot."""
 
 from __future__ import annotations
 
 from compat.bench.survey.keys import FOLDERS
 from compat.bench.survey.registered import catalog_operations
-from compat.bench.survey.subject import Row, Subject, wait_until
+from compat.bench.survey.subject import Row, Subject, after, wait_until
 
 
-class NewFollower(Subject):
-    """50,000 keys and 2,000 instances. The time is that of both servers, with the start of the new one."""
+class Start(Subject):
+    """50,000 keys and 2,000 instances. The time is that of all servers, with their start."""
 
-    name = "follower"
+    name = "start"
 
     def fill(self) -> None:
         self.write_keys(f"app/d{number % FOLDERS}/k{number}" for number in range(self.scaled(50_000)))
@@ -20,7 +20,15 @@ class NewFollower(Subject):
         self.peer.wait_for_write(self.agent)
 
     def rows(self) -> list[Row]:
-        return [Row("a new server catches up", self.add_server, 1, turns=1, warms_up=False)]
+        with_leader = after(lambda: self.peer.wait_for_write(self.agent))
+        return [
+            Row("a server restarts", self.restart, 1, turns=1, warms_up=False),
+            Row("a new server catches up", self.add_server, 1, turns=1, setting=with_leader, warms_up=False),
+        ]
+
+    def restart(self) -> None:
+        self.restart_agent()
+        wait_until(lambda: self.agent.call("GET", "/v1/kv/app/d0/k0?stale"), "the server's return")
 
     def add_server(self) -> None:
         server = self.cleanup.enter_context(self.peer.joining_agent(is_server=True))
