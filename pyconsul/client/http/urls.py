@@ -54,11 +54,16 @@ def _query_part(text: str) -> str:
     return _escape(text, _UNRESERVED | {0x20}).replace(" ", "+")
 
 
+def has_empty_or_dot_part(key: str) -> bool:
+    """Whether a part of the key between slashes is empty, ``.`` or ``..``, so that a URL's path cannot name the key."""
+    return not {"", ".", ".."}.isdisjoint(key.split("/"))
+
+
 def folder_prefix(name: str) -> str:
     """Returns the prefix of a folder's keys, which is its name with a final slash.
 
     Raises ValueError if a part of the name is empty, as an unset variable leaves it, or is only dots.
     """
-    if not {"", ".", ".."}.isdisjoint(name.removesuffix("/").split("/")):
+    if has_empty_or_dot_part(name.removesuffix("/")):
         raise ValueError(f"{name!r} is not a valid name: a part is empty or only dots. Is a variable unset?")
     return name.removesuffix("/") + "/"
