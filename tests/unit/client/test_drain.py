@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
 from tests.unit.client.memory_transport import MemoryTransport
 from tests.unit.client.scripted_responses import REFUSED
@@ -72,3 +73,9 @@ async def test_the_check_of_a_crashed_predecessor_is_removed_but_maintenance_sta
             "service:shop",
             "_service_maintenance:shop",
         }
+
+
+async def test_a_registration_works_at_an_agent_that_blocks_the_list_of_checks():
+    link = MemoryTransport(MemoryAgent(agent_config(http_config={"block_endpoints": ["/v1/agent/checks"]})))
+    async with link.client.services.registered("shop"):
+        assert await statuses(link) == ["passing"]
