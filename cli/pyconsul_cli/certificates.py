@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from pyconsul.server.certificates import key_usage
+from pyconsul.server.connect.certificates import key_usage
 from pyconsul.system.pem import REMOVE_PASSPHRASE, blocks
 
 CLOCK_SKEW = datetime.timedelta(minutes=5)

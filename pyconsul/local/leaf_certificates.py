@@ -17,7 +17,7 @@ import msgspec
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.model.ca import Certificate
 from pyconsul.server.backend import CaApi
-from pyconsul.server.ca import in_x509_thread
+from pyconsul.server.connect.ca import in_x509_thread
 from pyconsul.state.watch import Handle, Wake, Watches
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import reported_as

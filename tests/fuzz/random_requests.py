@@ -23,7 +23,7 @@ from pyconsul.net.http.response import Response
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.wire.calls import RpcCall
-from pyconsul.server.command_checks import KEY_WRITES, as_logged
+from pyconsul.server.requests.command_checks import KEY_WRITES, as_logged
 from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta, state_in
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.audit_header import with_header

@@ -21,8 +21,8 @@ import pytest
 from pyconsul.gossip.member import ALIVE, FAILED, VERSIONS, Member
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.health.readiness import why_not_ready
 from pyconsul.server.membership import Membership
-from pyconsul.server.readiness import why_not_ready
 from pyconsul.server.tags import server_tags
 from pyconsul.system.clock import SystemClock, seeded_random
 from tests.kit.cluster_host import LATENCY_SECONDS, replace_host

@@ -17,7 +17,7 @@ from pyconsul.rpc.forwarding import client_side, to_leader
 from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.health import ServerHealth
+from pyconsul.server.health.own_health import ServerHealth
 from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.state.changes.recent_changes import RecentChanges
 from pyconsul.state.changes.timeline import Timeline

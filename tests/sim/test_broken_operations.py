@@ -8,10 +8,11 @@ from functools import partial
 
 import pytest
 
-from pyconsul.server import admission, leaving, outside_leaders, recovery_watch, succession
-from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.health import succession
 from pyconsul.server.leadership.autopilot_runner import AutopilotRunner
+from pyconsul.server.lifecycle import admission, leaving, outside_leaders, recovery_watch
+from pyconsul.server.lifecycle.bootstrapper import Bootstrapper
 from pyconsul.server.replication.catch_up import CatchUp
 from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.snapshotter import Snapshotter

@@ -19,11 +19,12 @@ from pyconsul.raft import on_read
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import HardState, ReadState, Ready, SnapshotMeta
 from pyconsul.raft.progress import Progress
-from pyconsul.server import consensus, rpc_methods
+from pyconsul.server import consensus
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.leadership import expiry, lock_delays, session_timers
+from pyconsul.server.peer_rpc import rpc_methods
+from pyconsul.server.peer_rpc.consensus_rpc import ConsensusHandlers
 from pyconsul.server.replication import disk_writer, ticks
 from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave

@@ -7,7 +7,7 @@ import copy
 
 import pytest
 
-from pyconsul.server.outsider_probe import CLAIMED, UNFINISHED
+from pyconsul.server.lifecycle.outsider_probe import CLAIMED, UNFINISHED
 from tests.sim.agents.http import request
 from tests.sim.agents.operations.cluster import OperatorSimulation
 from tests.sim.agents.operations.hosts import BOOTSTRAP, Host

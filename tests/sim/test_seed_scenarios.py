@@ -15,8 +15,8 @@ from pyconsul.gossip.member import FAILED, LEFT
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.session import Session
 from pyconsul.model.verification import DIFFERS
-from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
+from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.state.fsm.commands import KVSet, SessionCreate, SessionDestroy
 from tests.sim.runtime import IO
 from tests.sim.servers.calm import Calm, follower

@@ -10,8 +10,9 @@ import pytest
 from pyconsul.raft import on_vote
 from pyconsul.raft.core import Raft
 from pyconsul.rpc.forwarding import health_poll
-from pyconsul.server import health, rpc_methods
+from pyconsul.server.health import own_health
 from pyconsul.server.leadership import autopilot
+from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.server.replication import sick_leader
 from tests.sim.agents.harm import FAILED_TRANSFER
 from tests.sim.injected_bugs import LONG_SEEDS_MAX, Bugs, Patch, find
@@ -53,7 +54,7 @@ def test_uniformly_slow_servers_keep_their_leader_in_disk_stalls_and_recover_fro
 
 @BUGS.expecting("needless change of leader.*a dead holder kept its lock")
 def a_leader_hands_over_for_a_short_stall(patch: Patch) -> None:
-    patch.setattr(sick_leader, "HUNG_TICKS", health.STALLED_TICKS)
+    patch.setattr(sick_leader, "HUNG_TICKS", own_health.STALLED_TICKS)
 
 
 @BUGS.expecting("no read or no write for")
@@ -69,7 +70,7 @@ def an_agent_blames_the_server_for_its_own_link(patch: Patch) -> None:
 
 @BUGS.expecting("have no vote")
 def a_slow_server_is_not_promoted(patch: Patch) -> None:
-    patch.setattr(health, "HEARTBEAT_TICKS", 1)  # so that crowded hosts count as starved
+    patch.setattr(own_health, "HEARTBEAT_TICKS", 1)  # so that crowded hosts count as starved
     patch.setattr(autopilot, "SLOWNESS", ())
 
 

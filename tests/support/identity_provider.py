@@ -13,7 +13,7 @@ import jwt
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from pyconsul.server.certificates import new_key, new_root
+from pyconsul.server.connect.certificates import new_key, new_root
 from tests.support.web_server import WebServer
 
 

@@ -20,7 +20,7 @@ from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local import leaf_certificates, services
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding import primary_tokens
-from pyconsul.server import ca
+from pyconsul.server.connect import ca
 from pyconsul.server.leadership import acl_duties, history_retention
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.secondary import primary

@@ -43,7 +43,7 @@ BARE = {
     "api/acl/identity_providers.py": (1, "catches and logs"),
     "server/replication/disk_writer.py": (1, "stops the server"),
     "server/replication/snapshotter.py": (1, "logged"),
-    "server/restore_spool.py": (1, "awaited"),
+    "server/backups/restore_spool.py": (1, "awaited"),
     "server/secondary/acl_replication.py": (1, "awaited"),
     "server/secondary/config_entry_replication.py": (2, "awaited"),
     "system/processes.py": (1, "awaited"),

@@ -26,7 +26,7 @@ from pyconsul.gossip.messages import Ack, Ping
 from pyconsul.gossip.packet import RECEIVED_MAX, Security, decode_packet, encode_packet
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL, TLS_PROTOCOL
 from pyconsul.rpc.wire.calls import ValueReader, pack
-from pyconsul.server.spiffe import AGENT, SpiffeId
+from pyconsul.server.connect.spiffe import AGENT, SpiffeId
 from pyconsul.system.pem import blocks, load_ca_file, use_certificate, use_pem
 from pyconsul_cli.migration.cluster import ClusterMember, ClusterView
 from pyconsul_cli.migration.settings import AUTO_CONFIG, RPC_TLS

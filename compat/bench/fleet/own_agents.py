@@ -40,7 +40,7 @@ from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.server_monitor import poll_seconds
 from pyconsul.rpc.forwarding.view_messages import VIEWED_PATH
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.rpc_methods import SERVER_HEALTH
+from pyconsul.server.peer_rpc.rpc_methods import SERVER_HEALTH
 from pyconsul.server.tags import parse_server, server_tags
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock

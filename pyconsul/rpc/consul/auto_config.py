@@ -22,7 +22,7 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import NodeIdentity, Token
 from pyconsul.rpc.consul.signing import certify, parse_csr
-from pyconsul.server.spiffe import AGENT
+from pyconsul.server.connect.spiffe import AGENT
 from pyconsul.state.fsm.commands import AclSet
 from pyconsul.system.clock import random_uuid
 

@@ -13,8 +13,8 @@ from pyconsul.errors import CallerError
 from pyconsul.model.ca import Certificate
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.server.backend import resolve_token
-from pyconsul.server.ca import in_x509_thread
-from pyconsul.server.spiffe import AGENT, MESH_GATEWAY, SERVICE, Host, SpiffeId
+from pyconsul.server.connect.ca import in_x509_thread
+from pyconsul.server.connect.spiffe import AGENT, MESH_GATEWAY, SERVICE, Host, SpiffeId
 from pyconsul.system.log import pairs
 
 _PERMISSIONS = {SERVICE: "service:write", AGENT: "node:write", MESH_GATEWAY: "mesh:write"}

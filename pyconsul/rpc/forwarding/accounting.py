@@ -21,8 +21,8 @@ from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG
 from pyconsul.rpc.forwarding.ca import CLIENT_CERTIFY
 from pyconsul.rpc.forwarding.dns import CLIENT_DNS
 from pyconsul.rpc.forwarding.tokens import CLIENT_TOKEN
-from pyconsul.server.rpc_methods import APPLY, APPLY_IF, RENEW_SESSION, RENEW_SESSION_IF
-from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.peer_rpc.rpc_methods import APPLY, APPLY_IF, RENEW_SESSION, RENEW_SESSION_IF
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 
 _OPERATIONS = {

@@ -24,9 +24,9 @@ from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.backend import CaApi, resolve_token
-from pyconsul.server.ca import in_x509_thread
-from pyconsul.server.rpc_replies import ReplyTasks
-from pyconsul.server.spiffe import Host
+from pyconsul.server.connect.ca import in_x509_thread
+from pyconsul.server.connect.spiffe import Host
+from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy

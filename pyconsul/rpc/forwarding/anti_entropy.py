@@ -24,7 +24,7 @@ from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.server.backend import ConsensusApi, Precondition, ReadMode, resolve_token
-from pyconsul.server.rpc_replies import ReplyTasks, send_reply
+from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks, send_reply
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.commands import AnyCommand, Deregister, KVLock, Register

@@ -15,8 +15,8 @@ from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
 from pyconsul.server.backend import CaApi, resolve_token
-from pyconsul.server.rpc_replies import ReplyTasks
-from pyconsul.server.spiffe import SERVICE, Host
+from pyconsul.server.connect.spiffe import SERVICE, Host
+from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
 from pyconsul.system.retry import RetryPolicy
 
 CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2, repeatable=True)

@@ -20,7 +20,7 @@ from pyconsul.rpc.forwarding.http_messages import (
     HttpCall,
     encode,
 )
-from pyconsul.server.rpc_methods import failure_of
+from pyconsul.server.peer_rpc.rpc_methods import failure_of
 from pyconsul.system.failures import error_for_caller
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs

@@ -16,7 +16,7 @@ from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.server.rpc_replies import ReplyTasks
+from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
 
 MEASURE = Method[tuple[str, TopOptions], str]("operator.top", FORMAT_5)
 """The method that measures a server's load. It takes a token secret and options, and returns a JSON ``TopReport``."""

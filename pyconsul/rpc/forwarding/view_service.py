@@ -39,7 +39,7 @@ from pyconsul.rpc.forwarding.view_messages import (
     ViewUpdate,
 )
 from pyconsul.server.backend import ReadMeta, ReadMode
-from pyconsul.server.rpc_methods import encode_result, failure_of
+from pyconsul.server.peer_rpc.rpc_methods import encode_result, failure_of
 from pyconsul.system.failures import error_for_caller
 from pyconsul.system.time_slices import TimeSlices
 

@@ -26,7 +26,7 @@ from pyconsul.rpc.forwarding.view_messages import (
     ViewKey,
     ViewUpdate,
 )
-from pyconsul.server.rpc_methods import DENIED
+from pyconsul.server.peer_rpc.rpc_methods import DENIED
 from pyconsul.system.failures import call_each
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs

@@ -1,7 +1,8 @@
 """Lock-delays: keys that cannot be locked for a while, because their session was invalidated. No IO, no clock.
 
 Every server records the delays when it applies the invalidation. The leader checks them before it proposes a lock
-(docs/reference/http/sessions.md, "Lock-delay"). server/lock_gate.py covers invalidations that are not applied yet.
+(docs/reference/http/sessions.md, "Lock-delay"). server/requests/lock_gate.py covers invalidations that are not
+applied yet.
 """
 
 from __future__ import annotations

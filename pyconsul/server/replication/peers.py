@@ -30,7 +30,7 @@ class Peers:
         self.silent_voters: list[str] = []
         """While this server campaigns: the IDs of the voters that do not respond to it."""
         self.may_follow: Callable[[str], bool] = lambda server_id: True
-        """Whether a server that is not in the configuration belongs to this cluster (server/outside_leaders.py)."""
+        """Whether a server outside the configuration belongs to this cluster (server/lifecycle/outside_leaders.py)."""
         self._core = core
         self._transport = transport
         self._configured: dict[str, str] = {}

@@ -18,8 +18,8 @@ from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, STARVE
 from pyconsul.raft.progress import Progress
 from pyconsul.raft.quorum import majority
 from pyconsul.server.config import ELECTION_TICKS
-from pyconsul.server.health import ServerHealth
-from pyconsul.server.peer_health import LATE, PeerHealth
+from pyconsul.server.health.own_health import ServerHealth
+from pyconsul.server.health.peer_health import LATE, PeerHealth
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.state.fsm.commands import TombstoneReap, encode
 from pyconsul.system.clock import Clock

@@ -11,7 +11,7 @@ from pyconsul.config.ca import CASettings, read_settings, with_defaults
 from pyconsul.errors import DecodeError
 from pyconsul.model.ca import ROOT, CaState, Root
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.ca import CertificateAuthority, in_x509_thread, retired
+from pyconsul.server.connect.ca import CertificateAuthority, in_x509_thread, retired
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replicator import Replicator
 from pyconsul.system.clock import Clock

@@ -15,7 +15,7 @@ from pyconsul.formats import FORMAT_3, RELEASES
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import NORMAL
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.ca import CertificateAuthority
+from pyconsul.server.connect.ca import CertificateAuthority
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.server.secondary.replication import SecondaryReplication
 from pyconsul.server.secondary.replicator import RETRY

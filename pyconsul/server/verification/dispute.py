@@ -14,7 +14,7 @@ import msgspec
 
 from pyconsul.errors import StorageError
 from pyconsul.model.verification import DIFFERS, ServerVerdict, Verification
-from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.server.peer_rpc.rpc_methods import RpcPool
 from pyconsul.server.verification.comparison import NO_MAJORITY, parties
 from pyconsul.server.verification.messages import EXCHANGE_DISPUTE, ask
 from pyconsul.storage.quarantine import QuarantineFiles

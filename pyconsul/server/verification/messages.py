@@ -12,7 +12,7 @@ from pyconsul.formats import FORMAT_5, FORMAT_6
 from pyconsul.model.verification import Verification
 from pyconsul.net.method import Method
 from pyconsul.raft.messages import Number, SnapshotMeta
-from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.server.peer_rpc.rpc_methods import RpcPool
 from pyconsul.system.retry import RetryPolicy
 
 A = TypeVar("A")

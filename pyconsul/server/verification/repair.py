@@ -18,11 +18,11 @@ from pyconsul.model.verification import DISPUTE_COPY, REPAIR_COPY
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import SnapshotMeta
 from pyconsul.raft.progress import Progress
+from pyconsul.server.peer_rpc.rpc_methods import RpcPool
+from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
 from pyconsul.server.replication.failures import describe
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.snapshotter import Snapshotter
-from pyconsul.server.rpc_methods import RpcPool
-from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.verification.dispute import Dispute
 from pyconsul.server.verification.messages import READ_SNAPSHOT, SnapshotPart, SnapshotRequest, ask
 from pyconsul.state.store import Contents

@@ -1,4 +1,4 @@
-"""Detects the commands that would enlarge the state, so that the leader can enforce quotas (server/quota.py).
+"""Detects the commands that would enlarge the state, so that the leader can enforce quotas (server/capacity/quota.py).
 
 These checks run before a command is logged, never while it is applied.
 """

@@ -15,7 +15,7 @@ import dns.query
 import dns.rcode
 import pytest
 
-from pyconsul.server.leaderless import JOIN, LOCAL
+from pyconsul.server.health.leaderless import JOIN, LOCAL
 from pyconsul.testing.connections import connected_to
 from tests.kit.processes import AgentProcess, Cluster, Response, run_command, sees, wait_for, whole_cluster
 

@@ -15,7 +15,7 @@ RARELY_NEEDED = {
     "jwt",
     "pyconsul.codec.expression",
     "pyconsul.docker",
-    "pyconsul.server.archives",
+    "pyconsul.server.backups.archives",
     "pyconsul.api.ui",
     "re2",
     "tarfile",

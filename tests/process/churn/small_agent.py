@@ -55,7 +55,7 @@ LIMITS = {
     "telemetry.metrics.RECENT_INTERVALS": 2,
     "telemetry.metrics.RETAINED_MAX": ENTRIES,
 }
-PATIENCE = {"rpc.forwarding.server_monitor.PATIENCE_SECONDS_MIN": 600, "server.health.STARVED_SHARE": -1}
+PATIENCE = {"rpc.forwarding.server_monitor.PATIENCE_SECONDS_MIN": 600, "server.health.own_health.STARVED_SHARE": -1}
 """On an overloaded machine, nobody leaves a slow server: the writes in flight would fail."""
 TIMEOUTS = {
     "api.app.ServerSettings": lambda **given: ServerSettings(**given | HTTP_TIMEOUTS),

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from pyconsul.net.frames import RPC_PROTOCOL, frame
-from pyconsul.server.rpc_methods import LINEAGE
+from pyconsul.server.peer_rpc.rpc_methods import LINEAGE
 from tests.kit.processes import HTTP_PORT, Cluster, wait_for_log
 
 pytestmark = pytest.mark.storage

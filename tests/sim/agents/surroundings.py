@@ -16,7 +16,8 @@ from pyconsul.local import last_run, persistence
 from pyconsul.net import connection, listener, retransmission
 from pyconsul.net.http import server as http_server
 from pyconsul.net.http.protocol import HttpProtocol
-from pyconsul.server import archives, consensus_server
+from pyconsul.server import consensus_server
+from pyconsul.server.backups import archives
 from pyconsul.server.replication import startup
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.history import key_history

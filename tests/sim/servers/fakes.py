@@ -22,8 +22,9 @@ from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.config import RaftConfig
-from pyconsul.server import connections, consensus_server, rpc_methods
+from pyconsul.server import consensus_server
 from pyconsul.server.leadership import autopilot_runner, leader_loop, lost_members
+from pyconsul.server.peer_rpc import connections, rpc_methods
 from pyconsul.server.replication import raft_loop, snapshot_sender, startup
 from pyconsul.server.replication.disk_writer import CleanupJob, DiskWriter, Item, PendingSave
 from pyconsul.state.fsm import commands

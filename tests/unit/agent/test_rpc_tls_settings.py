@@ -23,7 +23,7 @@ from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.server.certificates import certify, new_csr, new_key, new_root
+from pyconsul.server.connect.certificates import certify, new_csr, new_key, new_root
 from pyconsul.system.clock import SystemClock
 from pyconsul_cli import certificates
 

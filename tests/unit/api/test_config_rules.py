@@ -11,7 +11,7 @@ import pytest
 from pyconsul.errors import CallerError
 from pyconsul.mesh.config_kinds import entry_of
 from pyconsul.model.config_entry import ConfigEntry
-from pyconsul.server.certificates import new_key, new_root
+from pyconsul.server.connect.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import ConfigEntrySet
 from tests.kit.memory import MemoryAgent
 

@@ -13,7 +13,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from pyconsul.config.auto_config import failed_assertion
-from pyconsul.server.certificates import new_key, new_root
+from pyconsul.server.connect.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import AclSet
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.pem import use_pem

@@ -12,10 +12,11 @@ from pyconsul.api.endpoint import Write
 from pyconsul.api.forwarding import OPTIMISTIC
 from pyconsul.errors import InvariantError, NotAppliedError, PyconsulError, RpcError
 from pyconsul.net.rpc import UNKNOWN, RpcFailure
-from pyconsul.server import command_checks, rpc_methods
 from pyconsul.server.backend import ReadMode, result_of
-from pyconsul.server.consensus_rpc import ConsensusHandlers
-from pyconsul.server.optimistic_calls import ENTRIES_MAX
+from pyconsul.server.peer_rpc import rpc_methods
+from pyconsul.server.peer_rpc.consensus_rpc import ConsensusHandlers
+from pyconsul.server.requests import command_checks
+from pyconsul.server.requests.optimistic_calls import ENTRIES_MAX
 from pyconsul.state import locks
 from pyconsul.state.fsm import commands
 from pyconsul.system.time_slices import TimeSlices

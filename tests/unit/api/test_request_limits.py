@@ -15,8 +15,8 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import LeaderRateLimitError, RateLimitError
 from pyconsul.rpc.wire.grpc_status import RESOURCE_EXHAUSTED, GrpcStatusError
-from pyconsul.server.rpc_methods import APPLY, RENEW_SESSION
-from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.peer_rpc.rpc_methods import APPLY, RENEW_SESSION
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.telemetry.names import RATE_LIMIT_EXCEEDED
 from pyconsul.testing.config import agent_config

@@ -16,8 +16,8 @@ import msgpack
 import pytest
 
 from pyconsul.net.http.response import StreamedResponse
-from pyconsul.server.archives import Archives
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.backups.archives import Archives
 from pyconsul.state.archive import kinds
 from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.state.store import PendingRestore
@@ -116,7 +116,7 @@ async def test_a_restore_that_is_cancelled_while_it_waits_to_close_its_temporary
 
     with tempfile.TemporaryFile() as file:
         monkeypatch.setattr(tempfile, "TemporaryFile", lambda: file)
-        monkeypatch.setattr("pyconsul.server.archives._threads", thread)
+        monkeypatch.setattr("pyconsul.server.backups.archives._threads", thread)
         archives = Archives(MemoryAgent().backend.consensus, SystemClock(), TimeSlices(SystemClock()))
         restoring = asyncio.create_task(archives.restore(interrupted_upload()))
         await is_closing.wait()

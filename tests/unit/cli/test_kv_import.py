@@ -12,7 +12,7 @@ import pytest
 
 from pyconsul.client.http.errors import RequestError
 from pyconsul.errors import LeadershipLostError, NoLeaderError
-from pyconsul.server.quota import DISK_EXHAUSTED, OVER_QUOTA
+from pyconsul.server.capacity.quota import DISK_EXHAUSTED, OVER_QUOTA
 from pyconsul.server.replication.raft_loop import FULL_DISK
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend

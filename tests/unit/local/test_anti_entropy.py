@@ -13,7 +13,7 @@ from pyconsul.local.catalog_diff import given_secret, mark_differences, mark_syn
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.sync_schedule import NODE_SECONDS
 from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
-from pyconsul.server.rpc_methods import error_of, failure_of
+from pyconsul.server.peer_rpc.rpc_methods import error_of, failure_of
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.testing.local_backend import LocalBackend
 from tests.unit.local.harness import NODE, Replicated, WallClock, local, planned, service, state, ttl

@@ -12,7 +12,7 @@ from pyconsul.agent.validation import check_all
 from pyconsul.errors import ConfigError
 from pyconsul.model import instance_size
 from pyconsul.model.catalog import CRITICAL, PASSING
-from pyconsul.server.instance_gate import InstanceGate
+from pyconsul.server.requests.instance_gate import InstanceGate
 from pyconsul.state.fsm.commands import Register
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent

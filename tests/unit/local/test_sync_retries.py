@@ -13,7 +13,7 @@ from pyconsul.local.services import LocalServices
 from pyconsul.local.sync_plan import SyncPlan
 from pyconsul.local.sync_schedule import DOUBT_SECONDS, STAGGER_SECONDS
 from pyconsul.model.catalog import CRITICAL, PASSING
-from pyconsul.server.rpc_methods import error_of, failure_of, rpc_error
+from pyconsul.server.peer_rpc.rpc_methods import error_of, failure_of, rpc_error
 from tests.unit.local.harness import Replicated, local, passing, service, ttl
 
 pytestmark = pytest.mark.virtual_time

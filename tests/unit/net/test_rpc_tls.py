@@ -25,7 +25,7 @@ from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.net.tls import HANDSHAKE_RECORD, TlsServer
-from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.server.peer_rpc.rpc_methods import RpcPool
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate

@@ -23,7 +23,7 @@ from pyconsul.net.rpc import GET_VERSION, RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.client import ConsulRpcClient
-from pyconsul.server.rpc_replies import ReplyTasks
+from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.failures import INTERNAL
 from pyconsul.system.retry import RetryPolicy

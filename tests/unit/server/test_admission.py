@@ -12,9 +12,9 @@ from pyconsul.config.setting import default
 from pyconsul.gossip.member import LEFT
 from pyconsul.model.server_health import BEHIND
 from pyconsul.raft.on_vote import DOUBLINGS_MAX
-from pyconsul.server import admission, leaving, outside_leaders, outsider_probe
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.config import ELECTION_TICKS
+from pyconsul.server.lifecycle import admission, leaving, outside_leaders, outsider_probe
 from pyconsul.state.fsm.commands import KVSet
 from tests.kit.cluster import Cluster
 from tests.kit.virtual_time import until

@@ -14,8 +14,8 @@ import pytest
 
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError, LeadershipLostError, PyconsulError
-from pyconsul.server import archives
 from pyconsul.server.backend import result_of
+from pyconsul.server.backups import archives
 from pyconsul.state.archive import kinds
 from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.state.fsm.apply import StateMachine

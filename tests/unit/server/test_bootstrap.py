@@ -7,7 +7,7 @@ import pytest
 
 from pyconsul.gossip.member import FAILED, LEAVING, LEFT
 from pyconsul.raft.messages import Server
-from pyconsul.server.bootstrap import Conflict, QueryPeers, Wait, decide
+from pyconsul.server.lifecycle.bootstrap import Conflict, QueryPeers, Wait, decide
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 

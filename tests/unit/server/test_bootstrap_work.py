@@ -11,9 +11,9 @@ import pytest
 
 from pyconsul.errors import RpcError
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.lineage import Lineage
+from pyconsul.server.lifecycle.bootstrapper import Bootstrapper
+from pyconsul.server.lifecycle.lineage import Lineage
 from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from pyconsul.errors import CallerError
 from pyconsul.model.ca import CaState
-from pyconsul.server.ca import CHECK_SECONDS, DUE_SECONDS, CertificateAuthority
-from pyconsul.server.certificates import new_csr, new_key
+from pyconsul.server.connect.ca import CHECK_SECONDS, DUE_SECONDS, CertificateAuthority
+from pyconsul.server.connect.certificates import new_csr, new_key
 from pyconsul.state.archive.ca_records import ca_to_records
 from pyconsul.state.archive.kinds import CA_PROVIDER_STATE
 from pyconsul.state.fsm.commands import AuthoritySet

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from pyconsul.model.capacity import Capacity
-from pyconsul.server.capacity_warnings import warnings_of
+from pyconsul.server.capacity.capacity_warnings import warnings_of
 
 MIB = 1 << 20
 ROOMY = Capacity(40 * MIB, 0, 100 * MIB, 50 * MIB, "", "", "")

@@ -12,8 +12,8 @@ from pyconsul.errors import CallerError
 from pyconsul.formats import FORMAT
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.config_entry import ConfigEntry
-from pyconsul.server import rpc_methods
-from pyconsul.server.command_checks import as_logged
+from pyconsul.server.peer_rpc import rpc_methods
+from pyconsul.server.requests.command_checks import as_logged
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import CONFIG_ENTRIES, HISTORY, KEYS

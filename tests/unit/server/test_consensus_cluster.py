@@ -28,8 +28,8 @@ from pyconsul.model.acl import Token
 from pyconsul.model.session import Session
 from pyconsul.raft.messages import NORMAL, Entry, VoteRequest
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.bootstrapper import UNCONFIRMED
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.lifecycle.bootstrapper import UNCONFIRMED
 from pyconsul.server.replication import raft_loop, snapshot_policy, snapshot_sender
 from pyconsul.state.fsm.commands import KVCas, KVSet, SessionCreate, encode
 from pyconsul.storage.raft_storage import RaftStorage

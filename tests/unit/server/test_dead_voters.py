@@ -7,9 +7,9 @@ import asyncio
 import msgspec
 import pytest
 
+from pyconsul.server.health.readiness import why_not_ready
+from pyconsul.server.health.succession import NO_VOTE, PREDECESSOR, why_not_a_voter
 from pyconsul.server.leadership.autopilot_runner import CLEANUP_SECONDS, UNKNOWN_GRACE_SECONDS
-from pyconsul.server.readiness import why_not_ready
-from pyconsul.server.succession import NO_VOTE, PREDECESSOR, why_not_a_voter
 from pyconsul.server.tags import client_tags
 from tests.kit.cluster import Cluster, until_readiness
 from tests.kit.virtual_time import until

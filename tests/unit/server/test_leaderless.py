@@ -7,7 +7,17 @@ import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, NOT_JOINED, OUTDATED, SILENT, UNREACHED, explain
+from pyconsul.server.health.leaderless import (
+    FORMER_ID,
+    JOIN,
+    LOCAL,
+    LOST,
+    NOT_JOINED,
+    OUTDATED,
+    SILENT,
+    UNREACHED,
+    explain,
+)
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 HERE = "10.0.0.97"

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from pyconsul.formats import FORMAT_5
-from pyconsul.server.lineage import (
+from pyconsul.server.lifecycle.lineage import (
     TERM_GAP,
     Lineage,
     are_split_by_recovery,

@@ -15,7 +15,7 @@ from pyconsul.raft.messages import AppendRequest
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.server.health import NO_STATE
+from pyconsul.server.health.own_health import NO_STATE
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.system.clock import SystemClock

@@ -16,10 +16,10 @@ from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.raft.messages import ReadState
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.health import ServerHealth
+from pyconsul.server.health.own_health import ServerHealth
 from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.read_rounds import WAIT_SECONDS_MAX, ReadRounds
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.read_rounds import WAIT_SECONDS_MAX, ReadRounds
 from pyconsul.system.clock import SystemClock, seeded_random
 from tests.kit.virtual_time import until
 

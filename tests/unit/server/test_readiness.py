@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.server import readiness
-from pyconsul.server.readiness import why_not_ready
+from pyconsul.server.health import readiness
+from pyconsul.server.health.readiness import why_not_ready
 from pyconsul.state.fsm.commands import KVSet
 from tests.kit.cluster import Cluster, until_readiness
 

@@ -11,7 +11,7 @@ import pytest
 
 from pyconsul.model.server_health import LEFT_OUT_COPIES
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.server.health import NO_ROOM_FOR_COPY
+from pyconsul.server.health.own_health import NO_ROOM_FOR_COPY
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.storage.files import Files, Space
 from tests.kit.cluster import Cluster

@@ -22,9 +22,9 @@ from unittest import mock
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage, AppendRequest, Entry, SnapshotChunk
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.bootstrapper import PEERS_SECONDS, Bootstrapper
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.lineage import TERM_GAP
+from pyconsul.server.lifecycle.bootstrapper import PEERS_SECONDS, Bootstrapper
+from pyconsul.server.lifecycle.lineage import TERM_GAP
 from pyconsul.server.replication import recovery
 from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.state.fsm.apply import StateMachine

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 
 from pyconsul.model.server_health import BEHIND, DISK_STALLED, NO_LEADER, HealthReport, Problem
-from pyconsul.server.rpc_methods import SERVER_HEALTH
-from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.peer_rpc.rpc_methods import SERVER_HEALTH
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from tests.kit.virtual_time import until
 from tests.unit.rpc.forwarding.fake_server import FakeServer, forward
 

@@ -7,7 +7,7 @@ import pytest
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, NO_LEADER, OUT_OF_SERVICE, STARVED
 from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest, TimeoutNow
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.health import (
+from pyconsul.server.health.own_health import (
     BEHIND_TICKS,
     CUT_OFF_TICKS,
     FAR_BEHIND_TICKS,

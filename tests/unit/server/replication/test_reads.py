@@ -7,7 +7,7 @@ import pytest
 from pyconsul.errors import NotLeaderError
 from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk
 from pyconsul.server.config import ELECTION_TICKS
-from pyconsul.server.read_rounds import WAIT_SECONDS_MAX
+from pyconsul.server.replication.read_rounds import WAIT_SECONDS_MAX
 from pyconsul.server.replication.ticks import LATE_TICKS_MAX
 from tests.unit.server.replication.kit import TICK, Replica, ReplicaSet, types
 

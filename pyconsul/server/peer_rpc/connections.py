@@ -12,8 +12,8 @@ from pyconsul.net.frames import RAFT_PROTOCOL, RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.net.rpc import RpcServer
-from pyconsul.server import rpc_methods
 from pyconsul.server.config import ServerConfig
+from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.system.clock import Clock
 from pyconsul.system.loopback import missing_advice
 from pyconsul.system.oserrors import errno_text

@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 from pyconsul.errors import RpcError, detached
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.server.lineage import Lineage
+from pyconsul.server.lifecycle.lineage import Lineage
+from pyconsul.server.peer_rpc.rpc_methods import LINEAGE
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import LINEAGE
 
 ASK_SECONDS_MAX = 5.0
 

@@ -10,10 +10,10 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.lineage import can_elect, foreign_servers
-from pyconsul.server.lineage_rpc import settled_lineage
+from pyconsul.server.lifecycle.lineage import can_elect, foreign_servers
+from pyconsul.server.lifecycle.lineage_rpc import settled_lineage
+from pyconsul.server.lifecycle.outsider_probe import RETRY, VERDICT_SECONDS, OutsiderProbe
 from pyconsul.server.membership import is_outsider, outsiders
-from pyconsul.server.outsider_probe import RETRY, VERDICT_SECONDS, OutsiderProbe
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock
 

@@ -17,8 +17,8 @@ from pyconsul.config.ca import CASettings, check_config, normalize_names, read_s
 from pyconsul.errors import RetryError
 from pyconsul.model.ca import PROVIDER, CaState, Certificate, Root
 from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.server.connect.spiffe import SERVICE, Host, SpiffeId
 from pyconsul.server.leadership.retry import Retry
-from pyconsul.server.spiffe import SERVICE, Host, SpiffeId
 from pyconsul.state.fsm.commands import AuthoritySet, TombstoneReap
 from pyconsul.system.clock import Clock, GracePeriod, random_uuid
 from pyconsul.system.log import pairs
@@ -255,7 +255,7 @@ async def in_x509_thread(work: Callable[[ModuleType], T]) -> T:
     """Calls ``work`` in a thread with the module ``certificates``, which is too slow to import on the event loop."""
 
     def run() -> T:
-        from pyconsul.server import certificates
+        from pyconsul.server.connect import certificates
 
         return work(certificates)
 

@@ -11,11 +11,11 @@ from pyconsul.errors import PeerError
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.gossip.pool.resolve import with_default_port
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server import rpc_methods
-from pyconsul.server.bootstrap import Conflict, Decision, QueryPeers, decide
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage
+from pyconsul.server.lifecycle.bootstrap import Conflict, Decision, QueryPeers, decide
+from pyconsul.server.lifecycle.lineage_rpc import LineageAnswer, ask_lineage
 from pyconsul.server.membership import Membership
+from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.log import pairs

@@ -10,7 +10,7 @@ from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.messages import Configuration
 from pyconsul.raft.quorum import majority
 from pyconsul.server.backend import Leaderless
-from pyconsul.server.bootstrap import Conflict, Obstacle, Wait, decide
+from pyconsul.server.lifecycle.bootstrap import Conflict, Obstacle, Wait, decide
 from pyconsul.server.tags import ServerInfo
 
 SERVER_PORT = 8300

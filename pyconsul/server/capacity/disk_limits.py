@@ -14,10 +14,10 @@ from pyconsul.model.capacity import DiskLimit
 from pyconsul.net.rpc import RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.raft.quorum import majority
+from pyconsul.server.peer_rpc.rpc_methods import DISK_LIMIT, RpcPool
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from pyconsul.server.replication.disk_space import DiskSpace, Level
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import DISK_LIMIT, RpcPool
-from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 

@@ -22,8 +22,8 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError, PyconsulError, detached
 from pyconsul.model.autopilot import AutopilotConfig
 from pyconsul.server.backend import ConsensusApi, ReadMode, SavedSnapshot
-from pyconsul.server.ca import new_ca
-from pyconsul.server.restore_spool import ROWS_MAX, RestoreSpool
+from pyconsul.server.backups.restore_spool import ROWS_MAX, RestoreSpool
+from pyconsul.server.connect.ca import new_ca
 from pyconsul.state.acl import BOOTSTRAP
 from pyconsul.state.archive.container import PIECE_BYTES, ArchiveReader, ArchiveWriter, Meta
 from pyconsul.state.archive.state_reader import Row, StateReader

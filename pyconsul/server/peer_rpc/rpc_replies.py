@@ -9,7 +9,7 @@ from typing import Any
 
 from pyconsul.errors import PyconsulError
 from pyconsul.net.rpc import Reply
-from pyconsul.server import rpc_methods
+from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.system.failures import error_for_caller, reported_as
 from pyconsul.system.tasks import Tasks
 

@@ -10,8 +10,8 @@ import logging
 
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.lineage import Lineage, is_recovered_since
-from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage
+from pyconsul.server.lifecycle.lineage import Lineage, is_recovered_since
+from pyconsul.server.lifecycle.lineage_rpc import LineageAnswer, ask_lineage
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs

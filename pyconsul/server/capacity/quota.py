@@ -11,11 +11,11 @@ from typing import Any
 
 from pyconsul.errors import ApplyError
 from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.server.capacity.disk_limits import DiskLimits
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.disk_limits import DiskLimits
+from pyconsul.server.peer_rpc.rpc_methods import RESTORE_SIZE
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import RESTORE_SIZE
-from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm.commands import Command, RestorePiece, encode
 from pyconsul.state.fsm.growth import DataKind, growing_kinds, writes_keys_or_sessions
 from pyconsul.state.own_data import keeps_own_data

@@ -11,9 +11,9 @@ from functools import partial
 
 from pyconsul.raft.on_vote import CANDIDACY_TIMEOUTS
 from pyconsul.server.config import ELECTION_TICKS
-from pyconsul.server.lineage import may_lead
-from pyconsul.server.lineage_rpc import settled_lineage
-from pyconsul.server.outsider_probe import RETRY, VERDICT_SECONDS, OutsiderProbe
+from pyconsul.server.lifecycle.lineage import may_lead
+from pyconsul.server.lifecycle.lineage_rpc import settled_lineage
+from pyconsul.server.lifecycle.outsider_probe import RETRY, VERDICT_SECONDS, OutsiderProbe
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.tasks import Tasks

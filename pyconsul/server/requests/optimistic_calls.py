@@ -21,9 +21,9 @@ from pyconsul.net.rpc import UNKNOWN, RpcFailure
 from pyconsul.net.rpc_client import OnRpcResult, RpcClient
 from pyconsul.raft.messages import Entry
 from pyconsul.server.backend import Precondition
-from pyconsul.server.health import ServerHealth
+from pyconsul.server.health.own_health import ServerHealth
+from pyconsul.server.peer_rpc.rpc_methods import PreconditionArgument
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import PreconditionArgument
 from pyconsul.state.fsm.audit_header import without_header
 
 ENTRIES_MAX = 256

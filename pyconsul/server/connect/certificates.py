@@ -21,7 +21,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.errors import CallerError
 from pyconsul.model.ca import Certificate, Root
-from pyconsul.server.spiffe import Host
+from pyconsul.server.connect.spiffe import Host
 from pyconsul.system.pem import REMOVE_PASSPHRASE, blocks_in
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey

@@ -13,7 +13,7 @@ from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.errors import PyconsulError
 from pyconsul.model import server_health
 from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
-from pyconsul.server import rpc_methods
+from pyconsul.server.peer_rpc import rpc_methods
 
 if TYPE_CHECKING:  # Client agents should not have to load the server's code.
     from pyconsul.server.consensus_server import ConsensusServer

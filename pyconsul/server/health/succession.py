@@ -11,9 +11,9 @@ import asyncio
 
 from pyconsul.errors import PyconsulError
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.health.readiness import CONFIRM_SECONDS_MAX, DIAL_ROUND_TRIPS, UNCONFIRMED
 from pyconsul.server.leadership.autopilot import policy_in, removable_voters
 from pyconsul.server.leadership.predecessors import Predecessor, is_replaced, judge
-from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, DIAL_ROUND_TRIPS, UNCONFIRMED
 
 NO_VOTE = "This server has no vote yet."
 PREDECESSOR = "The server that this one replaces still has its vote."

@@ -11,9 +11,9 @@ from contextlib import closing
 
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import Configuration
-from pyconsul.server.connections import Connections
-from pyconsul.server.lineage import Lineage, quorum_without
-from pyconsul.server.lineage_rpc import ask_lineage
+from pyconsul.server.lifecycle.lineage import Lineage, quorum_without
+from pyconsul.server.lifecycle.lineage_rpc import ask_lineage
+from pyconsul.server.peer_rpc.connections import Connections
 
 ASK_SECONDS_MAX = 2.0
 """How long a recovery waits for the servers that it leaves out. In a real outage, their hosts may never answer."""

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pyconsul.codec.numbers import format_mib
 from pyconsul.model.capacity import Capacity
 from pyconsul.model.server_health import DATA_DIR, DISK, LEFT_OUT_COPIES, MEMORY, QUOTA, REFUSAL, SNAPSHOT
-from pyconsul.server.disk_limits import SMALL_BYTES
+from pyconsul.server.capacity.disk_limits import SMALL_BYTES
 from pyconsul.system.memory import memory_bytes, memory_limit
 
 NEAR_SHARE = 0.8

@@ -26,9 +26,9 @@ from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.raft.progress import Progress
 from pyconsul.server.backend import HealthApi
+from pyconsul.server.peer_rpc.rpc_methods import EXCHANGE_HEALTH, HAS_DISK_SPACE, RpcPool
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import EXCHANGE_HEALTH, HAS_DISK_SPACE, RpcPool
-from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 

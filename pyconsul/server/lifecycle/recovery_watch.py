@@ -14,13 +14,13 @@ from contextlib import closing
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model.autopilot import AutopilotSummary
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.server.connections import Connections
-from pyconsul.server.lineage import Lineage, are_split_by_recovery
-from pyconsul.server.lineage_rpc import ask_lineage, own_lineage, settled_lineage
+from pyconsul.server.lifecycle.lineage import Lineage, are_split_by_recovery
+from pyconsul.server.lifecycle.lineage_rpc import ask_lineage, own_lineage, settled_lineage
 from pyconsul.server.membership import is_outsider
+from pyconsul.server.peer_rpc.connections import Connections
+from pyconsul.server.peer_rpc.rpc_methods import LINEAGE
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import LINEAGE
-from pyconsul.server.rpc_replies import send_reply
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 from pyconsul.model.ca import Certificate
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.server import rpc_methods
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.ca import CertificateAuthority
-from pyconsul.server.rpc_replies import ReplyTasks
-from pyconsul.server.spiffe import SERVICE, Host
+from pyconsul.server.connect.ca import CertificateAuthority
+from pyconsul.server.connect.spiffe import SERVICE, Host
+from pyconsul.server.peer_rpc import rpc_methods
+from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
 
 if TYPE_CHECKING:
     from pyconsul.server.consensus import Consensus  # Needed only for type annotations.

@@ -33,7 +33,7 @@ from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import LARGE_CALL_BYTES, RpcClient
 from pyconsul.peer_errors import FORWARDED_PREFIX, error_with_text
-from pyconsul.server.lineage import Lineage
+from pyconsul.server.lifecycle.lineage import Lineage
 
 
 class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):

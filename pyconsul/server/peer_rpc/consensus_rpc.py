@@ -8,13 +8,13 @@ from typing import Any
 
 from pyconsul.errors import CallerError, DecodeError, NotAppliedError, NotLeaderError
 from pyconsul.net.rpc import UNKNOWN, Reply, RpcFailure, RpcServer
-from pyconsul.server import rpc_methods
 from pyconsul.server.backend import DECIDED_BY_TOKEN
-from pyconsul.server.command_checks import KEY_WRITES, check_command
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.rpc_methods import PreconditionArgument
-from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.peer_rpc import rpc_methods
+from pyconsul.server.peer_rpc.rpc_methods import PreconditionArgument
+from pyconsul.server.peer_rpc.rpc_replies import send_reply
+from pyconsul.server.requests.command_checks import KEY_WRITES, check_command
 from pyconsul.state.fsm import commands
 
 

@@ -1,0 +1,1 @@
+"""Saves the state to snapshot archives, and restores it from them."""

@@ -1,0 +1,1 @@
+"""Keeps the state within its quota and the servers' disks, and warns before it reaches a limit."""

@@ -1,0 +1,1 @@
+"""The certificate authority of Connect, Consul's service mesh."""
