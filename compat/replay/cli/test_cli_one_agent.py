@@ -15,8 +15,8 @@ import pytest
 from compat.replay.cli.agents import Stage, signal_after, sorted_lines
 from compat.replay.cli.files import write_files
 from compat.replay.cli.recordings import TIMESTAMP, Recording, load
-from pyconsul.testing.connections import connected_to
 from tests.kit.processes import HTTP_PORT, wait_for
+from tests.support.tcp_connections import connected_to
 
 S1 = "one server s1 of dc1 on 127.0.0.41, no ACLs"
 GROUPS = ("services", "catalog", "maint", "exec", "reload", "monitor")

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-from pyconsul.testing.local_api import LocalApi
+from tests.support.local_api import LocalApi
 
 NAMES = re.compile(r'"[^"]*"|\[.*')
 Entry = dict[str, Any]

@@ -16,8 +16,8 @@ import dns.rcode
 import pytest
 
 from pyconsul.server.health.leaderless import JOIN, LOCAL
-from pyconsul.testing.connections import connected_to
 from tests.kit.processes import AgentProcess, Cluster, Response, run_command, sees, wait_for, whole_cluster
+from tests.support.tcp_connections import connected_to
 
 RPC_PORT = 8300
 

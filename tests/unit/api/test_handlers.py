@@ -35,10 +35,10 @@ from pyconsul.system.clock import SystemClock
 from pyconsul.system.limits import LOG_INTERVAL_SECONDS
 from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
-from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalConsensus
 from tests.kit.memory import MemoryAgent, index_of
+from tests.support.set_clock import SetClock
 
 
 async def test_a_key_is_written_read_and_deleted() -> None:

@@ -12,8 +12,8 @@ from pyconsul.api.acl import identity_providers
 from pyconsul.api.acl.bearer_tokens import verified_claims
 from pyconsul.api.acl.identity_providers import JWKS_TTL_SECONDS
 from pyconsul.errors import CallerError
-from pyconsul.testing.clocks import SetClock
 from tests.support.identity_provider import Issuer
+from tests.support.set_clock import SetClock
 
 pytestmark = pytest.mark.access_control
 

@@ -17,7 +17,6 @@ import pytest
 
 from pyconsul.system.clock import GRACE_SECONDS, GracePeriod
 from pyconsul.system.pem import use_pem
-from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.memory_server import server
 from pyconsul_cli.atomic_file import atomic_file
 from pyconsul_cli.backups.schedule import beyond_retention, is_overdue, name_at, taken_at, wait_seconds
@@ -27,6 +26,7 @@ from pyconsul_cli.command import CommandError
 from pyconsul_cli.progress import ProgressLine
 from tests.support.clouds import Mock, cloud, serving
 from tests.support.paths import ROOT
+from tests.support.set_clock import SetClock
 from tests.support.web_server import WebServer
 from tests.unit.cli.canned_agent import Run
 

@@ -20,8 +20,8 @@ from pyconsul.server.backend import LookupResult
 from pyconsul.state.fsm.commands import PreparedQuerySet, Register
 from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalBackend
+from tests.support.set_clock import SetClock
 
 pytestmark = pytest.mark.access_control
 

@@ -18,7 +18,7 @@ from pyconsul.config.sections import LogConfig
 from pyconsul.config.setting import default
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.logs.log_file import LogFile
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 
 ROOT = "agent-under-test"
 PLENTY = 1 << 20

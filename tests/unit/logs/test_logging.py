@@ -23,7 +23,7 @@ from pyconsul.logs.log_file import LogFile
 from pyconsul.logs.log_lines import TRACE, json_line, level_name, parse_level, text_line
 from pyconsul.system.clock import GRACE_SECONDS
 from pyconsul.system.retry import RetryPolicy
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 
 ROOT = "agent-under-test"
 

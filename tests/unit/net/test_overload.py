@@ -15,7 +15,7 @@ from pyconsul.net.connection import FrameConnection
 from pyconsul.net.frames import RAFT_PROTOCOL, RPC_PROTOCOL, frame
 from pyconsul.net.listener import ACCEPTS_PER_ITERATION, Listener
 from pyconsul.system.time_slices import SLICE_SECONDS
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 
 PER_SLICE = 4
 

@@ -13,8 +13,8 @@ from pyconsul.server.leadership.acl_duties import AclDuties
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
-from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalConsensus
+from tests.support.set_clock import SetClock
 
 DAY = 24 * 3600.0
 NOW = 1_700_000_000.0

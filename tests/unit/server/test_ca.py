@@ -21,9 +21,9 @@ from pyconsul.server.connect.certificates import new_csr, new_key
 from pyconsul.state.archive.ca_records import ca_to_records
 from pyconsul.state.archive.kinds import CA_PROVIDER_STATE
 from pyconsul.state.fsm.commands import AuthoritySet
-from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul_cli.certificates import create_ca
+from tests.support.set_clock import SetClock
 
 DAY = 24 * 3600.0
 NOW = 1_700_000_000.0

@@ -27,7 +27,7 @@ from pyconsul.state.fsm.commands import (
 )
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import KEYS, Store
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 
 ID = "3f1c5f62-9d4b-4d39-9d49-0a9a58a8d9b1"
 

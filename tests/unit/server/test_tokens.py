@@ -15,7 +15,7 @@ from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.state.store import Store
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_RESOLVE
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 from tests.support.steps import steps_of
 
 

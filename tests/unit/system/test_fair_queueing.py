@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from pyconsul.system.time_slices import EARLY_STEPS, SLICE_SECONDS, SerialSlices, TimeSlices
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 
 CHEAP_SECONDS, EXPENSIVE_SECONDS = 0.00005, 0.004
 

@@ -6,8 +6,8 @@ import pytest
 
 from pyconsul.system.fair_timers import TIMEOUT_STEPS, fair_timeout
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.testing.clocks import SetClock
 from tests.kit.virtual_time import block
+from tests.support.set_clock import SetClock
 
 pytestmark = pytest.mark.virtual_time
 

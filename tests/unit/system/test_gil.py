@@ -4,7 +4,7 @@ import pytest
 
 from pyconsul.system import gil
 from pyconsul.system.time_slices import BATCH_ROWS, TimeSlices, in_steps
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 
 STEPS = 100
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from pyconsul.system.time_slices import SLICE_SECONDS, TimeSlices
-from pyconsul.testing.clocks import SetClock
+from tests.support.set_clock import SetClock
 
 
 class Worker:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi, response_of
 from pyconsul.testing.local_thread import running_in_thread, running_local_server
+from tests.support.local_api import LocalApi, response_of
 from tests.unit.testing.harness import assert_limit_of_ten_bytes
 
 

@@ -10,9 +10,9 @@ from pyconsul.formats import FORMAT_4
 from pyconsul.model.catalog import CRITICAL, NODE_MAINTENANCE, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
 from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.system.time_slices import BATCH_ROWS
-from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalBackend
 from tests.kit.memory import MemoryAgent
+from tests.support.set_clock import SetClock
 
 SUMMARY, HISTORY = "/v1/internal/ui/health-summary", "/v1/internal/ui/check-history"
 

@@ -12,9 +12,9 @@ from pyconsul.gossip.pool.driver import CoreDriver
 from pyconsul.gossip.probe import Prober
 from pyconsul.gossip.swim import Swim
 from pyconsul.gossip.timings import LAN
-from pyconsul.testing.clocks import SetClock
 from tests.kit.virtual_time import elapsed
 from tests.support.faults import raise_once
+from tests.support.set_clock import SetClock
 from tests.unit.gossip.harness import Bench
 
 

@@ -21,9 +21,9 @@ from pyconsul.rpc.forwarding.view_service import ViewService
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, MemoryAgent, Reply
+from tests.support.set_clock import SetClock
 
 
 class Pair:

@@ -13,8 +13,8 @@ from pyconsul.model.acl import Rule
 from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RECHECK_SECONDS, RETRY, RemoteResolver, TokenRules
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
-from pyconsul.testing.clocks import SetClock
 from tests.kit.virtual_time import elapsed, settle
+from tests.support.set_clock import SetClock
 
 pytestmark = pytest.mark.access_control
 
