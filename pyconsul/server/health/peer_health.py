@@ -55,6 +55,7 @@ class PeerHealth:
         self, raft: RaftLoop, own: HealthApi, pool: RpcPool, clock: Clock, logger: logging.Logger,
     ) -> None:  # fmt: skip
         self._raft = raft
+        self._reconfigured = asyncio.Event()
         self._own = own
         self._pool = pool
         self._clock = clock
@@ -85,12 +86,15 @@ class PeerHealth:
     def _on_has_disk_space(self, argument: None, reply: Reply) -> None:
         send_reply(reply, not self._raft.disk_full)
 
+    def configuration_changed(self) -> None:
+        self._reconfigured.set()
+
     async def watch(self) -> None:
         """Keeps the reports current while this server leads, until it is cancelled."""
         changed = asyncio.Event()
         self._own.watch(changed.set)
         while True:
-            self._raft.reconfigured.clear()
+            self._reconfigured.clear()
             await self.refresh()
             if self._raft.is_leader:
                 await self._pause()
@@ -106,7 +110,7 @@ class PeerHealth:
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(POLL_SECONDS):
-                await self._raft.reconfigured.wait()
+                await self._reconfigured.wait()
 
     async def refresh(self) -> set[str]:
         """Asks the servers that are in contact for their reports, and returns the IDs of those that have replied.

@@ -37,7 +37,6 @@ class FormatGate:
         """The format of the state for which ``plain`` was computed."""
         self._raft = raft
         self._servers: Mapping[str, ServerInfo] = {}
-        raft.on_configuration = self.refresh
 
     def members_changed(self, servers: Mapping[str, ServerInfo]) -> None:
         """Updates the servers' formats from ``servers``: all servers that gossip knows, by ID.

@@ -35,7 +35,6 @@ class Checkpoints:
         self._after: int | None = None
         self._epoch: object = None
         self._hashing: asyncio.Task[None] | None = None
-        raft.on_noop = self._reached
 
     @property
     def current(self) -> Checkpoint:
@@ -55,7 +54,8 @@ class Checkpoints:
         """Returns whether the current checkpoint is at ``index``, and no snapshot has replaced the state since."""
         return self._current.index == index and self._epoch is self._raft.machine.store.epoch
 
-    def _reached(self) -> None:
+    def noop_applied(self) -> None:
+        """Takes the checkpoint, if this is the no-op entry that ``prepare`` asked for."""
         store = self._raft.machine.store
         if self._after is not None and store.applied_index > self._after:
             began = self._clock.monotonic()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyconsul.config.sections import RaftTiming, RaftVerification
@@ -14,7 +15,7 @@ from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AnyMessage
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.raft_loop import RaftListener, RaftLoop
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.sim.runtime import IO, Crash, Process, SimFiles, Violation, io_error, note_exception, os_error
 from tests.sim.servers.defects import Injected
@@ -118,7 +119,7 @@ class Node:
         """The checker looks over the shoulder."""
         checker = self.cluster.checker
         raft = server.raft
-        handle, send, applied, observe = raft._handle, raft.peers.send, raft.on_applied, server._expiry.observe
+        handle, send, applied, observe = raft._handle, raft.peers.send, server.entries_applied, server._expiry.observe
         restored = raft.snapshot_restored
 
         def watched_handle(ready: Any) -> None:
@@ -154,7 +155,8 @@ class Node:
 
         raft._handle = watched_handle  # type: ignore[method-assign]
         raft.peers.send = watched_send  # type: ignore[method-assign]
-        raft.on_applied = watched_applied
+        listener = {name: getattr(server, name) for name in vars(RaftListener) if not name.startswith("_")}
+        raft._listener = SimpleNamespace(**listener | {"entries_applied": watched_applied})
         server._expiry.observe = watched_observe  # type: ignore[method-assign]
         raft.snapshot_restored = watched_restored  # type: ignore[method-assign]
 

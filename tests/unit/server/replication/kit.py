@@ -28,7 +28,7 @@ from pyconsul.raft.messages import AnyMessage, Configuration
 from pyconsul.server.config import ELECTION_TICKS, ServerConfig
 from pyconsul.server.replication import startup
 from pyconsul.server.replication.disk_writer import DiskWriter, Item
-from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.raft_loop import RaftListener, RaftLoop
 from pyconsul.server.replication.recovery import open_storage, recover, replay_log
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.state.fsm.commands import Command, KVSet, encode
@@ -156,10 +156,17 @@ class _Writer(DiskWriter):
             self.report(self.on_failure, error)
 
 
+class Listener(RaftListener):
+    """Ignores all but a failure. A test replaces the methods that it wants to observe."""
+
+    def __init__(self, failed: Callable[[BaseException], None]) -> None:
+        self.failed = failed
+
+
 class Replica:
     """``disk``: the thread of the DiskWriter. ``executor``: that of the snapshots.
 
-    ``failures``: the arguments of ``on_failure``. ``unhandled``: what the event loop would have logged.
+    ``failures``: the arguments of ``listener.failed``. ``unhandled``: what the event loop would have logged.
     ``connections``: the addresses to which the transport may keep one.
     """
 
@@ -197,9 +204,10 @@ class Replica:
         self.transport = SimpleNamespace(send=self.cluster.send, keep_only=partial(setattr, self, "connections"))
         self.snapshots = Snapshotter(self.storage, LOGGER, self.timing, clock)
         self.metrics = Metrics()
+        self.listener = Listener(self.failures.append)
         self.raft: RaftLoop = self.call(
             RaftLoop, self.core, machine, writer, self.transport, self.snapshots, clock, LOGGER, TICK,
-            applier, self.failures.append, self.metrics,
+            applier, self.listener, self.metrics,
         )  # fmt: skip
         self.on_full = self.raft.set_disk_full
 
@@ -219,7 +227,7 @@ class Replica:
         self.start()
 
     def failure(self) -> BaseException:
-        """The error of the one call of ``on_failure``. A failure that no test fetches fails the test."""
+        """The error of the one call of ``listener.failed``. A failure that no test fetches fails the test."""
         [error] = self.failures
         self.failures.clear()
         return error

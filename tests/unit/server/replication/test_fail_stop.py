@@ -28,7 +28,7 @@ AT_THE_LEADER: dict[str, Place] = {
     "the core learns of a lost connection": lambda server: (server.core, "unreachable"),
     "the core compacts": lambda server: (server.core, "compact"),
     "a tick frees memory": lambda server: (server.raft.machine, "tidy"),
-    "on_applied": lambda server: (server.raft, "on_applied"),
+    "the listener learns of applied entries": lambda server: (server.listener, "entries_applied"),
     "the disk thread saves": lambda server: (server.storage, "save"),
     "the disk thread compacts": lambda server: (server.storage._wal, "compact_in_steps"),
     "a snapshot is encoded": lambda server: (server.raft.machine, "snapshot"),
@@ -235,7 +235,7 @@ def test_an_error_that_was_raised_on_purpose_is_described_by_its_text() -> None:
 
 def test_a_write_whose_batch_raises_and_a_later_read_both_fail_instead_of_hanging(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
-    server.raft.on_applied = raising(MemoryError())
+    server.listener.entries_applied = raising(MemoryError())
     assert types(server.write(b"k")) == [LeadershipLostError]
     assert server.read() == [False]
     assert isinstance(server.failure(), MemoryError)

@@ -25,7 +25,7 @@ DETECTION_TICKS = PROBE_TICKS + BEHIND_TICKS + 1
 
 def health_of(server):
     health = ServerHealth(server.raft, server.process, LOGGER)
-    server.raft.on_tick = health.tick
+    server.listener.ticked = health.tick
     return health
 
 

@@ -150,10 +150,10 @@ def test_unused_connections_are_pruned_only_when_the_set_of_peers_changes(cluste
     assert reviews == [{address("b")}]
 
 
-def test_a_peers_new_address_replaces_its_connection_and_calls_on_configuration_once(cluster: ReplicaSet) -> None:
+def test_a_peers_new_address_replaces_its_connection_and_tells_the_listener_once(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     seen = []
-    leader.raft.on_configuration = lambda: seen.append(leader.connections)
+    leader.listener.configuration_changed = lambda: seen.append(leader.connections)
     change(leader, AddNonVoter("c", "moved:8300"))
     cluster.tick(2)
     assert seen == [{address("b"), "moved:8300"}]

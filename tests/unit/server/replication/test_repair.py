@@ -170,7 +170,7 @@ def test_replace_state_skips_covered_entries_and_applies_the_next_entry_in_the_s
 ) -> None:
     leader, follower = diverged(cluster)
     batches = []
-    follower.raft.on_applied = lambda: batches.append(follower.value(b"later"))
+    follower.listener.entries_applied = lambda: batches.append(follower.value(b"later"))
     with paused(follower):
         leader.write(b"covered", b"too")
         meta = download(leader, follower)

@@ -192,7 +192,7 @@ def test_a_write_beyond_the_limit_of_uncommitted_bytes_is_refused_as_overload(cl
 def test_a_pending_write_has_an_unknown_outcome_when_the_leader_steps_down(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     changes: list[SoftState] = []
-    leader.raft.on_soft_state = changes.append
+    leader.listener.role_changed = changes.append
     cluster.isolate(leader)
     outcomes = leader.write(b"k")
     cluster.until(lambda: outcomes)
@@ -352,7 +352,7 @@ def test_resume_applying_never_causes_a_second_slice_of_entries_in_one_event_loo
     server.crash()
     server.open()
     slow_down(server, 0.6 * APPLY_SECONDS_MAX, monkeypatch)
-    server.raft.on_applied = server.raft.resume_applying
+    server.listener.entries_applied = server.raft.resume_applying
     assert applied_per_iteration(server, 24) == [2] * 12
 
 
@@ -383,7 +383,7 @@ def test_the_progress_of_a_long_replay_is_logged_once_a_second(
 def test_on_noop_sees_the_state_exactly_at_each_noop_entry(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     seen: list[Any] = []
-    follower.raft.on_noop = lambda: seen.append((follower.raft.machine.applied_index, follower.value(b"k")))
+    follower.listener.noop_applied = lambda: seen.append((follower.raft.machine.applied_index, follower.value(b"k")))
     leader.core.propose([encode(KVSet(b"k", b"before"))])
     index = leader.core.propose_noop()
     leader.write(b"k", value=b"after")
@@ -393,6 +393,6 @@ def test_on_noop_sees_the_state_exactly_at_each_noop_entry(cluster: ReplicaSet) 
 def test_on_applied_runs_before_the_writes_of_a_batch_are_answered(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     events: list[Any] = []
-    leader.raft.on_applied = lambda: events.append(leader.value(b"k"))
+    leader.listener.entries_applied = lambda: events.append(leader.value(b"k"))
     leader.call(leader.raft.propose, KVSet(b"k", b"v"), encode(KVSet(b"k", b"v")), events.append)
     assert events == [b"v", True]
