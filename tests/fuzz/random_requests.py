@@ -13,6 +13,7 @@ from functools import cache
 from pathlib import Path
 from random import Random
 from typing import Any
+from unittest import mock
 
 import msgpack
 
@@ -232,9 +233,8 @@ class RequestFuzzer:
             return Response(200)
 
         method, target, body = write
-        self._agent.api.forward_dc = forward
-        await self.send(method, f"{target}{'&' if '?' in target else '?'}dc=other", json.dumps(body).encode())
-        self._agent.api.forward_dc = None
+        with mock.patch.object(self._agent.api.server, "forward_dc", forward):
+            await self.send(method, f"{target}{'&' if '?' in target else '?'}dc=other", json.dumps(body).encode())
         return calls
 
     async def send_archive(self) -> None:

@@ -52,6 +52,7 @@ from pyconsul.system.clock import Clock, SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from pyconsul.testing.lone_server import lone_server_parts
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 """The secret of the initial management token."""
@@ -149,17 +150,20 @@ class MemoryAgent:
         backend.agent.deliver = lambda name, payload, time: events.receive(
             name, payload, time, backend.node_name, backend.local.state.tags_by_service()
         )
-        self.api = Api(backend, config or DEFAULT_CONFIG, events, clock or SystemClock(), seeded_random(1))
-        self.api.resolver = resolver
+        self.api = Api(
+            backend, config or DEFAULT_CONFIG, events, clock or SystemClock(), seeded_random(1), resolver=resolver,
+            make_server_parts=lone_server_parts if servers is None else lambda api: None,
+        )  # fmt: skip
         if wan_router is not None:
-            self.api.forward_dc = DatacenterForwarder(wan_router)
-        if servers is None:
-            self.publisher = Publisher(self.api)
-            self.api.subscribe = self.publisher.subscribe
+            self.api.server.forward_dc = DatacenterForwarder(wan_router)
         self.app = App(self.api, routes if servers is None else client_routes(routes, servers))
         self.caller = self.app.caller
         if servers is not None:
             self.caller.node = "client"
+
+    @property
+    def publisher(self) -> Publisher:
+        return self.api.server.subscribe.__self__
 
     @property
     def store(self) -> Store:

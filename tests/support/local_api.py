@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from pyconsul.api import blocking
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.api.feed.publisher import Publisher
 from pyconsul.codec import json
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.local.events import EventBuffer
@@ -20,6 +19,7 @@ from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
+from pyconsul.testing.lone_server import lone_server_parts
 
 
 async def response_of(answer: Answer | Coroutine[Any, Any, Answer]) -> Response:
@@ -32,8 +32,14 @@ class LocalApi:
 
     def __init__(self, settings: RuntimeConfig | None = None) -> None:
         self.backend = LocalBackend()
-        self.api = Api(self.backend, settings or agent_config(), EventBuffer(), SystemClock(), seeded_random(1))
-        self.api.subscribe = Publisher(self.api).subscribe
+        self.api = Api(
+            self.backend,
+            settings or agent_config(),
+            EventBuffer(),
+            SystemClock(),
+            seeded_random(1),
+            make_server_parts=lone_server_parts,
+        )
         self.app = App(self.api)
 
     async def respond(self, method: str, target: str, body: bytes = b"", token: str = "") -> Response:

@@ -13,7 +13,6 @@ from pyconsul.codec import json
 from pyconsul.errors import CallerError, NoLeaderError
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, StreamedResponse, json_response
 from pyconsul.net.http.response_info import ResponseInfo
-from pyconsul.server.backend import resolve_token
 from pyconsul.telemetry.formats import as_objects, as_prometheus
 from pyconsul.telemetry.metrics import Metrics
 
@@ -38,9 +37,8 @@ class MetricsEndpoint(AgentEndpoint):
         return self.respond(call)
 
     async def _authorize_at_leader(self, call: Call) -> Answer:
-        api = call.api
-        assert api.leader_resolver is not None and self.guard is not None
-        call.access = await resolve_token(api.leader_resolver, call.effective_token)
+        assert self.guard is not None
+        call.access = await call.api.server.resolve_at_leader(call.effective_token)
         self.guard(call)
         return self.respond(call)
 

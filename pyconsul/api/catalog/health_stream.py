@@ -94,7 +94,7 @@ def is_subscription(call: Call) -> bool:
 
     The caller must have asked for a stream, and may select by no other parameters than ``dc`` and ``tag``.
     """
-    if SUBSCRIBE not in call.headers or call.api.subscribe is None:
+    if SUBSCRIBE not in call.headers or not call.api.is_server:
         return False
     return all(name in (b"dc", b"tag") for name, _ in call.query.selectors)
 
@@ -124,9 +124,8 @@ class StreamQuery:
 
     async def _pieces(self) -> AsyncGenerator[bytes, None]:
         call, stream, began = self._call, BufferedStream(), False
-        assert call.api.subscribe is not None
         subscriber = Subscriber(self._subject, ROWS, call.effective_token, 0, stream, stream.end, label=call.label)
-        subscription = call.api.subscribe(subscriber)
+        subscription = call.api.server.subscribe(subscriber)
         expire = partial(stream.end, ResetError("the wait time is over"))
         due = call.api.timeouts.start(wait_seconds(call.api, call.options.wait_ns), expire)
         try:

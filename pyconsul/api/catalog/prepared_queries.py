@@ -344,9 +344,9 @@ class ExecuteQuery(ExplainQuery):
         order = order_of_instances(visible.catalog, wanted, asker, api.random.random, found.groups)
         chunks = instances.chunks(found, order[:limit])
         datacenter, failovers, remote = api.backend.datacenter, 0, None
-        if not order and self._may_fail_over and api.remote_datacenters is not None:
+        if not order and self._may_fail_over:
             failover_query = msgspec.structs.replace(query, service=wanted)
-            remote = await api.remote_datacenters.fail_over(failover_query, call.effective_token, self._limit)
+            remote = await api.server.remote_datacenters.fail_over(failover_query, call.effective_token, self._limit)
             if remote is not None:
                 datacenter, failovers, wan = remote.datacenter, remote.tried, call.caller.settings.translate_wan_addrs
                 others = [translated(each) if wan else each async for each in in_steps(remote.instances)]

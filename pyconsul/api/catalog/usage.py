@@ -79,8 +79,7 @@ class GlobalUsageQuery(UsageQuery):
             parts.append(part)
             await self._call.caller.time_slices.next()
         found = json.decode(b"".join(parts))
-        if api.remote_datacenters is not None:
-            found["Usage"] |= await api.remote_datacenters.usage(self._call.effective_token)
+        found["Usage"] |= await api.server.remote_datacenters.usage(self._call.effective_token)
         return json_response(found, info=read_info(self.index(store), meta, self._mode))
 
 

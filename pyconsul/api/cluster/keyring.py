@@ -63,9 +63,9 @@ async def _in_all_pools(
     With ``local_only``, it runs only in this datacenter's LAN pool.
     """
     replies = await call.api.backend.agent.keyring(operation, key, relay_factor, local_only)
-    others = call.api.remote_datacenters
-    if local_only or others is None:
+    if local_only or not call.api.is_server:
         return replies
+    others = call.api.server.remote_datacenters
     return replies + await others.keyring(operation, key, relay_factor, call.effective_token)
 
 

@@ -56,7 +56,6 @@ class ChangeStream:
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         call, api, subject = self._call, self._call.api, _subject(self._call)
-        assert api.subscribe is not None
         index, reset = self._index or 0, events.reset(INTERRUPTED) if self._index == 0 else b""
         timeline = call.query.get("timeline") if "timeline" in call.query else None
         label = _label(call, subject.selection)
@@ -65,7 +64,7 @@ class ChangeStream:
             subscriber = Subscriber(
                 subject, events.SSE, call.effective_token, index, stream, stream.end, timeline, call.options.mode, label
             )
-            subscription = self._subscription = api.subscribe(subscriber, LogSubscription)
+            subscription = self._subscription = api.server.subscribe(subscriber, LogSubscription)
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
             try:
                 while self._begin_to_send(await stream.read()):

@@ -30,8 +30,7 @@ async def top(call: Call) -> Response:
         try:
             if not address:
                 return await measure(api, call.effective_token, options)
-            assert api.measure_server is not None
-            return await api.measure_server(address, call.effective_token, options)
+            return await api.server.measure_server(address, call.effective_token, options)
         except PyconsulError as error:
             return TopReport(seconds, [ServerLoad(node, str(error))])
 

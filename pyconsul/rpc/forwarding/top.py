@@ -26,17 +26,15 @@ PATIENCE_SECONDS, PATIENCE_WITH_STATE_SECONDS = 3.0, 20.0
 
 
 class TopHandlers:
-    """Both sides of the load measurement RPC: this server's handler, and the client with which its API asks others."""
+    """Measures this server's load when another server asks for it."""
 
-    def __init__(self, rpc: RpcServer, dialer: Dialer, api: Api) -> None:
-        self._dialer = dialer
+    def __init__(self, rpc: RpcServer, api: Api) -> None:
         self._api = api
         self._replies = ReplyTasks()
         self._running: dict[FrameConnection, asyncio.Task[None]] = {}
         self.stop = self._replies.stop
         rpc.register_connected(MEASURE, self._on_measure)
         rpc.on_close(self._cancel)
-        api.measure_server = self._ask
 
     def _on_measure(self, connection: FrameConnection, argument: tuple[str, TopOptions], reply: Reply) -> None:
         """Starts a load measurement, which is cancelled if the connection closes or requests another one.
@@ -54,8 +52,10 @@ class TopHandlers:
         report = await measure(self._api, secret, options)
         return msgspec.json.encode(report).decode()
 
-    async def _ask(self, address: str, secret: str, options: TopOptions) -> TopReport:
-        seconds_max = options.seconds + (PATIENCE_WITH_STATE_SECONDS if options.with_state else PATIENCE_SECONDS)
-        # The call gets its own connection: an election closes the pooled ones, and overload causes elections.
-        with closing(RpcClient(address, self._dialer)) as client:
-            return msgspec.json.decode(await client.invoke(MEASURE, (secret, options), seconds_max), type=TopReport)
+
+async def measure_server(dialer: Dialer, address: str, secret: str, options: TopOptions) -> TopReport:
+    """Asks the server at ``address`` to measure its load."""
+    seconds_max = options.seconds + (PATIENCE_WITH_STATE_SECONDS if options.with_state else PATIENCE_SECONDS)
+    # The call gets its own connection: an election closes the pooled ones, and overload causes elections.
+    with closing(RpcClient(address, dialer)) as client:
+        return msgspec.json.decode(await client.invoke(MEASURE, (secret, options), seconds_max), type=TopReport)

@@ -140,7 +140,7 @@ async def test_with_acls_a_cached_failover_result_is_refetched_but_kept_during_a
             return self.result
 
     agent = MemoryAgent(agent_config(acl={"token_ttl": "0s"}))
-    agent.api.remote_datacenters = far = Far()
+    agent.api.server.remote_datacenters = far = Far()
     await created(agent, "q")
     assert await found(agent, "q/execute?cached") == ["far"]
     far.result = LookupResult([], "dc2", tried=1)
@@ -172,7 +172,7 @@ async def test_a_cached_failover_result_is_shared_only_by_tokens_with_the_same_p
     await agent.ask("PUT", "/v1/acl/policy", {"Name": "far", "Rules": 'acl = "read"', "Datacenters": ["dc2"]})
     first = (await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "far"}, {"Name": "p"}]}))["SecretID"]
     second = (await agent.ask("PUT", "/v1/acl/token", second_token))["SecretID"]
-    agent.api.remote_datacenters = FailoverFor(first)
+    agent.api.server.remote_datacenters = FailoverFor(first)
     assert await found(agent, "q/execute?cached", first) == ["far"]
     assert await found(agent, "q/execute?cached", second) == (["far"] if is_shared else [])
 
@@ -184,7 +184,7 @@ async def test_a_management_token_that_is_restricted_in_the_failover_datacenter_
     policy = {"Name": "far", "Rules": 'service "db" { policy = "deny" }', "Datacenters": ["dc2"]}
     await agent.ask("PUT", "/v1/acl/policy", policy)
     token = await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "far"}, {"Name": "global-management"}]})
-    agent.api.remote_datacenters = FailoverFor(agent.token)
+    agent.api.server.remote_datacenters = FailoverFor(agent.token)
     assert await found(agent, "q/execute?cached", agent.token) == ["far"]
     assert await found(agent, "q/execute?cached", token["SecretID"]) == []
 
@@ -194,7 +194,7 @@ async def test_tokens_that_are_not_stored_locally_share_no_failover_result_even_
     agent = MemoryAgent()
     await created(agent, "q")
     agent.api.resolver = SimpleNamespace(prefetch=None, resolve=lambda secret: ResolvedToken(secret, ALLOW_ALL))
-    agent.api.remote_datacenters = FailoverFor("first")
+    agent.api.server.remote_datacenters = FailoverFor("first")
     assert await found(agent, "q/execute?cached", "first") == ["far"]
     assert await found(agent, "q/execute?cached", "second") == []
 
@@ -247,7 +247,7 @@ async def test_failover_sends_the_request_token_or_else_the_agents_default_token
             secrets.append(secret)
 
     agent = MemoryAgent()
-    agent.api.remote_datacenters = Others()
+    agent.api.server.remote_datacenters = Others()
     await created(agent, "far")
     await agent.api.tokens.set("default", "of the agent")
     for token in ("", "own"):

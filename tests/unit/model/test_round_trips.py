@@ -116,7 +116,7 @@ async def datacenters() -> AsyncIterator[Datacenters]:
     async with served_port(backend, await tokens_of(backend, SECRET)) as port:
         router = WanRouter("dc1", "server.{}.consul".format, Dialer(), seeded_random(1))
         router.update([ServerInfo("s.dc2", "", "dc2", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)])
-        local.api.forward_dc = DatacenterForwarder(router)
+        local.api.server.forward_dc = DatacenterForwarder(router)
         yield Datacenters(remote.app, local.app)
         await router.stop()
         local.api.consensus.close()

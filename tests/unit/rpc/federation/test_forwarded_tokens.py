@@ -140,7 +140,7 @@ async def status_of(events: Follower) -> int:
 async def test_no_forwarding_path_sends_a_local_token_to_another_datacenter(federation: Federation) -> None:
     """The anonymous token of the other one counts."""
     server = await local_server(DEFAULT_CONFIG, LocalBackend())
-    server.app.api.forward_dc = DatacenterForwarder(federation.wan_router)
+    server.app.api.server.forward_dc = DatacenterForwarder(federation.wan_router)
 
     async def over_http(method: bytes, target: bytes) -> int:
         request = Request(method, target + b"?dc=dc2", {b"x-consul-token": LOCAL.encode()})

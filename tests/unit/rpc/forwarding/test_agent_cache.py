@@ -171,7 +171,7 @@ async def test_a_cached_dns_lookup_times_out_if_the_remote_datacenter_does_not_r
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cached_lookups, "SEARCH_SECONDS", 0.001)
-    pair.server.api.forward_dc = lambda call, datacenter: Deferred()
+    pair.server.api.server.forward_dc = lambda call, datacenter: Deferred()
     request = DnsRequest("web.service.dc2.consul", wire.A, "consul", DnsSettings(use_cache=True))
     with pytest.raises(PyconsulError, match="dc2"):
         async with asyncio.timeout(60):
