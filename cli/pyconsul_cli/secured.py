@@ -16,6 +16,7 @@ import msgspec
 
 from pyconsul.system.clock import random_uuid
 from pyconsul.system.oserrors import errno_text
+from pyconsul_cli.atomic_file import atomic_file
 from pyconsul_cli.certificates import CertificateError, create_ca, create_certificate, names_of_agent
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.commands.keygen import new_key
@@ -309,11 +310,8 @@ def writing(path: Path) -> Iterator[None]:
 
 
 def replace_file(path: Path, data: bytes, mode: int = 0o600) -> None:
-    """Replaces a file atomically."""
+    """Replaces a file atomically, and creates its folder if needed. A symlink is itself replaced, not its target."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    unfinished = path.with_name(f".{path.name}.new")
-    unfinished.unlink(missing_ok=True)
-    with os.fdopen(os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+    with atomic_file(str(path), follow_symlink=False) as file:
         os.fchmod(file.fileno(), mode)
         file.write(data)
-    unfinished.replace(path)

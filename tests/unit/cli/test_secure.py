@@ -13,6 +13,7 @@ from cryptography import x509
 
 from pyconsul.config.build import load
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
+from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX
 from pyconsul_cli.commands.secure import lost_hosts
 from pyconsul_cli.secured import SecuredDatacenter, SecuredFolder
 from tests.unit.cli.canned_agent import Run
@@ -67,6 +68,35 @@ def test_secure_writes_a_folder_for_each_of_three_hosts(
     assert (config.acl.enabled, config.acl.default_policy) == (True, "deny")
     assert config.encrypt_key and config.tls.verify_server_hostname and config.tls.internal_rpc.verify_incoming
     assert not config.without_effect
+
+
+def test_secure_flushes_each_file_to_disk_before_the_file_gets_its_name(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder, flushed = tmp_path / "secured", {}
+
+    def note(descriptor: int) -> None:
+        status = os.fstat(descriptor)
+        [name] = [path.name for path in folder.rglob("*") if path.stat().st_ino == status.st_ino]
+        flushed[status.st_ino] = status.st_size, name.endswith(TEMPORARY_SUFFIX)
+
+    monkeypatch.setattr("pyconsul_cli.atomic_file.sync_to_disk", note)
+    secured(run, folder, *THREE)
+    for name, data in contents(folder).items():
+        assert flushed.get((folder / name).stat().st_ino) == (len(data), True), name
+
+
+def test_secure_replaces_a_symlink_and_leaves_its_target_alone(run: Run, tmp_path: Path) -> None:
+    folder, target = tmp_path / "secured", tmp_path / "target"
+    secured(run, folder, *THREE)
+    certificate = folder / "docker1/etc/pyconsul.d/tls/agent.pem"
+    before = certificate.read_bytes()
+    certificate.rename(target)
+    certificate.symlink_to(target)
+    opened = SecuredFolder.open(folder)
+    assert opened is not None
+    opened.renew()
+    assert not certificate.is_symlink() and target.read_bytes() == before
 
 
 def test_secure_sets_key_history_require_write_and_warns_of_hosts_without_it(run: Run, tmp_path: Path) -> None:
