@@ -189,13 +189,18 @@ class Bucket:
         return aws, client
 
     def _request(self, request: Callable[[Any], T]) -> T:
+        from botocore.parsers import ResponseParserError
+
+        from pyconsul.net.outbound.aws import UNKNOWN_FORMAT
+
         aws, client = self._connection = self._connection or self._connect()
         try:
             return request(client)
         except Exception as error:  # boto3 and its credential providers have no common exception class.
             aws.close()
             self._connection = None  # Reconnect next time: a skipped credential provider may work by then.
-            raise CommandError(aws.explain(f"Error asking {self.name}: {error}")) from error
+            why = UNKNOWN_FORMAT if isinstance(error, ResponseParserError) else error
+            raise CommandError(aws.explain(f"Error asking {self.name}: {why}")) from error
 
 
 def _is_amazon(endpoint: str) -> bool:

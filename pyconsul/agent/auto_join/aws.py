@@ -24,10 +24,10 @@ _is_throttling = re.compile("Throttl|RequestLimitExceeded|TooManyRequests").sear
 def addresses(pairs: Mapping[str, str]) -> list[str]:
     try:
         import boto3  # noqa: F401 - whether the extra is there
-        from botocore import config, exceptions
+        from botocore import config, exceptions, parsers
     except ModuleNotFoundError:
         raise missing_extra("boto3", "aws") from None
-    from pyconsul.net.outbound.aws import AwsSession
+    from pyconsul.net.outbound.aws import UNKNOWN_FORMAT, AwsSession
 
     service = "ecs" if pairs.get("service") == "ecs" else "ec2"
     endpoint = pairs.get("endpoint") or None
@@ -58,6 +58,8 @@ def addresses(pairs: Mapping[str, str]) -> list[str]:
             text = f"{error.operation_name} failed: {said.get('Code')}: {first_line}"
         except (exceptions.ConnectionError, exceptions.ReadTimeoutError) as error:
             text = redact(str(error))
+        except parsers.ResponseParserError:
+            text = f"status {aws.last_status}: {UNKNOWN_FORMAT}"
         except exceptions.BotoCoreError as error:
             text = f"boto3 failed with {type(error).__name__}"
         raise DiscoveryError(aws.explain(scrubbed(text, *secrets)))
