@@ -1,7 +1,8 @@
 """HTTP/1.1 on a blocking socket: one request at a time, no timeout by default, Go's error messages.
 
-Written by hand because ``http.client`` takes longer to import than a whole command may run
-(docs/decisions/0008-command-line-client.md). A header block, chunk size line or trailer line has at most 128 KiB.
+Unlike ``http.client``, it tells whether a failed request may have been sent, notices a refusal during an upload, and
+can be aborted from another thread (docs/decisions/0008-command-line-client.md). A header block, chunk size line or
+trailer line has at most 128 KiB.
 """
 
 from __future__ import annotations
