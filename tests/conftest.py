@@ -15,6 +15,7 @@ from hypothesis.internal.conjecture import junkdrawer, providers
 
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.system import limits
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.testing.processes import blocked_ms
 from tests.kit.processes_forking import forked_agents
 from tests.support import netns, platforms, selection
@@ -49,7 +50,7 @@ junkdrawer._gc_initialized = True
 def reached_limits(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> Callable[[], list[Any]]:
     """The fields of this test's warnings about limits."""
     monkeypatch.setattr(limits, "_times", Counter())
-    monkeypatch.setattr(limits, "_muted_until", {})
+    monkeypatch.setattr(limits, "_throttle", LogThrottle(limits.LOG_INTERVAL_SECONDS))
     return lambda: [record.pairs for record in caplog.records if record.msg == limits.MESSAGE]
 
 

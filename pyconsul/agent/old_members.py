@@ -9,6 +9,7 @@ from pyconsul.formats import FORMAT_1, OLDEST_PEER, RELEASE_TAG, RELEASES, forma
 from pyconsul.gossip.foreign import is_ours
 from pyconsul.gossip.member import ALIVE, Member
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 
 REMEDY = "Stop all agents and upgrade them together, or first upgrade all agents to 0.8.0"
 TOO_OLD = (
@@ -27,11 +28,10 @@ class OldMembers:
 
     def __init__(self, logger: logging.Logger) -> None:
         self._logger = logger
-        self._warned_of: set[str] = set()
+        self._throttle = LogThrottle()
 
     def check(self, members: Iterable[Member]) -> None:
         for member in members:
-            if is_too_old(member.tags) and member.status == ALIVE and member.name not in self._warned_of:
-                self._warned_of.add(member.name)
+            if is_too_old(member.tags) and member.status == ALIVE and self._throttle.allows(member.name):
                 version = member.tags.get(RELEASE_TAG, RELEASES[FORMAT_1])
                 self._logger.warning(TOO_OLD, extra=pairs(member=member.name, version=version))

@@ -3,40 +3,39 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
 from pyconsul.net.http.response import Response
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_warnings
+from pyconsul.system.log_throttle import LogThrottle
 
 log = logging.getLogger("agent.http")
 
-SUBJECTS_MAX = 1024
+WARNINGS_MAX = 1024
 
 
 class WarnOnce:
-    """A logger that warns only once about each subject, and about at most ``SUBJECTS_MAX`` subjects.
+    """A logger that logs each warning only once, and at most ``WARNINGS_MAX`` different ones.
 
-    ``about`` describes the subjects in the message that is logged when this limit is reached.
+    ``about`` describes their subjects in the message that is logged when this limit is reached.
     """
 
     def __init__(self, about: str) -> None:
         self._about = about
-        self._seen: set[int] = set()
-        """The subjects already warned about. Only hashes are stored, because clients can send very long names."""
+        self._throttle = LogThrottle(subjects_max=WARNINGS_MAX)
 
-    def warn(self, subject: Hashable, text: str) -> None:
-        if len(self._seen) < SUBJECTS_MAX and hash(subject) not in self._seen:
-            self._seen.add(hash(subject))
+    def warn(self, text: str) -> None:
+        if self._throttle.allows(hash(text)):  # Only the hash is kept, because clients can send very long names.
             log.warning(text)
-            if len(self._seen) == SUBJECTS_MAX:
-                log.warning(f"Further warnings about {self._about} are not logged: there were {SUBJECTS_MAX}")
+            if self._throttle.is_full:
+                log.warning(f"Further warnings about {self._about} are not logged: there were {WARNINGS_MAX}")
 
     def report(self, response: Response, warnings: Sequence[str]) -> Response:
         """Adds warnings to a successful response, and logs those that were not logged before."""
         for warning in warnings if response.status == 200 else ():
-            self.warn(warning, warning)
+            self.warn(warning)
         return warned(response, warnings)
 
 

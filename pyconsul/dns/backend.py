@@ -16,7 +16,6 @@ from pyconsul.dns.lookups import NOTHING, Fetch, Lookup, Lookups, Shuffled, afte
 from pyconsul.dns.names import NODE, QUERY, ParsedName
 from pyconsul.dns.search import InstanceCache, Instances, is_healthy
 from pyconsul.dns.settings import DnsSettings
-from pyconsul.dns.warnings import OnceWarnings
 from pyconsul.dns.zone import Reply, Zone
 from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import Health, Service
@@ -26,11 +25,15 @@ from pyconsul.state.query_execution import QuerySource, order_of_instances
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller, reported_as
+from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.system.tasks import Tasks
 from pyconsul.system.time_slices import in_steps
 
 NO_SERVICE = Service("", "", "")
 NO_FAILOVER = Failover()
+LEFT_OUT_WARNINGS_MAX = 100
+"""The most services about which ``LEFT_OUT`` is logged, once each."""
 LEFT_OUT = "An instance is left out of SRV answers, because its address is neither an IP address nor a host name"
 
 log = logging.getLogger("agent.dns")
@@ -91,7 +94,7 @@ class Answerer:
         self._clock = clock
         self._random = random
         self._tasks = Tasks(reported_as("a DNS lookup"))
-        self._warnings = OnceWarnings(log)
+        self._left_out_throttle = LogThrottle(subjects_max=LEFT_OUT_WARNINGS_MAX)
 
     def zone(self, request: DnsRequest, lookups: Lookups) -> Zone:
         domain = request.domain or request.settings.domain
@@ -99,7 +102,8 @@ class Answerer:
         return Zone(request.settings, self._datacenter, domain, now, lookups.find, request.most, self._warn_of_address)
 
     def _warn_of_address(self, service: str, address: str) -> None:
-        self._warnings.warn(LEFT_OUT, service, service=service, address=shortened(address))
+        if self._left_out_throttle.allows(service):
+            log.warning(LEFT_OUT, extra=pairs(service=service, address=shortened(address)))
 
     def lookups(self, lookup: Lookup) -> Lookups:
         return Lookups(lookup, self._random, self._tasks)

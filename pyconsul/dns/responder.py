@@ -19,13 +19,13 @@ from pyconsul.dns.names import in_domain, is_host_name
 from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.truncation import encode_reply, limits_of
-from pyconsul.dns.warnings import OnceWarnings
 from pyconsul.dns.wire import Question, RcodeError, read_question
 from pyconsul.dns.zone import Item, Reply
 from pyconsul.errors import PyconsulError, RateLimitError
 from pyconsul.state.cache import Cache
 from pyconsul.system.clock import Random
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics, SampledTimer
 from pyconsul.telemetry.names import DNS_DOMAIN, DNS_REVERSE
@@ -34,6 +34,8 @@ REVERSE = ("in-addr.arpa", "ip6.arpa")
 EXTERNAL_NAMES_MAX = 16
 """The maximum number of names outside the zone that are resolved through recursors for one response."""
 
+WARNINGS_MAX = 100
+"""The most warnings about incomplete responses. Each is logged once, because clients repeat their queries."""
 MISSING_INSTANCES = (
     "Not all instances fit into an SRV answer. If the client needs all, raise its EDNS size "
     "(HAProxy: accepted_payload_size)"
@@ -70,7 +72,7 @@ class Responder:
         """Encoded responses to node lookups, keyed by the query message without its ID."""
         self._recursors = Recursors(random)
         self._logger = logger
-        self._warnings = OnceWarnings(logger)
+        self._throttle = LogThrottle(subjects_max=WARNINGS_MAX)
         self._tasks = Tasks(lambda error: logger.error("a DNS question failed", exc_info=error))
 
     async def stop(self) -> None:
@@ -161,12 +163,14 @@ class Responder:
 
         A load balancer drops the missing instances.
         """
-        is_due = self._warnings.is_due(MISSING_INSTANCES, name)
-        if is_due and all(is_host_name(item.record.target) for item in reply.items):
-            self._warnings.warn(MISSING_INSTANCES, name, name=name, bytes=size)
+        subject = MISSING_INSTANCES, name
+        is_due = self._throttle.would_allow(subject)
+        if is_due and all(is_host_name(item.record.target) for item in reply.items) and self._throttle.allows(subject):
+            self._logger.warning(MISSING_INSTANCES, extra=pairs(name=name, bytes=size))
 
     def _warn_of_missing_addresses(self, name: str) -> None:
-        self._warnings.warn(MISSING_ADDRESSES, name, name=name)
+        if self._throttle.allows((MISSING_ADDRESSES, name)):
+            self._logger.warning(MISSING_ADDRESSES, extra=pairs(name=name))
 
     def _start(self, work: Coroutine[Any, Any, None], question: Question, send: Send) -> None:
         """Runs ``work``, which sends the answer. If it raises, the answer is SERVFAIL, and ``_tasks`` logs why."""

@@ -10,6 +10,7 @@ from pyconsul.codec.host_port import join_host_port
 from pyconsul.system.descriptors import is_reserved
 from pyconsul.system.failures import report
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 
 NO_DESCRIPTORS = "too many open files: raise the limit for this process (ulimit -n, LimitNOFILE)"
 LOG_INTERVAL_SECONDS = 10.0
@@ -98,13 +99,11 @@ class RefusalLog:
         self.count = 0
         self._logger = logger
         self._message = message
-        self._muted: set[str] = set()
+        self._throttle = LogThrottle(LOG_INTERVAL_SECONDS, REASONS_MAX)
 
     def log(self, transport: asyncio.BaseTransport, why: str) -> None:
         self.count += 1
-        if why not in self._muted and len(self._muted) < REASONS_MAX:
-            self._muted.add(why)
-            asyncio.get_running_loop().call_later(LOG_INTERVAL_SECONDS, self._muted.discard, why)
+        if self._throttle.allows(why, now=asyncio.get_running_loop().time()):
             self._logger.warning(
                 self._message,
                 extra=pairs(peer=address_of(transport) or "local", reason=why, refused_so_far=self.count),

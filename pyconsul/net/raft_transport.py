@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from collections import deque
 from collections.abc import Callable
 
@@ -21,6 +20,7 @@ from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialer, dial_failure
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.system.retry import RetryPolicy
 
 REDIAL = RetryPolicy(0.05, 1.0)
@@ -56,7 +56,7 @@ class _Peer:
         self._timer: asyncio.TimerHandle | None = None
         self._has_sent = False  # Whether `send` was called since the last `_check`.
         self._stalls: deque[float] = deque(maxlen=LOSSY_STALLS)
-        self._warned = -math.inf
+        self._lossy_throttle = LogThrottle(WARN_SECONDS)
 
     def send(self, payload: bytes) -> None:
         if self._connection is not None:
@@ -147,8 +147,7 @@ class _Peer:
         self._stalls.append(now)
         if len(self._stalls) == LOSSY_STALLS and now - self._stalls[0] <= LOSSY_SECONDS:
             self._transport.on_lossy(self.address)
-            if now - self._warned >= WARN_SECONDS:
-                self._warned = now
+            if self._lossy_throttle.allows(now=now):
                 self._transport.logger.warning("the link to a raft peer loses packets", extra=pairs(peer=self.address))
 
     def _unexpected(self, connection: FrameConnection, payloads: list[bytes]) -> None:

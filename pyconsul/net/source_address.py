@@ -8,6 +8,7 @@ import logging
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import detached
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.system.oserrors import errno_text
 
 HEAD_START_SECONDS = 0.5
@@ -28,7 +29,7 @@ class SourceAddress:
     def __init__(self, address: str, logger: logging.Logger) -> None:
         self._address = address
         self._logger = logger
-        self._muted: set[str] = set()
+        self._throttle = LogThrottle(WARNING_SECONDS)
 
     async def connect(self, host: str, port: int) -> asyncio.Transport:
         """Connects to ``host:port``, and returns a transport on which the caller sets its own protocol.
@@ -66,10 +67,8 @@ class SourceAddress:
                     spare.close()
 
     def _warn(self, host: str, port: int, source: str, error: OSError | None) -> None:
-        if host in self._muted:
+        if not self._throttle.allows(host, now=asyncio.get_running_loop().time()):
             return
-        self._muted.add(host)
-        asyncio.get_running_loop().call_later(WARNING_SECONDS, self._muted.discard, host)
         why = "i/o timeout" if error is None else errno_text(error)
         fields = pairs(server=join_host_port(host, port), bind_addr=self._address, source=source, error=why)
         self._logger.warning(UNBOUND, extra=fields)

@@ -11,6 +11,7 @@ from collections import Counter
 from time import monotonic
 
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 
 MESSAGE = "Limit reached"
 LOG_INTERVAL_SECONDS = 10.0
@@ -18,7 +19,7 @@ LOG_INTERVAL_SECONDS = 10.0
 log = logging.getLogger("agent")
 
 _times: Counter[str] = Counter()
-_muted_until: dict[str, float] = {}
+_throttle = LogThrottle(LOG_INTERVAL_SECONDS)
 
 
 def limit_reached(name: str, maximum: float, effect: str) -> None:
@@ -27,7 +28,5 @@ def limit_reached(name: str, maximum: float, effect: str) -> None:
     Each limit is logged at most once per ``LOG_INTERVAL_SECONDS``.
     """
     _times[name] += 1
-    now = monotonic()
-    if now >= _muted_until.get(name, now):
-        _muted_until[name] = now + LOG_INTERVAL_SECONDS
+    if _throttle.allows(name, now=monotonic()):
         log.warning(MESSAGE, extra=pairs(limit=name, max=maximum, effect=effect, times_so_far=_times[name]))

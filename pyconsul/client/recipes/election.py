@@ -30,6 +30,7 @@ from pyconsul.client.threads import Latch
 from pyconsul.client.transport import Transport
 from pyconsul.client.txn import TransactionError
 from pyconsul.system.forks import Owner
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.system.retry import RetryPolicy
 
 if TYPE_CHECKING:
@@ -70,7 +71,7 @@ class _Candidacy(RecipeLock):
         """The unfinished ``to_thread`` calls, each with a future whose cancellation keeps the call from starting."""
         self.work: asyncio.Future[None] | None = None
         """The task that runs the leader's work; None once the campaign has cancelled it."""
-        self._has_warned = False
+        self._late_call_throttle = LogThrottle()
 
     @property
     def remaining_s(self) -> float:
@@ -106,8 +107,7 @@ class _Candidacy(RecipeLock):
         start.add_done_callback(lambda _: thread.cancel())
 
     def warn_of_late_call(self, function: Callable[..., object]) -> None:
-        if not self._has_warned:
-            self._has_warned = True
+        if self._late_call_throttle.allows():
             name = getattr(getattr(function, "func", function), "__qualname__", type(function).__name__)
             late = f"leadership.to_thread does not run {name}: the term as leader of {self.key} has ended"
             self._requests.warn([f"{late}. For cleanup, use asyncio.to_thread"])

@@ -103,7 +103,7 @@ class AntiEntropyHandlers:
 
     def _warn_of(self, command: AnyCommand) -> None:
         for warning in service_warnings(command.service) if isinstance(command, Register) else ():
-            self._warnings.warn(warning, warning)
+            self._warnings.warn(warning)
 
     def on_catalog(self, argument: tuple[str, str, ReadMode], reply: Reply) -> None:
         self._replies.start(self._catalog(*argument), reply)

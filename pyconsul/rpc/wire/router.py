@@ -32,6 +32,7 @@ from pyconsul.rpc.wire.grpc_status import GrpcStatusError
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_CROSS_DC
 
@@ -113,8 +114,7 @@ class WanRouter:
         self._servers: dict[str, ServerList] = {}
         self._callers: dict[str, ConsulRpcClient] = {}
         """The RPC client for each remote server, by its address."""
-        self._logged_at: dict[str, float] = {}
-        """When a failed call was last logged, by datacenter."""
+        self._failure_throttle = LogThrottle(LOG_SECONDS)
 
     def update(self, servers: Collection[ServerInfo]) -> None:
         """Updates the routing table from a list of the servers of all datacenters, whatever their gossip status."""
@@ -281,9 +281,7 @@ class WanRouter:
 
     def failed(self, datacenter: str, method: str, server: str, error: PyconsulError) -> None:
         """Logs a call that got no usable reply, at most once a second per datacenter."""
-        now = asyncio.get_running_loop().time()
-        if now - self._logged_at.get(datacenter, -LOG_SECONDS) >= LOG_SECONDS:
-            self._logged_at[datacenter] = now
+        if self._failure_throttle.allows(datacenter, now=asyncio.get_running_loop().time()):
             what = pairs(server=server, datacenter=datacenter, method=method, error=error)
             log.warning("RPC failed to server in DC", extra=what)
 

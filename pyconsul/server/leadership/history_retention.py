@@ -16,6 +16,7 @@ from pyconsul.state.fsm.commands import HistoryExclude, HistoryForget, HistoryKe
 from pyconsul.state.history.limits import excess
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 
 CHECK_SECONDS = 10.0
 """How often the leader checks the key history. Between two checks, the history may exceed its size limit."""
@@ -36,7 +37,7 @@ class HistoryRetention:
         self._excluded = tuple(sorted({prefix.encode() for prefix in settings.exclude_prefixes}))
         self._formats = formats
         self._expiry = HistoryExpiry(clock, logger, settings.max_age_seconds)
-        self._has_warned = False
+        self._exclusion_throttle = LogThrottle()
 
     async def lead(self) -> None:
         """Calls ``check`` every ``CHECK_SECONDS``, until it is cancelled."""
@@ -77,8 +78,7 @@ class HistoryRetention:
         try:
             await self._consensus.write(HistoryExclude(list(self._excluded), self._now_ms()))
         except NotYetError as error:
-            if changes and not self._has_warned:
-                self._has_warned = True
+            if changes and self._exclusion_throttle.allows():
                 self._logger.warning(
                     "key_history.exclude_prefixes: these keys are recorded, and forgotten every ten seconds",
                     extra=pairs(until=error),

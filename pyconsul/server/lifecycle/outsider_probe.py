@@ -15,6 +15,7 @@ from pyconsul.server.lifecycle.lineage_rpc import LineageAnswer, ask_lineage
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.system.retry import RetryPolicy
 
 VERDICT_SECONDS = 3.0
@@ -52,7 +53,7 @@ class OutsiderProbe:
         self._raft = consensus.raft
         self._clock = clock
         self._logger = logger
-        self._logged_at: dict[tuple[str, str], float] = {}  # When each message was last logged about each node name.
+        self._throttle = LogThrottle(LOG_SECONDS)
 
     async def ask(self, server: ServerInfo) -> LineageAnswer:
         client = self._consensus.pool.client(server.rpc_address)
@@ -71,8 +72,5 @@ class OutsiderProbe:
 
     def log(self, message: str, name: str, **fields: object) -> None:
         """Logs an error about the node ``name``, unless the same one was logged within ``LOG_SECONDS``."""
-        now = self._clock.monotonic()
-        self._logged_at = {key: at for key, at in self._logged_at.items() if now - at < LOG_SECONDS}
-        if (message, name) not in self._logged_at:
-            self._logged_at[message, name] = now
+        if self._throttle.allows((message, name), now=self._clock.monotonic()):
             self._logger.error(message, extra=pairs(**fields))

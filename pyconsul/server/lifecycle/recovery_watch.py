@@ -23,6 +23,7 @@ from pyconsul.server.peer_rpc.rpc_replies import send_reply
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock
+from pyconsul.system.log_throttle import LogThrottle
 
 SPLIT_SECONDS = 5.0
 LOG_SECONDS = 60.0
@@ -76,13 +77,12 @@ class RecoveryWatch:
 
     async def watch_for_split(self) -> None:
         """Keeps ``warnings`` current, and logs them once a minute, until it is cancelled."""
-        log_at = self._clock.monotonic()
+        throttle = LogThrottle(LOG_SECONDS)
         while True:
             await asyncio.sleep(SPLIT_SECONDS)
             warning = await self._find_split()
             self.warnings = [warning] if warning else []
-            if warning and self._clock.monotonic() >= log_at:
-                log_at = self._clock.monotonic() + LOG_SECONDS
+            if warning and throttle.allows(now=self._clock.monotonic()):
                 self._logger.error("%s", warning)
 
     async def _find_split(self) -> str:
