@@ -90,7 +90,7 @@ class Network:
                 self.runtime.push(self.delay(), IO, partial(self._arrive, sender, target, payload))
 
     def _arrive(self, sender: Node, target: Node, payload: bytes) -> None:
-        if self.cut(sender, target) or target.process is None or target.on_payloads is None:
+        if self.cut(sender, target) or target.process is None or target.server is None or target.on_payloads is None:
             self.checker.count("message cut off")
             return
         process, receive = target.process, target.on_payloads
