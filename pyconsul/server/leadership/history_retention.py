@@ -5,18 +5,16 @@ from __future__ import annotations
 import logging
 
 from pyconsul.config.sections import KeyHistory
-from pyconsul.errors import NotYetError
 from pyconsul.formats import FORMAT_3, FORMAT_4
 from pyconsul.model.history import Gap
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.history_expiry import HistoryExpiry
 from pyconsul.server.leadership.retry import Retry
-from pyconsul.state.fsm.commands import HistoryExclude, HistoryForget, HistoryKeep, HistoryTrim
+from pyconsul.state.fsm.commands import HistoryExclude, HistoryKeep, HistoryTrim
 from pyconsul.state.history.limits import excess
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
-from pyconsul.system.log_throttle import LogThrottle
 
 CHECK_SECONDS = 10.0
 """How often the leader checks the key history. Between two checks, the history may exceed its size limit."""
@@ -37,7 +35,6 @@ class HistoryRetention:
         self._excluded = tuple(sorted({prefix.encode() for prefix in settings.exclude_prefixes}))
         self._formats = formats
         self._expiry = HistoryExpiry(clock, logger, settings.max_age_seconds)
-        self._exclusion_throttle = LogThrottle()
 
     async def lead(self) -> None:
         """Calls ``check`` every ``CHECK_SECONDS``, until it is cancelled."""
@@ -70,27 +67,12 @@ class HistoryRetention:
             self._logger.info("the history of keys begins")
 
     async def _exclude(self) -> None:
-        """Writes the setting ``exclude_prefixes`` to the replicated state.
-
-        While a server is too old for that command, each call erases the history of the excluded keys instead.
-        """
+        """Writes the setting ``exclude_prefixes`` to the replicated state."""
         changes = self._consensus.store.history.excluded != self._excluded
-        try:
-            await self._consensus.write(HistoryExclude(list(self._excluded), self._now_ms()))
-        except NotYetError as error:
-            if changes and self._exclusion_throttle.allows():
-                self._logger.warning(
-                    "key_history.exclude_prefixes: these keys are recorded, and forgotten every ten seconds",
-                    extra=pairs(until=error),
-                )
-            for prefix in self._excluded:
-                await self._consensus.write(HistoryForget(prefix, True))
-        else:
-            if changes:
-                self._logger.info(
-                    "key_history.exclude_prefixes has changed",
-                    extra=pairs(prefixes=list(self._settings.exclude_prefixes)),
-                )
+        await self._consensus.write(HistoryExclude(list(self._excluded), self._now_ms()))
+        if changes:
+            prefixes = list(self._settings.exclude_prefixes)
+            self._logger.info("key_history.exclude_prefixes has changed", extra=pairs(prefixes=prefixes))
 
     async def _enforce_limits(self) -> None:
         settings, consensus = self._settings, self._consensus
