@@ -96,6 +96,8 @@ class Writer:
         self._last = ""
         """The name of the last change that was written."""
         self.written = self.skipped = 0
+        self.in_doubt: Sequence[CheckedWrite] = ()
+        """The changes of a request whose outcome is unknown."""
 
     def skip(self, name: str, reason: str) -> None:
         self.skipped += 1
@@ -112,15 +114,16 @@ class Writer:
                     self._write_batch(batches, batch)
                     self._progress(f"{self.written:,} of {len(changes):,} keys")
             except ClientError as error:
-                in_doubt = batch if may_have_written(error) else []
-                raise CommandError(f"Error! {error}\n{self._how_far(len(changes), in_doubt)}") from error
+                self.in_doubt = batch if may_have_written(error) else []
+                raise CommandError(f"Error! {error}\n{self._how_far(len(changes))}") from error
             except KeyboardInterrupt as interrupt:
-                raise CommandError(f"Interrupted. {self._how_far(len(changes), batch)}", INTERRUPTED) from interrupt
+                self.in_doubt = batch
+                raise CommandError(f"Interrupted. {self._how_far(len(changes))}", INTERRUPTED) from interrupt
 
-    def _how_far(self, count: int, in_doubt: Sequence[CheckedWrite]) -> str:
+    def _how_far(self, count: int) -> str:
         text = f"{self.written:,} of {count:,} changes were written"
         text += f", in order up to {self._last}." if self.written else "."
-        if in_doubt:
+        if in_doubt := self.in_doubt:
             names = f"{in_doubt[0].name} to {in_doubt[-1].name}" if in_doubt[1:] else in_doubt[0].name
             text += f" It is unknown whether the next {len(in_doubt)} were: {names}."
         return f"{text} To finish, run the command again."

@@ -115,6 +115,20 @@ def test_the_undo_that_sync_prints_takes_back_all_its_transactions(kv, client, b
     assert kv(*undo[2:], "-yes")[0] == 0 and stored(client) == before
 
 
+def test_sync_prints_its_undo_if_it_is_unknown_whether_its_only_transaction_was_written(kv, client, before_transaction):
+    def write_and_interrupt(number, operations):
+        if number == 1:
+            client.request("PUT", "/v1/txn", body=json.dumps(operations).encode())
+            raise KeyboardInterrupt
+
+    fill(client, {"app/gone": "x"})
+    save(a="1")
+    before_transaction(write_and_interrupt)
+    undo = shlex.split(kv(*SYNC)[1].splitlines()[-1])
+    assert stored(client) == {"app/a": "1"} and undo[1:3] == ["kv", "undo"]
+    assert kv(*undo[2:], "-yes")[0] == 0 and stored(client) == {"app/gone": "x"}
+
+
 @pytest.mark.parametrize("plan", [(404, b""), (200, b'{"Index": 7}')], ids=["no history", "excluded prefix"])
 def test_sync_prints_no_undo_for_a_folder_without_a_history(run, environ, agent, plan):
     agent.answers["GET /v1/undo/app/"] = plan
