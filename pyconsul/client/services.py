@@ -81,6 +81,9 @@ class AsyncServices:
         ttl = {"TTL": format_seconds(ttl_s), "DeregisterCriticalServiceAfter": format_seconds(deregister_after_s)}
         definition = _definition(name, port, address, id or name, tags, meta, ttl)
         if check:
+            ttl_id = definition["Check"]["CheckID"]
+            if any(field.lower() == "checkid" and value == ttl_id for field, value in check.items()):
+                raise ValueError(f"{ttl_id} is the ID of the instance's TTL check: leave out CheckID")
             definition["Checks"] = [{"CheckID": probe_id(id or name), **check}]
         return AsyncRegistration(self._requests, definition, ttl_s)
 

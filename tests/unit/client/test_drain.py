@@ -64,6 +64,12 @@ async def test_a_second_ttl_check_is_refused(link):
         link.client.services.registered("shop", check={"TTL": "5s"})
 
 
+@pytest.mark.parametrize("field", ["CheckID", "checkid"])
+async def test_a_check_that_would_replace_the_ttl_check_is_refused(link, field):
+    with pytest.raises(ValueError, match="service:shop-1"):
+        link.client.services.registered("shop", id="shop-1", check={field: "service:shop-1", "TCP": "127.0.0.1:80"})
+
+
 async def test_the_check_of_a_crashed_predecessor_is_removed_but_maintenance_stays(link):
     client = link.client
     await client.services.register("shop", check={"CheckID": "service:shop:answers", "TTL": "1h"})
