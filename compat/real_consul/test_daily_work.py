@@ -13,6 +13,7 @@ import subprocess
 import pytest
 
 import pyconsul
+from pyconsul.acl.resolver import ANONYMOUS_ID
 from tests.kit.processes import PYCONSUL, new_token
 from tests.support.paths import ROOT
 
@@ -31,6 +32,7 @@ class Lab:
     def __init__(self, server, is_consul, folder):
         self.is_consul, self.folder, self.address = is_consul, folder, server.http_url
         self.token = new_token(server, "daily", RULES + JOB_RULES)
+        self.management = server.token
         self.client = pyconsul.Client(server.http_url, server.token)
 
     def run(self, *words, token=None):
@@ -85,6 +87,23 @@ def test_a_folder_with_hidden_keys_is_an_error_unless_that_is_allowed(lab):
             assert code == 1 and "-allow-partial" in output, output
         assert lab.run("kv", name, "-allow-partial", *words)[0] == 0
     assert lab.client.kv.keys() == ["app/open", "half/hidden", "new/open"]
+
+
+def test_settings_need_a_token_unless_the_anonymous_token_may_read_the_whole_folder(lab):
+    def let_anybody_read(rule):
+        lab.client.acl.put_policy("anybody", rule + ' { policy = "read" }')
+        update = ["acl", "token", "update", f"-accessor-id={ANONYMOUS_ID}", "-policy-name=anybody"]
+        assert lab.run(*update, token=lab.management)[0] == 0
+
+    lab.client.kv["app/a"] = lab.client.kv["app/b"] = "1"
+    with pyconsul.Client(lab.address, "") as anonymous:
+        for rule in ('key "other"', 'key "app/a"'):
+            let_anybody_read(rule)
+            with pytest.raises(pyconsul.PermissionDenied), anonymous.settings("app", dict):
+                pytest.fail("the block was entered")
+        let_anybody_read('key_prefix "app/"')
+        with anonymous.settings("app", dict) as settings:
+            assert settings.value == {"a": "1", "b": "1"}
 
 
 def test_a_job_runs_once_with_the_rules_of_the_tutorial(lab):
