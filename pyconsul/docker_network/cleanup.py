@@ -26,7 +26,7 @@ async def clean_up_host(engine_socket: str, plugin_socket: Path, data_dir: Path)
     known = KnownNetworks(data_dir)
     engine = DockerEngine(engine_socket, known)
     plugin = Plugin(plugin_socket, lambda: None, Findings(SystemClock()))
-    segments = Segments("", ADDRESS)
+    segments = Segments("", ADDRESS, data_dir)
     try:
         await plugin.start()
         for network, _ in await shared_networks(engine_socket, data_dir):

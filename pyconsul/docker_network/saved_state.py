@@ -1,10 +1,10 @@
-"""Saves and loads the two cache files that the plugin keeps across restarts.
+"""Saves and loads the files that the plugin keeps across restarts.
 
 ``view.json`` is the last view of the KV store, so that names resolve without an agent or a quorum. It is never used for
 allocation or reconciliation. ``addresses.json`` lists the dynamic addresses that this host prefers to reuse, if they
-are free.
+are free. ``wireguard.json`` has this host's private key.
 
-Either file may be stale or missing, and errors are only logged. All functions block.
+Each file may be stale or missing, and errors in reading or writing one are only logged. All functions block.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TypeVar
+from typing import Annotated, TypeVar
 
 import msgspec
 
@@ -25,6 +25,9 @@ from pyconsul.system.log import pairs
 
 VIEW = "view.json"
 ADDRESSES = "addresses.json"
+KEY = "wireguard.json"
+
+PrivateKey = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$")]
 
 T = TypeVar("T")
 
@@ -50,6 +53,24 @@ def load_addresses(folder: Path) -> list[tuple[int, str]]:
 
 def save_addresses(folder: Path, addresses: list[tuple[int, str]]) -> None:
     _save(folder / ADDRESSES, addresses)
+
+
+def load_key(folder: Path, address: str) -> str:
+    """Loads the private WireGuard key of the host at ``address``, or returns "" if it has none.
+
+    The key is tied to the address, because a cloned machine has a copy of the file, and two peers cannot share a key.
+    """
+    keys = _load(folder / KEY, lambda data: msgspec.json.decode(data, type=list[tuple[str, PrivateKey]]))
+    return dict(keys).get(address, "")
+
+
+def save_key(folder: Path, address: str, key: str) -> None:
+    _save(folder / KEY, [(address, key)])
+
+
+def delete_key(folder: Path) -> None:
+    """Raises OSError if the key stays."""
+    (folder / KEY).unlink(missing_ok=True)
 
 
 def _load(path: Path, decode: Callable[[bytes], T]) -> T:

@@ -23,10 +23,10 @@ pytestmark = [
 ]
 
 DO = """
-import json, sys
+import json, pathlib, sys
 from pyconsul.docker_network.wireguard import Wireguard
 name, address, *given = sys.argv[1:]
-print(getattr(Wireguard(address), name)(*map(json.loads, given)))
+print(getattr(Wireguard(address, pathlib.Path("/run/plugin")), name)(*map(json.loads, given)))
 """
 HANDSHAKES = ("ip", "netns", "exec", "pyconsul.encrypted", "wg", "show", "all", "latest-handshakes")
 
@@ -122,3 +122,18 @@ def test_encrypted_traffic_returns_after_the_wireguard_device_has_gone(hosts):
     one.shell("ip -netns pyconsul.encrypted link delete pyconsul-wg")
     wait_for_log(one, "The WireGuard device is gone")
     wait_for("packets pass again", partial(other.reaches, other.container, one.address("secret")))
+
+
+def test_a_rebooted_host_keeps_its_latest_key_and_so_reaches_a_host_whose_plugin_is_down(hosts):
+    one, other, _ = hosts
+    address = other.address("secret")
+    one.renew_key()
+    wait_for("the new key is used", partial(one.reaches, one.container, address))
+    key = one.key()
+    other.stop_helper()
+
+    one.lose_power()
+    one.boot()
+    one.engine.wait_until_serving()
+    wait_for("packets pass again", partial(one.reaches, one.container, address))
+    wait_for("the host has published its former key", lambda: one.key() == key)

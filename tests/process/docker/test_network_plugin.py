@@ -52,6 +52,8 @@ pytestmark = pytest.mark.slow
 
 VNI = 0x700001
 HERE = "127.0.0.1"
+DATA_DIR = Path("/run/plugin")
+"""Each scenario has a /run of its own."""
 PLAIN = Network(VNI, "10.77.0.0/24", "10.77.0.1", "docker1")
 ENCRYPTED = replace(PLAIN, options={"encrypted": ""})
 MACHINE = (
@@ -67,7 +69,7 @@ def show_tunnel() -> str:
 
 
 def new_paths() -> DataPlane:
-    segments = Segments(HERE, ADDRESS)
+    segments = Segments(HERE, ADDRESS, DATA_DIR)
     return DataPlane(segments, new_names(segments), Pinger(SystemClock()))
 
 
@@ -146,7 +148,7 @@ async def the_kernel_knows_the_addresses_of_connected_containers() -> None:
     for link, addresses in (("one", ["10.77.0.2", "fd00::2"]), ("other", ["10.77.0.3"])):
         await paths.segments.connect(VNI, link, mac_of(addresses[0]), addresses, mtu)
     await paths.segments.disconnect(VNI, "other")
-    assert await Segments("", ADDRESS).attached(VNI) == {"10.77.0.2", "fd00::2"}
+    assert await Segments("", ADDRESS, DATA_DIR).attached(VNI) == {"10.77.0.2", "fd00::2"}
     shown(VNI, "link", "set", "one", "alias", "")
     assert await paths.segments.attached(VNI) is None
 
@@ -169,7 +171,7 @@ async def an_old_kernel_carries_plain_networks_and_its_limits_are_named() -> Non
 
 async def a_name_server_of_the_host_works_beside_ours() -> None:
     """At the same port of all addresses, whoever starts first, as dnsmasq does."""
-    segments = Segments("", ADDRESS)
+    segments = Segments("", ADDRESS, DATA_DIR)
     for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
         with server_of_the_host(kind):
             ours = await segments.listen(None, 53, kind)
@@ -192,7 +194,7 @@ async def containers_of_all_networks_ask_the_resolver_of_the_host() -> None:
         subprocess.run(line.split(), check=True)
     resolv_conf = Path("/run/resolv.conf")
     resolv_conf.write_text("nameserver 127.0.0.1\n")
-    segments = Segments("", ADDRESS)
+    segments = Segments("", ADDRESS, DATA_DIR)
     names = new_names(segments, HostResolver(system_random(), ADDRESS, resolv_conf))
     await names.start()
     with server_of_the_host(socket.SOCK_DGRAM) as resolver:
@@ -289,7 +291,7 @@ async def wireguard_in_the_kernel_is_found_without_leaving_a_device() -> None:
 
         before = socket.if_nameindex()
         with patch.object(AsyncIPRoute, "link", link_of_kind):
-            assert await Segments(HERE, ADDRESS).can_encrypt() == is_found
+            assert await Segments(HERE, ADDRESS, DATA_DIR).can_encrypt() == is_found
         assert socket.if_nameindex() == before
 
 
@@ -324,7 +326,7 @@ async def a_plain_tunnel_is_replaced() -> None:
 
 async def encryption_comes_back() -> None:
     """Its device was a process that has ended. Without the tools, the plugin starts nevertheless."""
-    segments = Segments("127.0.0.1", ADDRESS)
+    segments = Segments("127.0.0.1", ADDRESS, DATA_DIR)
     before = await segments.encrypt({})
     await segments.make(VNI, (), is_encrypted=True)
     tunnel = show_tunnel()
@@ -335,13 +337,13 @@ async def encryption_comes_back() -> None:
     assert paths.key == ""
     os.environ["PATH"] = path
     await paths.make(ENCRYPTED)
-    assert paths.key not in ("", before)
+    assert paths.key == before
     assert show_tunnel() == tunnel
 
 
 async def encrypted_paths_outlive_a_restart_without_the_store() -> None:
     """The other hosts are known again only when there is a leader."""
-    segments = Segments("127.0.0.1", ADDRESS)
+    segments = Segments("127.0.0.1", ADDRESS, DATA_DIR)
     await segments.encrypt({"127.0.0.2": "B" * 42 + "A="})
     paths = new_paths()
     await paths.start(HERE)

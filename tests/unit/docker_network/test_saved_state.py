@@ -44,3 +44,19 @@ def test_the_files_that_a_plugin_of_format_6_saved_are_loaded():
     folder = ROOT / "tests/releases/docker-network/246c517e"
     assert load_view(folder).entries() == VIEW.entries()
     assert load_addresses(folder) == [(7, "10.77.0.9"), (7, "fd00:5::2")]
+
+
+def test_the_wireguard_key_is_private_and_is_not_used_by_a_clone_at_another_address(tmp_path):
+    key = "B" * 42 + "A="
+    saved_state.save_key(tmp_path, "10.0.0.1", key)
+    assert (tmp_path / saved_state.KEY).stat().st_mode & 0o777 == 0o600
+    assert [saved_state.load_key(tmp_path, address) for address in ("10.0.0.1", "10.0.0.2")] == [key, ""]
+    saved_state.delete_key(tmp_path)
+    assert saved_state.load_key(tmp_path, "10.0.0.1") == ""
+
+
+def test_a_damaged_wireguard_key_is_ignored_and_stays_out_of_the_log(tmp_path, caplog):
+    saved_state.save_key(tmp_path, "10.0.0.1", "B" * 43 + "=")
+    assert saved_state.load_key(tmp_path, "10.0.0.1") == ""
+    [record] = caplog.records
+    assert record.message == "Ignoring a damaged file" and "BBBB" not in repr(vars(record))
