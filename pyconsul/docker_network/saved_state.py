@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated, TypeVar
@@ -65,6 +66,8 @@ def load_key(folder: Path, address: str) -> str:
 
 
 def save_key(folder: Path, address: str, key: str) -> None:
+    with suppress(OSError):  # On a full disk, the next boot must not bring back the old key. ``_save`` logs the error.
+        delete_key(folder)
     _save(folder / KEY, [(address, key)])
 
 

@@ -25,7 +25,7 @@ from pyroute2 import AsyncIPRoute, IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
 from pyconsul.client.http.settings import Settings
-from pyconsul.docker_network import daemon
+from pyconsul.docker_network import daemon, saved_state
 from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.daemon import Daemon, Options
 from pyconsul.docker_network.data_plane import DataPlane
@@ -341,6 +341,20 @@ async def encryption_comes_back() -> None:
     assert show_tunnel() == tunnel
 
 
+async def the_key_of_a_running_device_replaces_a_missing_or_outdated_file() -> None:
+    """A plugin that kept no file may have made the device, or given it a new key."""
+    segments, file = Segments(HERE, ADDRESS, DATA_DIR), DATA_DIR / saved_state.KEY
+    await segments.encrypt({})
+    outdated = file.read_bytes()
+    await segments.encrypt({}, is_key_new=True)
+    current = file.read_bytes()
+    assert current != outdated
+    for spoil in (file.unlink, lambda: file.write_bytes(outdated)):
+        spoil()
+        await segments.encrypt({})
+        assert file.read_bytes() == current
+
+
 async def encrypted_paths_outlive_a_restart_without_the_store() -> None:
     """The other hosts are known again only when there is a leader."""
     segments = Segments("127.0.0.1", ADDRESS, DATA_DIR)
@@ -447,6 +461,7 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
         a_plugin_that_encrypts_new_networks_notes_a_lack_of_wireguard_until_it_is_installed,
         pytest.param(a_plain_tunnel_is_replaced, marks=needs_wireguard),
         pytest.param(encryption_comes_back, marks=needs_wireguard),
+        pytest.param(the_key_of_a_running_device_replaces_a_missing_or_outdated_file, marks=needs_wireguard),
         pytest.param(encrypted_paths_outlive_a_restart_without_the_store, marks=needs_wireguard),
         the_engine_waits_for_a_leader,
     ],
