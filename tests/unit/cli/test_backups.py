@@ -216,7 +216,7 @@ def test_s3_credentials_are_looked_up_again_after_they_were_not_found(
     with pytest.raises(CommandError, match='Unable to locate credentials; there is no profile "backups"'):
         bucket.names()
     (tmp_path / ".aws").mkdir()
-    (tmp_path / ".aws/credentials").write_text("[backups]\naws_access_key_id=A\naws_secret_access_key=b", "utf-16")
+    (tmp_path / ".aws/credentials").write_text("[backups]\naws_access_key_id=A\naws_secret_access_key=b")
     assert bucket.names() == ["a"]
 
 
