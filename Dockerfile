@@ -1,7 +1,7 @@
 # The image that `python3 dev.py image` makes without an engine: docs/reference/container.md.
 #   docker build -t pyconsul .
 #   docker run --rm -p 8500:8500 pyconsul      a server for trying things out
-ARG PYTHON=python:3.13-slim
+ARG PYTHON=python:3.15-slim
 
 FROM $PYTHON AS build
 COPY . /source

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """One command for everything a checkout is for.
 
-It needs Python 3.11 or later, git and access to a package index.
+It needs Python 3.15 or later, git and access to a package index.
 
 python3 dev.py serve    a server on this machine, data in ./pyconsul-data;
                         Ctrl-C and SIGTERM end it
@@ -26,8 +26,6 @@ python3 dev.py release  all of it with checks, tests, checksums and a tag:
                         `release 0.3.0`, `release --help`
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -35,6 +33,22 @@ import sys
 import venv
 from pathlib import Path
 from typing import NoReturn
+
+OLD_PYTHON = """\
+pyconsul needs Python 3.15 or later, and this is {}.
+
+Install it with your system's package manager, or from python.org. Without
+root, micromamba or conda can put it into a folder of its own:
+
+    micromamba create -y -p ~/python3.15 -c conda-forge python=3.15
+    export PATH=~/python3.15/bin:$PATH
+
+A host that only runs pyconsul needs no Python. Build the one file on another
+machine with `python3 dev.py bundle`, and copy it: docs/tutorial/install.md"""
+
+# This whole file keeps to the syntax of Python 3.6, so that old hosts get as far as this message.
+if sys.version_info < (3, 15):
+    sys.exit(OLD_PYTHON.format(sys.version.split()[0]))
 
 ROOT = Path(__file__).resolve().parent
 VENV = ROOT / ".venv"
@@ -64,24 +78,20 @@ def run(*command: str) -> int:
 
 
 def ready(extras: str = TOOLS) -> None:
-    """Makes .venv when it is missing, older than pyproject.toml or without the ``extras``."""
+    """Makes .venv when it is missing, of another Python, older than pyproject.toml or without the ``extras``."""
+    is_of_this_python = any(BIN.glob(f"pip{sys.version_info.major}.{sys.version_info.minor}*"))
     declared = (ROOT / "pyproject.toml").stat().st_mtime
     enough = (extras, TOOLS) if extras in TOOLS else (extras,)
     stamps = {VENV / f"pyconsul-installed{installed}" for installed in enough}
-    if any(stamp.exists() and stamp.stat().st_mtime >= declared for stamp in stamps):
+    if is_of_this_python and any(stamp.exists() and stamp.stat().st_mtime >= declared for stamp in stamps):
         return
-    if sys.version_info < (3, 11):  # noqa: UP036 (whoever runs this may have an older one)
-        sys.exit(f"pyconsul needs Python 3.11 or later, this is {sys.version.split()[0]}")
     print("making .venv (once; takes about a minute)", flush=True)
-    if not list(BIN.glob("pip*")):
+    if not is_of_this_python:
         try:
             venv.create(VENV, clear=True, with_pip=True, symlinks=os.name != "nt")
         except subprocess.CalledProcessError:
-            sys.exit("Python cannot make virtual environments here: on Debian and Ubuntu, apt install python3-venv")
-    # For Intel Macs, only older versions of cryptography have wheels, and building it needs Rust.
-    code = run(
-        str(BIN / "python"), "-m", "pip", "install", "--quiet", "--prefer-binary", "--editable", f"{ROOT}{extras}"
-    )
+            sys.exit("Python cannot make virtual environments here: on Debian and Ubuntu, apt install python3.15-venv")
+    code = run(str(BIN / "python"), "-m", "pip", "install", "--quiet", "--editable", f"{ROOT}{extras}")
     if code != 0:
         sys.exit(code)
     (VENV / f"pyconsul-installed{extras}").touch()

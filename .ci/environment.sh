@@ -2,11 +2,12 @@
 # shellcheck shell=bash disable=SC2034
 
 exploring=${PYCONSUL_CI_EXPLORE:-}
+python_version=$(<.python-version)
 constraints=$PWD/.ci/constraints.txt
 outcomes=$PWD/.cache/outcomes     # which tests each stage has run since the last fetch
-toolchains=$PWD/.cache/toolchains # Go and Node.js, where the machine's own are too old
+toolchains=$PWD/.cache/toolchains # Python, Go and Node.js, where the machine's own are too old
 
-export CI=true PATH=$toolchains/go/bin:$toolchains/node/bin:$PATH
+export CI=true PATH=$toolchains/python/bin:$toolchains/go/bin:$toolchains/node/bin:$PATH
 export SOAK_SCALE=0.05 # the short form of the soak tests: tests/support/soak.py
 unset PYTHONDONTWRITEBYTECODE
 # These would change what is tested.

@@ -146,7 +146,7 @@ def python_servers() -> Path:
 
 def windows_python() -> Path:
     """CPython for Windows, with pytest and pyconsul's dependencies."""
-    python = "3.12"
+    python = "3.14"  # until a build of 3.15 for Windows can be fetched from conda-forge
     requirements, constraints = PLATFORMS / "windows/requirements.txt", HERE.parent / ".ci/constraints.txt"
 
     def install(folder: Path) -> None:
@@ -212,7 +212,7 @@ def fleet_player(quick: bool = True) -> Path:
     def build(folder: Path) -> None:
         for source in sources:
             shutil.copy(source, folder)
-        subprocess.run([fetching.tool("go"), "mod", "edit", "-go=1.22"], cwd=folder, check=True)
+        subprocess.run([fetching.tool("go"), "mod", "edit", "-go=1.27"], cwd=folder, check=True)
         fetching.go_build(folder, folder / "player", "build", "-mod=mod", *flags)
 
     return fetching.cached("fleet", [*sources, *flags], build) / "player"

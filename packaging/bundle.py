@@ -28,6 +28,7 @@ MAIN = f'import sys\n\nsys.argv[0] = sys._xoptions["pyconsul"]\n{tree.MAIN}'
 DYNAMIC = f"{LIBRARY}/lib-dynload"
 FIRST_FILES = ("bin/python", "lib/libzstd.so.1", f"{DYNAMIC}/_zstd.cpython-*.so")
 """What the first start needs before it can unpack the rest."""
+FIRST_LIBRARY = f"{LIBRARY.replace('.', '')}.zip"
 FIRST_MODULES = ("encodings/__init__.pyc", "encodings/aliases.pyc", "encodings/utf_8.pyc")
 """What no Python can do without."""
 
@@ -44,7 +45,7 @@ def first_library(folder: Path) -> bytes:
 def one_file(folder: Path, tools: Path) -> bytes:
     first = {path.relative_to(folder).as_posix(): path for name in FIRST_FILES for path in folder.glob(name)}
     parts = {name: path.read_bytes() for name, path in first.items()}
-    parts["lib/python314.zip"] = first_library(folder)
+    parts[FIRST_LIBRARY] = first_library(folder)
     parts["unpack.py"] = Path(__file__).with_name("unpack.py").read_bytes()
     (folder / "main.py").write_text(MAIN)
     (folder / "complete").touch()

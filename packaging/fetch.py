@@ -26,7 +26,7 @@ from rattler.package_streaming import download_bytes, extract
 PINS = Path(__file__).with_name("pins")
 WHEELS = PINS / "wheels.txt"
 
-VERSION = "3.14"
+VERSION = (PINS.parent.parent / ".python-version").read_text().strip()
 LIBRARY = f"lib/python{VERSION}"
 
 HERE = platform.machine()

@@ -5,9 +5,8 @@ from __future__ import annotations
 import marshal
 import os
 import sys
-from pathlib import Path
-
 from compression.zstd import CompressionParameter, ZstdFile
+from pathlib import Path
 
 LEVEL = 9
 """Higher ones take minutes for two megabytes."""

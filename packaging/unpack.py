@@ -9,7 +9,6 @@ import marshal
 import os
 import sys
 import time
-
 from _zstd import ZstdDecompressor
 
 BLOCK = 1 << 17
@@ -110,7 +109,7 @@ def main() -> None:
         return
     remove_others(place)  # first: there may be no room for both
     unpack(program, int(offset), new)
-    for only_for_this in ("unpack.py", "lib/python314.zip"):
+    for only_for_this in ("unpack.py", f"lib/python{sys.version_info.major}{sys.version_info.minor}.zip"):
         os.remove(f"{new}/{only_for_this}")
     sys.path_importer_cache.clear()  # from here on, there is a whole library
     os.chmod(new, 0o755)

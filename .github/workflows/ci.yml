@@ -36,7 +36,7 @@ jobs:
       - name: Install what the checkout, the cache and .ci/run need
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends bzip2 ca-certificates git python3 zstd
+          apt-get install -y -qq --no-install-recommends bzip2 ca-certificates git zstd
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           git config --global --add safe.directory "$GITHUB_WORKSPACE/.git" # some stages clone it
       - uses: actions/checkout@v4
@@ -52,7 +52,7 @@ jobs:
             peers-${{ hashFiles('compat/downloads.py', 'compat/fetch*', 'compat/real_consul/consul_release.py',
             'compat/**/*.go', 'compat/**/go.*', 'compat/**/requirements.txt', 'compat/real_consul/envoy.txt',
             'compat/**/package*.json') }}
-      # .ci/fetch gets Go, Node.js and several peers with it, and all else with apt, pip and npm.
+      # .ci/fetch gets Python, Go, Node.js and several peers with it, and all else with apt, pip and npm.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -67,25 +67,6 @@ jobs:
           key: ${{ steps.peers.outputs.cache-primary-key }}
       - run: ${{ matrix.command }}
 
-  unit-tests:
-    name: Unit tests on Python ${{ matrix.python }}
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
-    runs-on: ubuntu-latest
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - uses: actions/setup-python@v5
-        with:
-          python-version: ${{ matrix.python }}
-      - run: python dev.py test -q tests/unit
-        env:
-          PIP_CONSTRAINT: ${{ github.workspace }}/.ci/constraints.txt
-
   macos:
     name: The README's commands on macOS
     runs-on: macos-latest
@@ -99,7 +80,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - name: Start a server, and write and read a key
         run: |
           python3 dev.py ready
@@ -119,7 +100,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: python -m pip install --constraint .ci/constraints.txt . pytest
       - run: python -m pytest -ra # no agent runs here, so the checks that need a real one are skipped
         working-directory: compat/platforms/windows/checks

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import ast
 import importlib.util
 import os
+import runpy
+import shutil
 import subprocess
+import sys
 import venv
 from pathlib import Path
 from types import ModuleType
@@ -14,6 +18,7 @@ import pytest
 from tests.support.paths import ROOT
 
 SOURCE = ROOT / "dev.py"
+PIP = "pip{}.{}".format(*sys.version_info)
 
 
 @pytest.fixture
@@ -28,8 +33,10 @@ def dev(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
         monkeypatch.setattr(module, name, path)
 
     def create(folder: Path, **options: object) -> None:
+        if options["clear"]:
+            shutil.rmtree(folder, ignore_errors=True)
         (folder / "bin").mkdir(parents=True, exist_ok=True)
-        (folder / "bin" / "pip").touch()
+        (folder / "bin" / PIP).touch()
 
     monkeypatch.setattr(venv, "create", create)
     asked: list[str] = []
@@ -52,6 +59,22 @@ def test_commands_that_run_no_tests_install_no_test_tools(dev: ModuleType) -> No
     assert dev.asked == [str(dev.ROOT), f"{dev.ROOT}[test,ui-test,site]"]
 
 
+def test_a_venv_of_an_older_python_is_made_anew(dev: ModuleType) -> None:
+    dev.ready("")
+    (dev.BIN / PIP).rename(dev.BIN / "pip3.11")
+    dev.ready("")
+    assert [path.name for path in dev.BIN.iterdir()] == [PIP]
+    assert dev.asked == [str(dev.ROOT)] * 2
+
+
+def test_an_older_python_is_told_how_to_get_the_right_one_or_do_without(monkeypatch: pytest.MonkeyPatch) -> None:
+    tree = ast.parse(SOURCE.read_text(), feature_version=(3, 7))  # the oldest syntax that this Python can check
+    assert not any(isinstance(node, ast.ImportFrom) and node.module == "__future__" for node in tree.body)
+    monkeypatch.setattr(sys, "version_info", (3, 14, 8))
+    with pytest.raises(SystemExit, match=r"(?s)needs Python 3\.15 .*micromamba create .*dev\.py bundle"):
+        runpy.run_path(str(SOURCE))
+
+
 def test_a_failed_venv_creation_names_the_apt_package_and_is_retried_by_the_next_run(
     dev: ModuleType, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -63,7 +86,7 @@ def test_a_failed_venv_creation_names_the_apt_package_and_is_retried_by_the_next
         raise subprocess.CalledProcessError(1, "ensurepip")
 
     monkeypatch.setattr(venv, "create", fails)
-    with pytest.raises(SystemExit, match="apt install python3-venv"):
+    with pytest.raises(SystemExit, match=r"apt install python3\.15-venv"):
         dev.ready("")
     monkeypatch.setattr(venv, "create", works)
     dev.ready("")

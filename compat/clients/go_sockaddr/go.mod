@@ -1,6 +1,6 @@
 module pyconsul/compat/go_sockaddr
 
-go 1.20
+go 1.27
 
 // The versions that Consul 1.16.1 uses.
 require (

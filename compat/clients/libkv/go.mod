@@ -1,6 +1,6 @@
 module pyconsul/compat/libkv
 
-go 1.25
+go 1.27
 
 require github.com/docker/libkv v0.2.1
 

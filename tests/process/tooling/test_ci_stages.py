@@ -45,14 +45,14 @@ def test_a_mistyped_stage_is_refused_before_any_stage_runs():
     assert "There is no stage slwo." in done.stderr and " slow " in done.stderr
 
 
-def test_ci_pins_each_dependency_within_the_range_that_users_get():
+def test_ci_tests_each_dependency_at_the_lowest_version_that_users_can_get():
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())
     project = declared["project"]
     groups = [declared["build-system"]["requires"], project["dependencies"], *project["optional-dependencies"].values()]
     pins = dict(line.lower().split("==") for line in (ROOT / ".ci/constraints.txt").read_text().splitlines())
     for requirement in (Requirement(each) for group in groups for each in group):
         assert requirement.name in pins, "add it to .ci/constraints.txt"
-        assert pins[requirement.name] in requirement.specifier and "==" not in str(requirement.specifier)
+        assert f">={pins[requirement.name]}" in map(str, requirement.specifier), "raise its bound in pyproject.toml"
 
 
 @pytest.mark.gate
@@ -66,9 +66,13 @@ def test_the_examples_of_hypothesis_do_not_change_with_the_texts_in_the_source(t
     assert examples("before") == examples("after") != b""
 
 
-def test_the_workflow_runs_the_unit_tests_on_every_supported_python():
-    supported = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
-    assert f"python: {json.dumps(supported)}\n" in (ROOT / ".github/workflows/ci.yml").read_text()
+def test_the_package_the_checkers_and_the_image_name_the_same_python():
+    version = (ROOT / ".python-version").read_text().strip()
+    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    assert declared["project"]["requires-python"] == f">={version}"
+    assert declared["tool"]["mypy"]["python_version"] == version
+    assert declared["tool"]["ruff"]["target-version"] == f"py{version.replace('.', '')}"
+    assert f"ARG PYTHON=python:{version}-slim\n" in (ROOT / "Dockerfile").read_text()
 
 
 @pytest.mark.gate

@@ -1,6 +1,6 @@
 module prometheus_discovery
 
-go 1.19
+go 1.27
 
 require (
 	github.com/go-kit/log v0.2.1
