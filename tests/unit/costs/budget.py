@@ -5,25 +5,24 @@ from __future__ import annotations
 import gc
 import os
 import sys
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from types import FrameType
-from typing import Any
+from types import CodeType
 
 import pytest
 
-BUDGET_PYTHON = (3, 11)
-"""That of CI. Each version has other bytecode, so the others only count calls."""
+BUDGET_PYTHON = (3, 15)
+"""That of CI. Each version has other bytecode, so later ones only count calls."""
 COUNTS_INSTRUCTIONS = sys.version_info[:2] == BUDGET_PYTHON
 TOLERANCE = 0.01
 FUNCTIONS_SHOWN = 10
 GENERATED = "pyconsul.generated"
 """Stands for the module of the serializers that are compiled from field tables, which have none."""
-INLINED = ("<listcomp>", "<dictcomp>", "<setcomp>")
-"""These are calls only before Python 3.12."""
 
 BUDGETS = Path(__file__).with_name("budgets")
 RECORD = "PYCONSUL_RECORD_BUDGETS"
@@ -86,30 +85,29 @@ def check_budget(name: str, cost: Cost) -> None:
 
 @contextmanager
 def counting() -> Iterator[Cost]:
-    """Counts what this thread runs in the package ``pyconsul``. Coverage and garbage collection pause meanwhile."""
-    cost = Cost()
+    """Counts what this thread runs in the package ``pyconsul``. Garbage collection pauses meanwhile.
 
-    def on_call(frame: FrameType, event: str, argument: Any) -> Any:
-        package, _, module = frame.f_globals.get("__name__", GENERATED).partition(".")
-        if package != "pyconsul":
-            return None
-        name = f"{module}:{frame.f_code.co_qualname}"
-        cost.calls[name] += frame.f_code.co_name not in INLINED
-        if not COUNTS_INSTRUCTIONS:
-            return None
+    Resuming a generator or coroutine counts as a call.
+    """
+    cost, thread = Cost(), threading.get_ident()
 
-        def on_instruction(frame: FrameType, event: str, argument: Any) -> None:
-            cost.instructions[name] += event == "opcode"
+    def count(counts: Counter[str], code: CodeType, *_details: object) -> None:
+        package, _, module = sys._getframe(1).f_globals.get("__name__", GENERATED).partition(".")
+        if package == "pyconsul" and threading.get_ident() == thread:
+            counts[f"{module}:{code.co_qualname}"] += 1
 
-        frame.f_trace_lines, frame.f_trace_opcodes = False, True
-        return on_instruction
-
-    tracer, collects = sys.gettrace(), gc.isenabled()
+    tool, events = sys.monitoring.PROFILER_ID, sys.monitoring.events
+    counted = dict.fromkeys((events.PY_START, events.PY_RESUME, events.PY_THROW), cost.calls)
+    counted[events.INSTRUCTION] = cost.instructions
+    collects = gc.isenabled()
     gc.disable()
-    sys.settrace(on_call)
+    sys.monitoring.use_tool_id(tool, "budgets")
+    for event, counts in counted.items():
+        sys.monitoring.register_callback(tool, event, partial(count, counts))
+    sys.monitoring.set_events(tool, sum(counted))
     try:
         yield cost
     finally:
-        sys.settrace(tracer)
+        sys.monitoring.free_tool_id(tool)
         if collects:
             gc.enable()
