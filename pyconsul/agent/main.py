@@ -28,7 +28,7 @@ from pyconsul.agent.process.crash_marker import CrashMarker
 from pyconsul.agent.process.file_watch import FileWatch, Stamp, stamp_files
 from pyconsul.agent.process.forced_exit import ForcedExit, is_memory_short
 from pyconsul.agent.process.gc_tuning import create_task, tune_gc
-from pyconsul.agent.process.heap import keep_spare_heap
+from pyconsul.agent.process.heap import drop_annotations, keep_spare_heap
 from pyconsul.agent.process.systemd import Systemd
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
@@ -81,6 +81,7 @@ SIGNAL_NAMES: dict[int, str] = {signal.SIGINT: "interrupt", signal.SIGTERM: "ter
 def run(argv: Sequence[str]) -> int:
     """Runs an agent and returns the exit code. Raises FlagError for an invalid command line."""
     raise_limit()
+    drop_annotations()
     try:
         stamp = _stamp_configuration(argv)
         config = _configuration(argv)
@@ -142,7 +143,7 @@ def _stamp_configuration(argv: Sequence[str]) -> Stamp:
     """
     try:
         return stamp_files(files_of(argv))
-    except (OSError, PyconsulError):
+    except OSError, PyconsulError:
         return {}  # Loading the configuration will report the error, in Consul's words.
 
 

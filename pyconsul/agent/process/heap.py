@@ -1,6 +1,9 @@
-"""Keeps the C library from returning the buffers of large responses to the kernel after each chunk."""
+"""Tunes the heap of an agent's process: what it keeps in reserve, and what it need not keep."""
 
 from __future__ import annotations
+
+import gc
+from types import FunctionType
 
 BLOCK_BYTES = 1024 * 1024
 
@@ -13,3 +16,14 @@ def keep_spare_heap() -> None:
     the next. The page faults triple the cost of sending a long list.
     """
     bytes(BLOCK_BYTES)
+
+
+def drop_annotations() -> None:
+    """Frees the annotations of all loaded functions of pyconsul, which no agent reads.
+
+    Python keeps a second function, ``__annotate__``, for each annotated one. Together they take about 4 MiB. This
+    visits every object, so call it early. What is loaded afterwards then reuses the memory.
+    """
+    for each in gc.get_objects():
+        if type(each) is FunctionType and each.__annotate__ and str(each.__module__).startswith("pyconsul."):
+            each.__annotate__ = None

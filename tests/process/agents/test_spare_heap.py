@@ -1,4 +1,4 @@
-"""An agent reuses the memory of a response's chunks, instead of getting it from the kernel for each chunk."""
+"""An agent reuses the memory of a response's chunks, and that of its functions' annotations."""
 
 from __future__ import annotations
 
@@ -20,6 +20,19 @@ for _ in range(100):
     del copies
 print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 """
+COUNT_FREED_BLOCKS = """
+import inspect, sys, pyconsul.agent.main, hpack
+from pyconsul.agent.process.heap import drop_annotations
+
+before = sys.getallocatedblocks()
+drop_annotations()
+print(before - sys.getallocatedblocks())
+assert inspect.get_annotations(hpack.Decoder.decode)
+"""
+
+
+def test_dropping_annotations_frees_memory_and_leaves_those_of_libraries() -> None:
+    assert int(subprocess.check_output([sys.executable, "-c", COUNT_FREED_BLOCKS])) > 10_000
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs Linux with glibc")
