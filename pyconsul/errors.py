@@ -32,12 +32,6 @@ PyconsulError
 
 from __future__ import annotations
 
-TYPE_CHECKING = False  # every command imports this module, and typing is slow to import
-if TYPE_CHECKING:
-    from typing import TypeVar
-
-    E = TypeVar("E", bound=Exception)
-
 
 class PyconsulError(Exception):
     """The base class of pyconsul's own errors, apart from a few internal ones such as ``StartError``.
@@ -272,7 +266,7 @@ class LogConflictError(InvariantError):
     """The leader's log contradicts an entry that is committed on this server. The text names cause and remedy."""
 
 
-def detached(error: E) -> E:
+def detached[E: Exception](error: E) -> E:
     """Returns a copy of an exception without its traceback and cause.
 
     Use it to store a caught exception, and to raise a stored one. An exception that the frames of its own traceback

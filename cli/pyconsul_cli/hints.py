@@ -70,7 +70,7 @@ def _guarded(hint: Callable[[], str]) -> str:
     try:
         return hint()
     # The hint's lookup got no response, or one that does not come from an agent.
-    except (ClientError, OSError, ValueError, LookupError, TypeError):
+    except ClientError, OSError, ValueError, LookupError, TypeError:
         return ""
 
 

@@ -96,7 +96,7 @@ def _listens(server: Mapping[str, Any]) -> bool:
     try:
         with connect_tcp(*_rpc_address(server), TIMEOUT_SECONDS):
             return True
-    except (Failure, OSError):
+    except Failure, OSError:
         return False
 
 

@@ -141,7 +141,7 @@ def _allowed(own: Client, scheme: str, address: str, port: int) -> Sequence[str]
         if found and set(found) <= DNS_ACCESS:
             try:
                 found += wider_access(own, client)
-            except (ClientError, KeyError):  # Consul before 1.12 does not expand tokens
+            except ClientError, KeyError:  # Consul before 1.12 does not expand tokens
                 found.append("perhaps more (the token's rules cannot be read)")
     return found
 
@@ -172,7 +172,7 @@ def _certificate_expiry(address: str, port: int, is_ours: bool, first: bytes = b
                         return None
             if not is_ours:
                 plain.sendall(outgoing.read())
-    except (Failure, OSError):
+    except Failure, OSError:
         return None
     data = tls.getpeercert(binary_form=True)
     return x509.load_der_x509_certificate(data).not_valid_after_utc if data else None

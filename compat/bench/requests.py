@@ -47,7 +47,7 @@ def full_title(row: Row) -> str:
 def _in_turn(group: str, peers: dict[str, Peer], settings: Settings) -> Iterator[tuple[str, Values]]:
     """What each peer measures in each of its turns. Most groups have one; else the peers run side by side."""
 
-    def turns(name: str, peer: Peer) -> Generator[Values, None, None]:
+    def turns(name: str, peer: Peer) -> Generator[Values]:
         try:
             found = GROUPS[group](peer, settings)
             yield from [found] if isinstance(found, dict) else found

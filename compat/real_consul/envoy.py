@@ -121,5 +121,5 @@ class MeshHost:
                 connection.request("GET", "/", headers={"Host": host})
                 response = connection.getresponse()
                 return response.read().decode() if response.status == 200 else response.status
-        except (ConnectionError, HTTPException):
+        except ConnectionError, HTTPException:
             return CLOSED

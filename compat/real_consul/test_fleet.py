@@ -80,7 +80,11 @@ def fleet(consul: str, tmp_path: Path) -> Iterator[Fleet]:
             return {"encrypt": KEY, "retry_join": addresses, "acl": {**acl, "tokens": tokens}}
 
         claims = {"sub": "host2", "iat": int(time()) - 2 * LEAF_S, "exp": int(time()) + LEAF_S}
-        introduced = {"enabled": True, "intro_token": jwt.encode(claims, key, "ES256"), "server_addresses": addresses}
+        introduced = {
+            "enabled": True,
+            "intro_token": jwt.encode(claims, jwt.Key.load(key, "ES256")),
+            "server_addresses": addresses,
+        }
         agents = [
             client_agent(stack, program, tmp_path, name, MANAGEMENT, **settings)
             for program, name, settings in (

@@ -188,7 +188,7 @@ class Matcher:
         """Indexes differ between servers; which are equal and which is larger must not."""
         try:
             index = int(got)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise Mismatch(f"{where}: want an index, got {short(got)}") from None
         if symbol in self.indexes:
             if self.indexes[symbol] != index:
@@ -228,7 +228,7 @@ def look_up(value: Json, path: Sequence[Json]) -> Json:
                 value = [v for v in value if all(v.get(k) == w for k, w in part.items())]
             else:
                 value = value[int(part)] if isinstance(value, list) else value[part]
-        except (KeyError, IndexError, TypeError, ValueError, AttributeError):
+        except KeyError, IndexError, TypeError, ValueError, AttributeError:
             return "$missing"
     return value
 

@@ -235,7 +235,7 @@ class Run:
             try:
                 for part in place.split(".")[1:] if place != "body" else []:
                     value = value[int(part)] if isinstance(value, list) else value[part]
-            except (KeyError, IndexError, TypeError, ValueError):
+            except KeyError, IndexError, TypeError, ValueError:
                 raise Mismatch(f"{place} is not there ({got.status}: {short(got.parsed)})") from None
             self.matcher.vars[name] = FUNCTIONS[function](value)
 

@@ -175,7 +175,7 @@ def fits(wanted: Any, records: list[str], answers: list[str], unordered: bool) -
         return known and low <= len(records) <= high and len(set(records)) == len(records)
     if unordered:
         wanted, records = sorted(wanted), sorted(records)
-    return len(wanted) == len(records) and all(map(alike, wanted, records))
+    return len(wanted) == len(records) and all(map(alike, wanted, records, strict=True))
 
 
 def alike(wanted: str, record: str) -> bool:

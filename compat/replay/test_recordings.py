@@ -22,7 +22,7 @@ from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.model.session import Session
 from pyconsul.net.tls import TlsServer
 from pyconsul.server.backend import ReadMeta, ReadMode
-from pyconsul.state.fsm.commands import Command, R
+from pyconsul.state.fsm.commands import Command
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, LocalConsensus
@@ -86,7 +86,7 @@ class NoLeader(LocalConsensus):
         await asyncio.sleep(self.HOLD_S)
         raise NoLeaderError()
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], *more: object) -> None:
+    def submit[R](self, command: Command[R], done: Callable[[R | PyconsulError], None], *more: object) -> None:
         asyncio.get_running_loop().call_later(self.HOLD_S, done, NoLeaderError())
 
     def leader_address(self) -> str:

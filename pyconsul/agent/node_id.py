@@ -102,7 +102,7 @@ def read_host_id() -> str | None:
     for name in _HOST_ID_FILES:
         try:
             text = Path(name).read_text(encoding="ascii").strip()
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             continue
         if text:
             return str(uuid.uuid5(uuid.NAMESPACE_OID, f"pyconsul node {text}"))

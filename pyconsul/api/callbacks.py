@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from pyconsul.api.blocking import respond_after
 from pyconsul.api.call import Call
@@ -17,8 +16,6 @@ from pyconsul.net.http.response import Answer, Deferred, Response
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm.commands import Command
 
-R = TypeVar("R")
-
 
 def respond_when_fresh(call: Call, mode: ReadMode, respond: Callable[[], Answer]) -> Answer:
     """Calls ``respond`` once the local state is fresh enough for the consistency mode, which may be at once."""
@@ -27,7 +24,7 @@ def respond_when_fresh(call: Call, mode: ReadMode, respond: Callable[[], Answer]
     return respond_after(partial(call.caller.read_then, mode), call.caller.time_slices, lambda _: respond())
 
 
-def respond_to_write(
+def respond_to_write[R](
     call: Call, command: Command[R], respond: Callable[[R], Response], apply_prefix: str = "", by: bytes = b""
 ) -> Deferred:
     """Replicates a command through Raft, and responds with what ``respond`` makes of its result.

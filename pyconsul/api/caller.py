@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -20,8 +20,6 @@ from pyconsul.api.request_settings import ALREADY_APPLIED, RequestSettings
 from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.system.time_slices import TimeSlices
-
-E = TypeVar("E", bound=PyconsulError)
 
 
 class Caller(msgspec.Struct, eq=False):
@@ -112,7 +110,7 @@ class Caller(msgspec.Struct, eq=False):
 
     # Errors. Consul puts "rpc error" before the message of an error that was forwarded over RPC (see errors.py).
 
-    def from_server(self, error: E) -> E:
+    def from_server[E: PyconsulError](self, error: E) -> E:
         """Marks an error of a Raft read or write as forwarded over RPC if the caller is another agent.
 
         The message of a forwarded error gets Consul's "rpc error" prefix. NoLeaderError is exempt, because client
@@ -122,7 +120,7 @@ class Caller(msgspec.Struct, eq=False):
             error.forwarded = not isinstance(error, NoLeaderError)
         return error
 
-    def from_leader(self, error: E) -> E:
+    def from_leader[E: PyconsulError](self, error: E) -> E:
         """Marks an error as forwarded over RPC, unless the client sent its request directly to the leader.
 
         This is for errors that Consul detects on the leader, and that elsewhere have the "rpc error" prefix.

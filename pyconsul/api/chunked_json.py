@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.body_format import JSON, BodyFormat
@@ -19,12 +19,10 @@ from pyconsul.net.http.streaming import PART_BYTES
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS, in_batches
 
-T = TypeVar("T")
-
 Chunks = Iterator[bytes]
 
 
-def encode_rows(rows: Sequence[T], serialize: Callable[[T], Any], body_format: BodyFormat = JSON) -> Chunks:
+def encode_rows[T](rows: Sequence[T], serialize: Callable[[T], Any], body_format: BodyFormat = JSON) -> Chunks:
     """Serializes the rows in batches, and yields each batch as an encoded list."""
     if len(rows) > BATCH_ROWS:
         yield b""
@@ -42,7 +40,7 @@ def join_items(items: Sequence[bytes], body_format: BodyFormat = JSON, whole_byt
         yield body_format.list_of(items[begin : begin + per_part])
 
 
-def scan(store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Sequence[T]], object]) -> Chunks:
+def scan[T](store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Sequence[T]], object]) -> Chunks:
     """Calls ``work`` with batches of the rows that pass the ACL filter."""
     if isinstance(store, FilteredStore):
         acl_filter = store.acl_filter
@@ -50,7 +48,7 @@ def scan(store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Seq
     return in_batches(rows(store), work)
 
 
-def encode_readable(store: Store, rows: Callable[[Store], Sequence[T]], serialize: Callable[[T], Any]) -> Chunks:
+def encode_readable[T](store: Store, rows: Callable[[Store], Sequence[T]], serialize: Callable[[T], Any]) -> Chunks:
     """Serializes the rows that pass the ACL filter, and yields them in batches as JSON lists."""
     found: list[T] = []
     if isinstance(store, FilteredStore):
@@ -92,7 +90,7 @@ def _framed(begin: bytes, lists: Chunks, after: bytes) -> Chunks:
     yield begin.removesuffix(b",") + after
 
 
-async def _stream(chunks: Chunks) -> AsyncGenerator[bytes, None]:
+async def _stream(chunks: Chunks) -> AsyncGenerator[bytes]:
     """Wraps the chunks in an async generator.
 
     It never awaits: the consumer yields to the event loop after each chunk. It keeps no chunk while it is suspended.

@@ -59,7 +59,7 @@ class MeteredResponder:
     def _subject(self, message: bytes) -> tuple[str, str, bytes]:
         try:
             question = wire.read_question(message)
-        except (wire.RcodeError, DecodeError):
+        except wire.RcodeError, DecodeError:
             return UNKNOWN_ROUTE, "", b""
         return subject_of_question(question.name, question.type, self._responder.settings)
 

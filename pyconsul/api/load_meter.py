@@ -8,15 +8,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from pyconsul.errors import OverloadedError
 from pyconsul.model.top import Load
 from pyconsul.system.failures import call_each
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
-
-T = TypeVar("T")
 
 HTTP, DNS, RPC = "http", "dns", "rpc"
 UNKNOWN_ROUTE = "unknown"
@@ -108,7 +106,7 @@ class LoadMeter:
         load.errors += 1
         load.error_status = status
 
-    def run(self, label: RequestLabel, work: Callable[..., T], *arguments: Any) -> T:
+    def run[T](self, label: RequestLabel, work: Callable[..., T], *arguments: Any) -> T:
         """Calls ``work``, and counts its CPU time, except for what nested calls of this method have counted."""
         began = self.cpu_seconds() - self._counted_seconds
         try:
@@ -133,7 +131,7 @@ class MeteredSlices(TimeSlices):
         self.meter = meter
         self.label = label
 
-    def run(self, work: Callable[..., T], *arguments: Any) -> T:
+    def run[T](self, work: Callable[..., T], *arguments: Any) -> T:
         result: T = self.meter.run(self.label, super().run, work, *arguments)
         return result
 

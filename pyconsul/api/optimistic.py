@@ -7,7 +7,6 @@ docs/design/clients.md, "Writes at a follower".
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.call import Call
@@ -15,10 +14,8 @@ from pyconsul.errors import NotAppliedError, PyconsulError
 from pyconsul.net.http.response import Answer, Deferred, Response
 from pyconsul.server.backend import Precondition
 
-T = TypeVar("T")
 
-
-def write_optimistically(
+def write_optimistically[T](
     precondition: Precondition | None,
     authorize: Callable[[], ResolvedToken],
     submit: Callable[[Precondition, Callable[[T | NotAppliedError], None]], None],

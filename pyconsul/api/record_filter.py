@@ -9,18 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from itertools import islice
 from time import thread_time
-from typing import Generic, TypeVar
 
 from pyconsul.errors import CallerError, OverBudgetError
-
-T = TypeVar("T")
 
 SECONDS_MAX = 0.04
 SECONDS_PER_RECORD = 2e-6
 """The extra CPU budget for each record, so that ordinary expressions stay within budget for any number of records."""
 
 
-class RecordFilter(Generic[T]):
+class RecordFilter[T]:
     """One request's ``?filter``, with a CPU budget that covers all the batches of records that it is applied to.
 
     ``matches`` is the compiled expression.

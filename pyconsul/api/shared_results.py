@@ -106,7 +106,7 @@ class SharedResults:
         task.add_done_callback(self._collecting.discard)
         return result
 
-    async def _chunks_of(self, pieces: AsyncGenerator[bytes, None]) -> list[bytes]:
+    async def _chunks_of(self, pieces: AsyncGenerator[bytes]) -> list[bytes]:
         """Reads all chunks of a streamed body. Returns an empty list if there is no room for them."""
         chunks, size = [], 0
         try:

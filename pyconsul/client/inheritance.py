@@ -226,8 +226,7 @@ def _may_have_child() -> bool:
     A zombie counts as a child, because ``waitid`` then does not show whether others are running.
     """
     try:
-        if hasattr(os, "waitid"):  # macOS has ``os.waitid`` only from Python 3.13.
-            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:
         return False
     return True

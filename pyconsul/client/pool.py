@@ -11,12 +11,9 @@ import json
 import math
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from pyconsul.client.http.client import Answer
 from pyconsul.client.transport import Call
-
-C = TypeVar("C")
 
 IDLE_KEPT = 4
 """How many idle connections to an agent stay open when the load has passed."""
@@ -46,7 +43,7 @@ def _is_vital(call: Call) -> bool:
     return call.releases or (call.method == "PUT" and call.path.startswith(VITAL_PATHS))
 
 
-class Pool(Generic[C]):
+class Pool[C]:
     """The idle connections of a client to one agent. It opens and closes none itself, and never makes a request wait.
 
     While the client has a session or sends heartbeats, the connection that was returned last is a *spare*, which only

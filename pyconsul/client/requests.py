@@ -7,7 +7,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from copy import copy
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
@@ -19,7 +19,6 @@ from pyconsul.client.waiters import Lines
 from pyconsul.client.watches import Watches
 from pyconsul.system.retry import RetryPolicy
 
-T = TypeVar("T")
 LOGGER = logging.getLogger("pyconsul")
 
 RETRY = RetryPolicy(0.1, 1.0)
@@ -212,7 +211,7 @@ class Requests:
                 if not addresses or not is_retryable(again, error):
                     raise
 
-    async def retry(
+    async def retry[T](
         self, operation: Callable[[], Awaitable[T]], may_retry: Callable[[ClientError], bool],
         retry_s: float | None = None,
     ) -> T:  # fmt: skip

@@ -71,7 +71,7 @@ def _locate_error(error: JSONDecodeError) -> tuple[str, int]:
     if what.startswith("Invalid \\uXXXX"):
         begin = text.index("u", at - 1) + 1
         return _error_at(text, match_end(_hex_digits, text, begin), "in \\u hexadecimal character escape")
-    if what.startswith("Illegal trailing comma"):  # Python 3.13 points at the comma
+    if what.startswith("Illegal trailing comma"):  # Python points at the comma, and Go at what follows it.
         at = match_end(_blanks, text, at + 1)
         what = "Expecting property name" if what.endswith("object") else "Expecting value"
     if what.startswith("Expecting property name"):

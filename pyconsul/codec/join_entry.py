@@ -79,7 +79,7 @@ def _text(token: re.Match[str], error_prefix: str) -> str:
         raise DecodeError(f"{error_prefix} {'unterminated escape sequence' if end else 'unbalanced quotes'}")
     try:
         return _ESCAPE.sub(_unescape, quoted.encode(errors="surrogateescape")).decode(errors="surrogateescape")
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise DecodeError(f"{error_prefix} invalid syntax") from None
 
 

@@ -7,7 +7,7 @@ and ``values`` fills it.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -27,8 +27,6 @@ from pyconsul.config.schema import (
     Key,
     Value,
 )
-
-Section = TypeVar("Section", bound=msgspec.Struct)
 
 _KINDS = {
     "str": STRING,
@@ -82,7 +80,7 @@ def keys_of(section: type[msgspec.Struct]) -> dict[str, Key]:
     return found
 
 
-def default(section: type[Section], **given: object) -> Section:
+def default[Section: msgspec.Struct](section: type[Section], **given: object) -> Section:
     """Creates a configuration section with the ``given`` field values, and defaults for all other settings."""
     for name, key in keys_of(section).items():
         if name not in given:

@@ -7,7 +7,6 @@ therefore gives an empty result at first, and the reply is built again when all 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import TypeVar
 
 from pyconsul.dns.names import QUERY, ParsedName
 from pyconsul.errors import PyconsulError, detached
@@ -17,8 +16,6 @@ from pyconsul.system.clock import Random
 from pyconsul.system.failures import error_for_caller
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.tasks import Tasks
-
-T = TypeVar("T")
 
 FETCHES_MAX = 64
 """The maximum number of asynchronous lookups per DNS question. Further CNAME or SRV targets get no addresses."""
@@ -33,7 +30,7 @@ It returns the result, or a ``Fetch`` if it has to wait. Both the function and t
 NOTHING = LookupResult([], "")
 
 
-def after(first: T | Callable[[], Awaitable[T]], then: Callable[[T], LookupResult | Fetch]) -> LookupResult | Fetch:
+def after[T](first: T | Callable[[], Awaitable[T]], then: Callable[[T], LookupResult | Fetch]) -> LookupResult | Fetch:
     """Chains two steps of a lookup, passing the value of ``first`` to ``then``.
 
     ``first`` is either the value or an async function that fetches it. In the latter case, the result is a ``Fetch``

@@ -39,7 +39,7 @@ class Recursors:
                     async with asyncio.timeout(settings.recursor_timeout):
                         ask = _exchange_tcp if over_tcp else _exchange_udp
                         answer = await ask(*split_host_port(recursor), message_id + message[2:])
-                except (OSError, TimeoutError, asyncio.IncompleteReadError):
+                except OSError, TimeoutError, asyncio.IncompleteReadError:
                     continue
                 if len(answer) >= wire.HEADER_BYTES and answer[3] & 0xF in ANSWERED:
                     return message[:2] + answer[2:]

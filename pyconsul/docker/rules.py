@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from itertools import islice
-from typing import TypeVar
 
 import msgspec
 
@@ -31,15 +30,15 @@ FIRST_VXLAN_ID = 256
 VXLAN_IDS_MAX = 1000
 """The most VXLAN IDs that one repair releases."""
 
-Subject = TypeVar("Subject", str, int)
-
 
 def find_damages(before: Scan, now: Scan) -> list[Damage]:
     """Returns the inconsistencies that are present in both scans of Docker's keys."""
     return [damage for rule in RULES for damage in rule(before, now)]
 
 
-def _persistent(find: Callable[[Scan], dict[Subject, Hashable]], before: Scan, now: Scan) -> list[Subject]:
+def _persistent[Subject: (str, int)](
+    find: Callable[[Scan], dict[Subject, Hashable]], before: Scan, now: Scan
+) -> list[Subject]:
     """Returns the suspect networks, pools or VXLAN IDs that are unchanged between two scans, in sorted order.
 
     ``find`` maps each suspect in a scan to a version, such as its modify index, which must be equal in both scans.

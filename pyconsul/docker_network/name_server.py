@@ -112,7 +112,7 @@ class NameServer:
             target = self._find_name(client, str(ip_address(reversed_address(name.lower()))))
             return [wire.Record("", wire.PTR, TTL_SECONDS, target=target)] if target and wire.name_bytes(target) else []
         # The query does not encode an IP address, or the container's name is not a valid DNS name.
-        except (ValueError, DecodeError):
+        except ValueError, DecodeError:
             return []
 
     def _authoritative_answer(self, question: wire.Question, records: list[wire.Record], over_tcp: bool) -> bytes:

@@ -31,7 +31,7 @@ def parse_key(text: str) -> bytes:
     """Decodes a gossip key from base64. Raises ConfigError if it is invalid."""
     try:
         key = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise ConfigError("Invalid encryption key: not base64 (create one with: pyconsul keygen)") from None
     if len(key) not in KEY_SIZES:
         raise ConfigError(f"Invalid encryption key: {len(key)} bytes instead of 16, 24 or 32")

@@ -369,7 +369,7 @@ def decode_tags(meta: bytes) -> dict[str, str]:
     try:
         return _decode_plain_tags(meta[1:])
     # The lenient decoder is only the fallback, because it takes ten times as long.
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         tags: dict[str, str] = TEXT_MAP.load(unpack_map(meta[1:]))
         return {valid_text(key): valid_text(value) for key, value in tags.items()}
 

@@ -48,7 +48,7 @@ class EventBuffer:
         try:
             event = decode_user_event(payload, lamport_time)
             events_index([event])  # This raises ValueError unless the event's ID is a UUID.
-        except (DecodeError, ValueError):
+        except DecodeError, ValueError:
             return None
         if event.name == HIDDEN_EVENT or not concerns(event, node, services):
             return None

@@ -24,7 +24,6 @@ from concurrent.futures import Future, wait
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import monotonic
-from typing import TypeVar
 
 import msgspec
 
@@ -34,8 +33,6 @@ from pyconsul.local.saved import FORMAT, SavedCheck, SavedReport, SavedService
 from pyconsul.model.catalog import PASSING, Service
 from pyconsul.storage.files import DAMAGED, Files, Guard, amend_file, move_aside, read_all, replace_file
 from pyconsul.system.work_thread import WorkThread
-
-T = TypeVar("T")
 
 OURS = ".json"
 RESERVE, RESERVE_BYTES = "reserve", 32 << 10
@@ -52,8 +49,6 @@ class _AnyFormat(msgspec.Struct):
 
     format: int = FORMAT
 
-
-_Saved = TypeVar("_Saved", SavedService, SavedCheck, SavedReport)
 
 FileKey = tuple[type, str]
 """Identifies a file by the class of its record and the ID of its service or check."""
@@ -103,7 +98,7 @@ class LocalFiles:
         The steps are ordered so that neither a crash nor an error leaves a service without its checks.
         """
 
-        def saved(kind: type[_Saved]) -> list[_Saved]:
+        def saved[Saved: (SavedService, SavedCheck, SavedReport)](kind: type[Saved]) -> list[Saved]:
             return [each for each in changes.values() if isinstance(each, kind)]
 
         def removed(kind: type) -> list[str]:
@@ -263,7 +258,7 @@ class LocalFiles:
             except FileNotFoundError:
                 return []
 
-    def _read_all(self, folder: Path, kind: type[_Saved]) -> list[_Saved]:
+    def _read_all[Saved: (SavedService, SavedCheck, SavedReport)](self, folder: Path, kind: type[Saved]) -> list[Saved]:
         found = []
         names = dict.fromkeys(self._names(folder))
         lost = {name.partition(".")[0] for name in names if name.endswith(DAMAGED)}
@@ -290,7 +285,7 @@ class LocalFiles:
         self._lost[folder] = frozenset(lost - intact)
         return found
 
-    def _read(self, path: Path, kind: type[_Saved]) -> _Saved:
+    def _read[Saved: (SavedService, SavedCheck, SavedReport)](self, path: Path, kind: type[Saved]) -> Saved:
         """Reads and parses one stored file, in pyconsul's format or in Consul's.
 
         Raises DecodeError if the content is damaged, and StorageError if the file has a newer format or cannot be read.
@@ -352,7 +347,7 @@ class LocalFiles:
         self._sync_seconds += (monotonic() - began - self._sync_seconds) / 8
 
     @contextmanager
-    def _meanwhile(self, work: Callable[[T], None], items: list[T]) -> Iterator[Callable[[], None]]:
+    def _meanwhile[T](self, work: Callable[[T], None], items: list[T]) -> Iterator[Callable[[], None]]:
         """Calls ``work`` for each item: before the ``with`` block, or in other threads while the block runs.
 
         Threads are used for many items or a slow disk. The yielded function waits for all calls, as does the end of the
@@ -398,8 +393,8 @@ def hashes_of(id_: str) -> tuple[str, str]:
     return hashlib.sha256(data).hexdigest(), hashlib.md5(data, usedforsecurity=False).hexdigest()
 
 
-def _decode_consuls(data: bytes, kind: type[_Saved]) -> _Saved:
+def _decode_consuls[Saved: (SavedService, SavedCheck, SavedReport)](data: bytes, kind: type[Saved]) -> Saved:
     from pyconsul.local.consul_files import read  # This module and its dependencies are slow to import.
 
-    found: _Saved = read(data, kind)
+    found: Saved = read(data, kind)
     return found

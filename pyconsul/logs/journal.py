@@ -15,7 +15,7 @@ def is_journal(stream: IO[Any], environ: Mapping[str, str]) -> bool:
     """Whether systemd has connected this stream to the journal."""
     try:
         status = os.fstat(stream.fileno())
-    except (OSError, ValueError):  # The stream has no file descriptor, or is closed.
+    except OSError, ValueError:  # The stream has no file descriptor, or is closed.
         return False
     return environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 

@@ -8,9 +8,6 @@ working peers send or read a whole message within moments. The time limit applie
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Generic, TypeVar
-
-C = TypeVar("C")
 
 BYTES_MAX = 128 * 1024 * 1024
 """The default budget, which a group of connections shares: two frames of the largest size."""
@@ -36,7 +33,7 @@ class _Buffer:
         self.moved = 0
 
 
-class BufferBudget(Generic[C]):
+class BufferBudget[C]:
     """A limit on how many bytes a group of connections may buffer, and for how long.
 
     ``what`` describes the buffered data in log messages. When a limit is exceeded, ``drop(connection, why)`` is called

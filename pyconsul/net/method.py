@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any, Generic, TypeVar, cast, get_args
+from typing import Any, cast, get_args
 
 import msgspec
 
 from pyconsul.errors import DecodeError
 
-A = TypeVar("A")
-R = TypeVar("R")
-
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class Method(Generic[A, R]):
+class Method[A, R]:
     """The declaration of an RPC method with its argument and result types, as in ``Method[str, Session](name, since)``.
 
     Values are serialized with msgpack, except that ``bytes`` are sent unchanged and None is sent as no bytes.

@@ -8,7 +8,6 @@ import logging
 import os
 import socket
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError
@@ -16,8 +15,6 @@ from pyconsul.net.admission import NO_DESCRIPTORS, RefusalLog, accepting, are_de
 from pyconsul.system.failures import reported_as
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.tasks import Tasks
-
-T = TypeVar("T")
 
 CHUNK = 64 * 1024
 BACKLOG = 128
@@ -54,7 +51,7 @@ def bind_tcp(host: str, port: int, *, one_family: bool = False) -> socket.socket
     return sock
 
 
-async def exchange(
+async def exchange[T](
     host: str, port: int, data: bytes, read: Callable[[asyncio.StreamReader], Awaitable[T]], timeout: float
 ) -> T:
     """Connects, sends, reads one message, closes. Raises PeerError with Go's error text."""

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVarTuple
-
-Arguments = TypeVarTuple("Arguments")
 
 
-def call_back(callback: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
+def call_back[*Arguments](callback: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
     """Calls ``callback``, and reports an exception to the event loop's handler instead of raising it.
 
     So an exception concerns this request alone. Otherwise it would stop the server, and a bug in the response to one

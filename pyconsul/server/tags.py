@@ -121,7 +121,7 @@ def parse_server(name: str, host: str, status: int, tags: Mapping[str, str]) -> 
         expect = int(tags.get("expect", "0"))
         for key in ("wan_join_port", "raft_vsn", *(key for key in tags if key.startswith("ft_"))):
             int(tags.get(key, "0"))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return ServerInfo(
         name=name,

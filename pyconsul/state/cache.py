@@ -14,9 +14,6 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-V = TypeVar("V")
 
 ENTRY_BYTES = 768
 """Python's memory overhead per entry, including key and version."""
@@ -26,7 +23,7 @@ SHARE_MAX = 8
 """By default, a value larger than ``bytes_max / SHARE_MAX`` is not cached."""
 
 
-class Cache(Generic[V]):
+class Cache[V]:
     """A cache whose values are each valid for one version.
 
     Above ``bytes_max`` or ``ENTRIES_MAX``, the oldest entries are evicted. A value larger than ``bytes_max / share``

@@ -10,7 +10,6 @@ import re
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import groupby
-from typing import TypeVar
 
 import msgspec
 
@@ -31,8 +30,6 @@ _EXTINCTION, _NODE_EXTINCTION = "services lost", "nodes lost"
 _SERVICE, _CONNECT = "service/", "connect/"
 _ID_PREFIX = re.compile(r"[0-9a-f-]+")
 CONNECT_PROXY = "connect-proxy"
-
-Row = TypeVar("Row", Node, Service, Check)
 
 
 def connect_name(service: Service) -> str | None:
@@ -74,13 +71,15 @@ def _canonical_address(host: str) -> str:
     return host.lower()
 
 
-def _find(table: Table[tuple[str, str], Row], index: str, name: str, node: str | None) -> list[Row]:
+def _find[Row: (Node, Service, Check)](
+    table: Table[tuple[str, str], Row], index: str, name: str, node: str | None
+) -> list[Row]:
     """Returns the services or checks that have this name in a secondary index, on one node or with None on all."""
     lower = name.lower()
     return table.find(index, lower) if node is None else table.find_between(index, lower, *_keys_on(node))
 
 
-def is_same(old: Row, new: Row) -> bool:
+def is_same[Row: (Node, Service, Check)](old: Row, new: Row) -> bool:
     """Returns whether two records are equal except for their indexes, and for the case of the node's name."""
     return old.node.lower() == new.node.lower() and old == msgspec.structs.replace(
         new, node=old.node, create_index=old.create_index, modify_index=old.modify_index

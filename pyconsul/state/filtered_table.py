@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import TypeVar
 
 from pyconsul.state.table import Rows, Table
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
-
-class FilteredTable(Table[K, V]):
+class FilteredTable[K: Hashable, V](Table[K, V]):
     """A read-only, filtered view of a table. ``filter_row`` returns a row, possibly redacted, or None to hide it.
 
     ``keys_with``, ``count``, ``values_in`` and ``size`` are not filtered, and so reveal hidden rows.

@@ -9,10 +9,9 @@ from collections.abc import Sequence
 
 from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
-from pyconsul.model.catalog import Node
+from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.txn import CheckOp, KVOp, KVResult, OpError, OpResult, TxnOp
 from pyconsul.state import txn
-from pyconsul.state.catalog import Row
 from pyconsul.state.registration import Registration
 
 
@@ -27,7 +26,7 @@ class FirstReleaseRegistration(Registration):
         return old.node != new.node
 
     @staticmethod
-    def _is_same(old: Row, new: Row) -> bool:
+    def _is_same[Row: (Node, Service, Check)](old: Row, new: Row) -> bool:
         return old.node == new.node and Registration._is_same(old, new)
 
 

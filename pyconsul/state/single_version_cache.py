@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from pyconsul.state.cache import Cache, V
+from pyconsul.state.cache import Cache
 
 
-class SingleVersionCache(Cache[V]):
+class SingleVersionCache[V](Cache[V]):
     """A ``Cache`` that is emptied when it gets a value of another version, so that outdated values do not fill it."""
 
     __slots__ = ("_version",)

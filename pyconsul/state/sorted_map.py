@@ -10,9 +10,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from operator import attrgetter
-from typing import Generic, TypeVar
 
-V = TypeVar("V")
 Names = tuple[bytes, ...]
 
 BLOCK_MAX = 1024
@@ -32,7 +30,7 @@ def common_prefix(one: bytes, other: bytes) -> bytes:
     return one[: length - (differing.bit_length() + 7) // 8]
 
 
-class Block(Generic[V]):
+class Block[V]:
     """A run of adjacent names in a ``SortedMap``, with their values. ``newest`` is the largest Raft index among them.
 
     ``shared`` means that a slice holds this block, so it must be copied before a change. Python's garbage collector
@@ -66,7 +64,7 @@ class Block(Generic[V]):
         self._names = None
 
 
-class Slice(Generic[V]):
+class Slice[V]:
     """A point-in-time view of part of a ``SortedMap``, as non-empty blocks.
 
     For a removed slice, ``bounds`` has the lower bounds that the blocks had in the map, so that they can be put back.
@@ -138,11 +136,11 @@ class Slice(Generic[V]):
         return names[bisect_left(names, name)]
 
 
-def _last_name(block: Block[V]) -> bytes:
+def _last_name[V](block: Block[V]) -> bytes:
     return block.names[-1]
 
 
-def _spans(
+def _spans[V](
     blocks: list[Block[V]], numbers: range, first: bytes, end: bytes | None
 ) -> Iterator[tuple[int, Block[V], int, int]]:
     """Locates the names from ``first`` up to ``end`` in adjacent blocks.
@@ -157,7 +155,7 @@ def _spans(
             yield number, block, low, high
 
 
-class SortedMap(Generic[V]):
+class SortedMap[V]:
     """A sorted map from byte strings to immutable values that can quickly find the largest Raft index under a prefix.
 
     ``index_of`` returns the Raft index of a value. ``put`` must be called with increasing indexes.

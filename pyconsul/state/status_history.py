@@ -18,13 +18,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from struct import Struct
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check, Service
 from pyconsul.state.catalog import Catalog
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 CHANGES_MAX = 8
 """The number of status changes that are kept for each check. This number is part of the data format."""
@@ -63,7 +60,7 @@ def key_of(node: str, id_: str) -> Key:
     return node if node.islower() else node.lower(), id_ if id_.islower() else id_.lower()
 
 
-class KeyedRows(Generic[K, V]):
+class KeyedRows[K, V]:
     """A simple table without secondary indexes or rollback. Its rows are in the order in which the log added them."""
 
     def __init__(self, row_type: Any, key_of_row: Callable[[V], K]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 from weakref import ref
 
 from msgspec.msgpack import encode
@@ -11,9 +11,6 @@ from sortedcontainers import SortedDict
 
 from pyconsul.state.journal import Journal
 from pyconsul.system.invariant import invariant
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 
 class Rows(Protocol):
@@ -40,7 +37,7 @@ class Part(Protocol):
         """Adds rows to a store that is being built, outside of transactions. Tombstones must be added oldest first."""
 
 
-class FrozenTable(Generic[K, V]):
+class FrozenTable[K: Hashable, V]:
     """A point-in-time view of a table's rows, sorted by key.
 
     Only the keys are copied, because looking up all rows takes ten times as long. The table saves each row in
@@ -61,7 +58,7 @@ class FrozenTable(Generic[K, V]):
             yield self.replaced.get(key, self._rows.get(key))
 
 
-class Table(Generic[K, V]):
+class Table[K: Hashable, V]:
     """A table of rows sorted by primary key, with secondary indexes. ``size`` is the rows' size in a snapshot.
 
     ``indexes``: functions that return the values under which a row can be found. An index holds sets of primary keys,

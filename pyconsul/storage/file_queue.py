@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from pyconsul.system.work_thread import WorkThread
-
-T = TypeVar("T")
 
 FILE_QUEUE = WorkThread("small_files")
 
 
-async def run_in_file_queue(work: Callable[[], T]) -> T:
+async def run_in_file_queue[T](work: Callable[[], T]) -> T:
     """Runs ``work`` in a single worker thread, in FIFO order, so that the last write of a file wins.
 
     Returns the result of ``work``. The work completes even if the caller is cancelled, as when a client disconnects.

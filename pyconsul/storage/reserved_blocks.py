@@ -37,7 +37,7 @@ def withheld_bytes(folder: Path, root: Path = Path("/")) -> int | None:
         users = (root / "proc/self/uid_map").read_text().split()
         status = (root / "proc/self/status").read_bytes().split()
         capabilities = int(status[status.index(b"CapEff:") + 1], 16)
-    except (OSError, ValueError):  # The file system is not ext4, or a sandbox hides these files.
+    except OSError, ValueError:  # The file system is not ext4, or a sandbox hides these files.
         return None
     groups = {os.getegid(), *os.getgroups()} - {0}
     is_named = f"resuid={os.geteuid()}" in options or any(f"resgid={group}" in options for group in groups)

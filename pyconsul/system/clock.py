@@ -6,10 +6,7 @@ import random as _random
 import time as _time
 import uuid
 from collections.abc import Hashable, Iterable, Sequence
-from typing import Generic, Protocol, TypeVar
-
-T = TypeVar("T")
-K = TypeVar("K", bound=Hashable)
+from typing import Protocol
 
 GRACE_SECONDS = 3600.0
 """How long irreversible actions that depend on the wall clock are delayed, in case the clock is temporarily wrong.
@@ -46,11 +43,11 @@ class Random(Protocol):
 
     def randrange(self, stop: int, /) -> int: ...
 
-    def choice(self, seq: Sequence[T]) -> T: ...
+    def choice[T](self, seq: Sequence[T]) -> T: ...
 
-    def sample(self, population: Sequence[T], k: int) -> list[T]: ...
+    def sample[T](self, population: Sequence[T], k: int) -> list[T]: ...
 
-    def shuffle(self, x: list[T]) -> None: ...
+    def shuffle[T](self, x: list[T]) -> None: ...
 
     def getrandbits(self, k: int) -> int: ...
 
@@ -64,7 +61,7 @@ class SystemClock:
     cpu = staticmethod(_time.process_time)
 
 
-class GracePeriod(Generic[K]):
+class GracePeriod[K: Hashable]:
     """Delays the expiry of items by the wall clock, in case that clock is temporarily wrong.
 
     An item counts as overdue only after it has been due at every check for ``seconds`` of monotonic time.

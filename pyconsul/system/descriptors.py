@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import ctypes
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 if sys.platform != "win32":
     import resource
 
-T = TypeVar("T")
 
 FILE_RESERVE = 32
 RESERVE_MAX = 256
@@ -69,7 +68,7 @@ def unreserved(*, from_agent: bool) -> int:
     return limit - (reserve if from_agent else 2 * reserve)
 
 
-def from_reserve(open_file: Callable[[], T]) -> T:
+def from_reserve[T](open_file: Callable[[], T]) -> T:
     """Calls ``open_file`` and, if it runs out of descriptors, retries with the soft limit temporarily raised.
 
     Raises OSError if the file still cannot be opened.

@@ -5,12 +5,9 @@ from __future__ import annotations
 import errno
 import logging
 from collections.abc import Callable, Iterable
-from typing import ParamSpec
 
 from pyconsul.errors import InvariantError, PyconsulError, detached
 from pyconsul.system.log import pairs
-
-Arguments = ParamSpec("Arguments")
 
 UNEXPECTED = "unexpected error, please report it"
 INTERNAL = "internal error"
@@ -20,7 +17,7 @@ NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 FAIL_STOP = 70
 """The exit code of an agent that cannot go on: EX_SOFTWARE of sysexits.h. Requested stops exit with 0 or 1.
 
-If no memory at all is left, the process can die of SIGSEGV instead, or hang on a Python older than 3.14.
+If no memory at all is left, the process can die of SIGSEGV instead.
 """
 
 log = logging.getLogger("agent")
@@ -56,7 +53,7 @@ def internal_text(error: BaseException) -> str:
     return f"{INTERNAL}: the agent has no space left in its data directory or in TMPDIR" if is_full else INTERNAL
 
 
-def call_each(
+def call_each[**Arguments](
     callbacks: Iterable[Callable[Arguments, object]], *arguments: Arguments.args, **named: Arguments.kwargs
 ) -> None:
     """Calls each callback with the arguments. If one raises, the exception is logged and the others still run."""

@@ -10,11 +10,8 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from pyconsul.system.windows import partial_timeouts
-
-T = TypeVar("T")
 
 
 class Owner:
@@ -37,7 +34,7 @@ class Owner:
         return [f"{subject} belongs to process {self._process}, from which this one was forked: {effect}"]
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A lazily created value of which each process, including a forked child, gets its own instance.
 
     A child keeps its references to the parent's instances, so that their finalizers do not run.

@@ -19,12 +19,10 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Itera
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.system.clock import Clock, SystemClock
 from pyconsul.system.gil import next_step, share_gil
-
-T = TypeVar("T")
 
 SLICE_SECONDS = 0.005
 """The length of a time slice: how long queued work may run in one event loop iteration.
@@ -46,7 +44,7 @@ Work = Callable[[], None]
 _arrival = count().__next__
 
 
-def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iterator[bytes]:
+def in_batches[T](rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iterator[bytes]:
     """Calls ``work`` on successive batches of the rows.
 
     If there are several batches, it yields b"" (an empty chunk of output) before each, so that the caller can pause.
@@ -57,7 +55,7 @@ def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iter
         work(rows[begin : begin + BATCH_ROWS])
 
 
-async def in_steps(rows: Iterable[T]) -> AsyncIterator[T]:
+async def in_steps[T](rows: Iterable[T]) -> AsyncIterator[T]:
     """Iterates over the rows, and lets the event loop run after every ``BATCH_ROWS`` rows or ``SLICE_SECONDS``."""
     deadline = SystemClock.monotonic() + SLICE_SECONDS
     for number, row in enumerate(rows, 1):
@@ -162,7 +160,7 @@ class TimeSlices:
         if not self._scheduled:
             self._schedule()
 
-    def run(self, work: Callable[..., T], *arguments: Any) -> T:
+    def run[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """Calls ``work`` immediately, and counts its running time against this queue's fair share."""
         began = self._now()
         try:
@@ -171,7 +169,7 @@ class TimeSlices:
             if (seconds := self._now() - began) > FREE_SECONDS:
                 self.charge(seconds)
 
-    def charged(self, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+    def charged[T](self, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Wraps a coroutine so that its running time between awaits counts against this queue's fair share."""
         return _ChargedCoroutine(coroutine, self)
 
@@ -335,7 +333,7 @@ class SerialSlices(TimeSlices):
                 self.charge(seconds)
 
 
-class _ChargedCoroutine(Coroutine[Any, Any, T], Generator[Any, Any, T]):
+class _ChargedCoroutine[T](Coroutine[Any, Any, T], Generator[Any, Any, T]):
     """A coroutine wrapper that charges the running time of each step to a ``TimeSlices`` queue."""
 
     __slots__ = ("_coroutine", "_time_slices")

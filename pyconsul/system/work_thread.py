@@ -11,13 +11,8 @@ import os
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from time import monotonic
-from typing import ParamSpec, TypeVar, TypeVarTuple
 
 from pyconsul.system.limits import limit_reached
-
-Arguments = ParamSpec("Arguments")
-T = TypeVar("T")
-Values = TypeVarTuple("Values")
 
 WAIT_SECONDS = 5.0
 """Work that waits this long for a thread is logged."""
@@ -36,7 +31,7 @@ class ThreadPool(ThreadPoolExecutor):
         self._running: dict[object, float] = {}
         """The start time of each job that is currently running."""
 
-    def submit(
+    def submit[**Arguments, T](
         self, work: Callable[Arguments, T], /, *arguments: Arguments.args, **named: Arguments.kwargs
     ) -> Future[T]:
         submitted = monotonic()
@@ -82,11 +77,11 @@ class WorkThread:
         """
         self._executor = ThreadPool(self._name, self._size)
 
-    def submit(self, work: Callable[[*Values], T], *arguments: *Values) -> Future[T]:
+    def submit[*Values, T](self, work: Callable[[*Values], T], *arguments: *Values) -> Future[T]:
         """Queues ``work`` and returns a ``concurrent.futures.Future``, for callers outside the event loop."""
         return self._executor.submit(work, *arguments)
 
-    async def run(self, work: Callable[[*Values], T], *arguments: *Values) -> T:
+    async def run[*Values, T](self, work: Callable[[*Values], T], *arguments: *Values) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
 
     async def clean_up(self, work: Callable[[], object]) -> None:

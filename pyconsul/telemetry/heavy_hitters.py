@@ -9,15 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
 from heapq import nlargest
-from typing import Generic, TypeVar
-
-R = TypeVar("R")
 
 KEPT = 100
 """For each measure, this many rows survive an eviction."""
 
 
-class HeavyHitters(Generic[R]):
+class HeavyHitters[R]:
     """A bounded table with a mutable row of counters per key, which evicts the lightest rows when it is full.
 
     Each function in ``measures`` returns one weight of a row.

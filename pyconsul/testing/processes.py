@@ -29,15 +29,13 @@ from functools import partial
 from pathlib import Path
 from time import thread_time
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.gossip.member import ALIVE
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.model.catalog import SERF_CHECK_ID
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.loopback import is_missing, missing_advice
-
-T = TypeVar("T")
 
 CLOCK = SystemClock()
 
@@ -62,7 +60,7 @@ class WaitedTooLong(AssertionError):
     """A deadline has passed. The message says what was expected and what was found."""
 
 
-def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADLINE_S) -> T:
+def wait_for[T](what: str, probe: Callable[[], T | None], deadline_s: float = DEADLINE_S) -> T:
     """Calls ``probe`` until it returns a truthy value, and returns that value. The pauses grow as the wait goes on.
 
     OSError, http.client.HTTPException, AssertionError and JSONDecodeError (as from the body of an error response) count

@@ -88,7 +88,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         return job
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:
-        """Without the timeout that Python passes from 3.12 on: the clock would jump there before the threads end."""
+        """Without the timeout that Python passes: the clock would jump there before the threads end."""
         await super().shutdown_default_executor()
 
     def block(self, seconds: float) -> None:

@@ -95,7 +95,7 @@ def _extends(new: Any, old: Any) -> bool:
     if isinstance(old, dict) and isinstance(new, dict):
         return all(key in new and _extends(new[key], value) for key, value in old.items())
     if isinstance(old, list) and isinstance(new, list):
-        return len(new) >= len(old) and all(map(_extends, new, old))
+        return len(new) >= len(old) and all(map(_extends, new, old, strict=False))
     return type(new) is type(old) and bool(new == old)
 
 

@@ -19,7 +19,7 @@ from binascii import hexlify, unhexlify
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -48,16 +48,13 @@ BEGIN_MS = 1_800_000_000_000
 SERVERS = Configuration((Server("a", "10.0.0.1:8300", True),))
 
 
-T = TypeVar("T")
-
-
 class Walk:
     """Makes commands out of few names, so that they meet."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
 
-    def _choose(self, options: Sequence[T]) -> T:
+    def _choose[T](self, options: Sequence[T]) -> T:
         return self._random.choice(options)
 
     def entries(self) -> Iterator[bytes]:

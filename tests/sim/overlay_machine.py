@@ -185,7 +185,7 @@ class Machine(Host):
             if not network.is_known:
                 raise EngineError("the plugin does not know the network")
             self.attach(vni, container.names[0], addresses)
-        except (EngineError, RetryError):
+        except EngineError, RetryError:
             await self._release(dict.fromkeys(addresses, network))
             raise
         for address in addresses:

@@ -34,7 +34,7 @@ class Issuer:
         now = int(time.time())
         usual = {"iss": "ci", "aud": "consul", "iat": now, "exp": now + 600, "team": "red", "groups": ["dev", "ops"]}
         signed: str = jwt.encode(
-            {**usual, **claims}, self._key, algorithm="RS256", headers={"kid": name} if name else {}
+            {**usual, **claims}, jwt.Key.load(self._key, "RS256"), headers={"kid": name} if name else {}
         )
         return signed
 

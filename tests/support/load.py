@@ -84,7 +84,7 @@ def work(client: int, agents: Sequence[Asked], book: history.Book, stop: threadi
             target, method, body = f"/v1/kv/{key}", "DELETE", b""
         try:
             answer = agent.request(method, target, body, timeout_s=4.0)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             book.unanswered(call)
             stop.wait(0.1)
             continue
@@ -134,7 +134,7 @@ def lock(
             answer = agent.request("PUT", f"/v1/kv/lock?release={id_}", id_.encode(), timeout_s=4.0)
             if answer.status == 200 and answer.body.strip() == b"true":
                 book.held(client, since, until)
-        except (OSError, http.client.HTTPException, ValueError):
+        except OSError, http.client.HTTPException, ValueError:
             continue
 
 

@@ -40,7 +40,7 @@ def is_about_missing_address(error: BaseException | None) -> bool:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call() -> Generator[None, None, None]:
+def pytest_runtest_call() -> Generator[None]:
     try:
         return (yield)
     except Exception as error:

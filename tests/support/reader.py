@@ -5,9 +5,9 @@ The first line of a fenced block says what the reader does with it:
 - ``console``: types each command into one shell. The lines below a command are its output.
 - ``console background``: starts the command in a terminal of its own, and waits for the output below it. The command
   runs until the end of the page.
-- ``python``: types the code line by line into one interactive interpreter, and presses Enter once more. As in Python
-  3.11, an indented block ends at an empty line and only there, and results are echoed. The code must print what the
-  next block shows if that is ``text output``, and else nothing.
+- ``python``: types the code line by line into one interactive interpreter, and presses Enter once more. As in Python's
+  basic REPL, an indented block ends at an empty line and only there, and results are echoed. The code must print what
+  the next block shows if that is ``text output``, and else nothing.
 - any language with ``title="NAME"``: saves the block as that file.
 
 Other blocks are not run. ``shown_output.is_shown`` says how outputs are compared.

@@ -192,7 +192,7 @@ def configured_data_dir(flags: Sequence[str]) -> str:
     """
     try:
         return str(from_command_line(flags).tree.get("data_dir") or "")
-    except (FlagError, ConfigError):
+    except FlagError, ConfigError:
         return ""
 
 

@@ -108,7 +108,7 @@ def load_target(cache: str) -> dict[str, str]:
                 return {}
             target = dict(entry.split("=", 1) for entry in os.fsdecode(file.read()).split("\0"))
         return target if target.pop(STARTED) == _start_time(int(target.pop(PID))) else {}
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return {}
 
 

@@ -162,13 +162,13 @@ class _Cutover:
             self._left.insert(0, name)
             leaving = _Leaving(lambda: self._old.settings)
             begun = self._copy(leaving)
-        except (ClientError, CommandError, KeyboardInterrupt):
+        except ClientError, CommandError, KeyboardInterrupt:
             if self._left:
                 self._context.err(f"Nothing has moved. To go on as before, {self._restart_steps()}")
             raise
         try:
             missing = self._move_agents(begun, leaving)
-        except (ClientError, KeyboardInterrupt):
+        except ClientError, KeyboardInterrupt:
             self._explain_ways_out(sorted(self._cluster.agents))
             raise
         if missing:

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import uvloop
@@ -46,8 +46,6 @@ from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
-
-T = TypeVar("T")
 
 HOLD_SECONDS = 7.0
 ALIVE = 1
@@ -101,7 +99,7 @@ class Agent:
         self._headers = {b"x-consul-token": self._token.encode()}
         self._mode = b"" if plan.protocol == "default-views" else b"stale&"
 
-    async def _retried(self, request: Callable[[], Awaitable[T]]) -> T:
+    async def _retried[T](self, request: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
                 return await request()

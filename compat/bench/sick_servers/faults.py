@@ -73,7 +73,7 @@ def write_ballast(server: Host, count: int) -> int:
         try:
             path = f"/v1/kv/ballast/{number}"
             written += server.request("PUT", path, os.urandom(BALLAST_BYTES), timeout_s=2).status == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             break
     return written
 

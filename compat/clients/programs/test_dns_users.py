@@ -127,7 +127,7 @@ def found_by_resolver(server: str) -> str | None:
     question = dns.message.make_query("web.service.consul", "A")
     try:
         answer = dns.query.udp(question, server, port=DNS_PORT, timeout=2)
-    except (dns.exception.Timeout, OSError):
+    except dns.exception.Timeout, OSError:
         return None
     return str(answer.answer[0][0]) if answer.answer else None
 

@@ -48,7 +48,7 @@ def store(agent: AgentProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     def has_bucket() -> bool:
         try:
             client.create_bucket(Bucket="backups")
-        except (errors.BotoCoreError, errors.ClientError):
+        except errors.BotoCoreError, errors.ClientError:
             return False
         return True
 

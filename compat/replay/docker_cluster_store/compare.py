@@ -230,7 +230,7 @@ def decoded(value: Any) -> bytes | str:
         return b""
     try:
         return base64.b64decode(value, validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return f"not base64: {value!r}"
 
 

@@ -96,7 +96,7 @@ class FakeStore:
                 writer.write(self._encode(status, answer, index))
                 if self.defect == "closes connections":
                     break
-        except (asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
+        except asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError:
             pass  # the client went away, or the test is over
         finally:
             self._tasks.discard(task)

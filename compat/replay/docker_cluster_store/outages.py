@@ -112,7 +112,7 @@ class Outage:
             await asyncio.sleep(RETRY_EVERY_S)
             try:
                 answer = await again()
-            except (ConnectFailed, ClosedEarly):
+            except ConnectFailed, ClosedEarly:
                 continue
         return answer
 

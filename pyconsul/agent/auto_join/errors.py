@@ -44,7 +44,7 @@ def reading(what: str) -> Iterator[None]:
         raise DiscoveryError(f"{what}: {error}") from None
     except KeyError as error:
         raise DiscoveryError(f"{what}: the field {error} is missing") from None
-    except (ValueError, TypeError, AttributeError, IndexError):
+    except ValueError, TypeError, AttributeError, IndexError:
         raise DiscoveryError(f"{what}: invalid format") from None
     except OSError as error:
         where = f"open {error.filename}: " if error.filename else ""

@@ -100,7 +100,7 @@ def _grant(credentials: Any) -> tuple[str, dict[str, str], tuple[str, ...]]:
     claims = {"iss": credentials["client_email"], "scope": SCOPE, "aud": url, "iat": issued, "exp": issued + 600}
     headers = {"kid": credentials["private_key_id"]} if credentials.get("private_key_id") else None
     try:
-        assertion = jwt.encode(claims, credentials["private_key"], "RS256", headers)
-    except (jwt.PyJWTError, ValueError):  # Older versions of PyJWT raise ValueError.
+        assertion = jwt.encode(claims, jwt.Key.load(credentials["private_key"], "RS256"), headers=headers)
+    except jwt.PyJWTError:
         raise DiscoveryError("the private_key of the credentials is not an RSA key in PEM") from None
     return url, {"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion}, (assertion,)

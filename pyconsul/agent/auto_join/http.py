@@ -84,5 +84,5 @@ def _message(body: bytes) -> str:
         found = json.loads(body)
         error = found.get("error", found)
         return f": {found.get('error_description', error) if isinstance(error, str) else error['message']}"
-    except (ValueError, KeyError, AttributeError, TypeError):
+    except ValueError, KeyError, AttributeError, TypeError:
         return ""

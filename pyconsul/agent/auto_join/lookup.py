@@ -28,7 +28,7 @@ GRACE_SECONDS = 2.0
 _CHILD = "import sys; sys.path[:] = sys.argv[1:]; from pyconsul.agent.auto_join.child import main; main()"
 
 
-async def lookups(entry: str, timeout_seconds: float) -> AsyncGenerator[list[str] | DiscoveryError, None]:
+async def lookups(entry: str, timeout_seconds: float) -> AsyncGenerator[list[str] | DiscoveryError]:
     """Looks up an auto-join entry at each iteration, and yields its addresses or the error.
 
     Closing the generator ends the child process. An entry may run a program, so it must come from the agent's own
@@ -46,9 +46,7 @@ async def lookups(entry: str, timeout_seconds: float) -> AsyncGenerator[list[str
                 yield DiscoveryError(f"discover-{module}: {result}") if isinstance(result, str) else result
 
 
-async def _results_of_process(
-    module: str, argument: object, timeout_seconds: float
-) -> AsyncGenerator[list[str] | str, None]:
+async def _results_of_process(module: str, argument: object, timeout_seconds: float) -> AsyncGenerator[list[str] | str]:
     """Starts a lookup process, and yields addresses or an error text for each lookup.
 
     The last item is an error text that says why the process has ended.

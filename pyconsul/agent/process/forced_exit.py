@@ -23,7 +23,7 @@ def is_memory_short() -> bool:
     """Returns whether the system refuses to allocate a few megabytes, in which case any allocation may have failed."""
     try:
         mmap.mmap(-1, PROBE_BYTES, flags=mmap.MAP_PRIVATE).close()
-    except (OSError, MemoryError):
+    except OSError, MemoryError:
         return True
     return False
 

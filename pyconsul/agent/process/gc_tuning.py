@@ -14,7 +14,6 @@ the event loop is idle.
 from __future__ import annotations
 
 import asyncio
-import atexit
 import gc
 import time
 from collections.abc import Callable, Mapping
@@ -97,6 +96,4 @@ def tune_gc() -> GcPacer:
     gc.enable()
     pacer = GcPacer()
     gc.callbacks.append(pacer)
-    # At exit, the last collections may run after Python has cleared this module's globals.
-    atexit.register(gc.callbacks.remove, pacer)
     return pacer

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET, Struct, UnsetType
 
-from pyconsul.codec.field_table import FieldTable, R
+from pyconsul.codec.field_table import FieldTable
 from pyconsul.codec.fields import TEXTS, as_dict
 from pyconsul.config.sections import AclConfig
 from pyconsul.model.acl import (
@@ -31,7 +31,7 @@ HIDDEN = "<hidden>"
 """The placeholder that replaces a token's secret for callers without ``acl:write``."""
 
 
-def _as_dicts(table: FieldTable[R]) -> Callable[[R], dict[str, Any]]:
+def _as_dicts[R: Struct](table: FieldTable[R]) -> Callable[[R], dict[str, Any]]:
     return lambda record: as_dict(table.serialize(record))
 
 

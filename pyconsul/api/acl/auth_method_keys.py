@@ -43,7 +43,7 @@ def public_key(text: str) -> PublicKey:
     for load in forms:
         try:
             key = load()
-        except (ValueError, UnsupportedAlgorithm):
+        except ValueError, UnsupportedAlgorithm:
             continue
         if isinstance(key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey):
             return key

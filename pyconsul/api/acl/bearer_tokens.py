@@ -45,12 +45,16 @@ async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
     options: Any = {"verify_signature": True, **dict.fromkeys(_UNCHECKED, False)}
     refusal = "no known key signed token"
     try:
-        async with aclosing(_candidate_keys(config, bearer)) as keys:
-            async for key in keys:
+        header = jwt.get_unverified_header(bearer)
+        if header.get("alg") not in algorithms:
+            raise jwt.InvalidAlgorithmError("The specified alg value is not allowed")
+        async with aclosing(_candidate_keys(config, header.get("kid"))) as candidates:
+            async for candidate in candidates:
                 try:
-                    claims: dict[str, Any] = jwt.decode(bearer, key, algorithms=algorithms, options=options)
+                    key = jwt.Key.load(candidate, header["alg"])
+                    claims: dict[str, Any] = jwt.decode(bearer, key, options=options)
                     return claims
-                except (jwt.PyJWTError, TypeError, ValueError) as error:
+                except jwt.PyJWTError as error:
                     # These errors include a key that does not fit the token's algorithm.
                     refusal = str(error)
     except jwt.PyJWTError as error:
@@ -58,13 +62,11 @@ async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
     raise CallerError(f"Permission denied: error verifying token signature: {refusal}", 403)
 
 
-async def _candidate_keys(config: JwtConfig, bearer: str) -> AsyncGenerator[Any, None]:
-    from jwt import get_unverified_header
-
+async def _candidate_keys(config: JwtConfig, key_id: str | None) -> AsyncGenerator[Any]:
     for text in config.keys:
         yield _public_key(text)
     if not config.keys:
-        async with aclosing(keys_of(config, get_unverified_header(bearer).get("kid"))) as published:
+        async with aclosing(keys_of(config, key_id)) as published:
             async for each in published:
                 yield each.key
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
@@ -26,8 +26,6 @@ from pyconsul.state.acl import LINKED_TABLES, AclTables
 from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS
-
-T = TypeVar("T", bound=AclRecord)
 
 ACLS_ARE_OFF = "ACL support disabled"
 
@@ -131,7 +129,7 @@ class AclListQuery(AclQuery):
     ``serialize`` converts each record that passes ``matches`` to a JSON object.
     """
 
-    def __init__(
+    def __init__[T: AclRecord](
         self,
         table: str,
         find: Callable[[AclTables], Iterable[T | None]],
@@ -180,7 +178,7 @@ async def tables(call: Call) -> AclTables:
     return call.api.consensus.store.acl
 
 
-async def save(call: Call, record: T) -> T:
+async def save[T: AclRecord](call: Call, record: T) -> T:
     """Writes an ACL record through Raft, and returns it with its create and modify indexes set."""
     return cast(T, await call.write(AclSet(record)))
 

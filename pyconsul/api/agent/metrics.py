@@ -67,7 +67,7 @@ class MetricsStream:
         self._ready = asyncio.Event()
         self._stopped = False
 
-    async def pieces(self) -> AsyncGenerator[bytes, None]:
+    async def pieces(self) -> AsyncGenerator[bytes]:
         watchers = self._metrics.watchers
         watchers.add(self._ready.set)
         try:

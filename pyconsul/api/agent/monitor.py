@@ -30,7 +30,7 @@ class LogStream:
         self._ready = asyncio.Event()
         self._stopped = False
 
-    async def pieces(self) -> AsyncGenerator[bytes, None]:
+    async def pieces(self) -> AsyncGenerator[bytes]:
         watcher = self._logs.watch(self._level, self._wake, as_json=self._as_json)
         try:
             while True:

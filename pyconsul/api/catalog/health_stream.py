@@ -122,7 +122,7 @@ class StreamQuery:
         info = replace(self._info(0, meta), backend=STREAMING)
         return StreamedResponse(200, head=JSON_HEAD, info=info, pieces=self._pieces())
 
-    async def _pieces(self) -> AsyncGenerator[bytes, None]:
+    async def _pieces(self) -> AsyncGenerator[bytes]:
         call, stream, began = self._call, BufferedStream(), False
         subscriber = Subscriber(self._subject, ROWS, call.effective_token, 0, stream, stream.end, label=call.label)
         subscription = call.api.server.subscribe(subscriber)

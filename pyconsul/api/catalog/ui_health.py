@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from types import MappingProxyType
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.call import Call
@@ -25,8 +25,6 @@ from pyconsul.model.catalog import Check
 from pyconsul.net.http.response import Response
 from pyconsul.state.status_history import changes_in, key_of
 from pyconsul.system.time_slices import in_batches
-
-T = TypeVar("T")
 
 
 async def health_summary(call: Call) -> Response:
@@ -67,7 +65,7 @@ async def check_history(call: Call) -> Response:
     return chunked_object_response(frame, b"Checks", encode_rows(checks, serialize), info)
 
 
-async def _encode_items(call: Call, rows: Sequence[T], serialize: Callable[[T], Any]) -> bytes:
+async def _encode_items[T](call: Call, rows: Sequence[T], serialize: Callable[[T], Any]) -> bytes:
     """Encodes the rows as a JSON list without the enclosing brackets, yielding to the event loop between batches."""
     parts: list[bytes] = []
     for _ in in_batches(rows, lambda some: parts.append(json.encode(list(map(serialize, some)))[1:-1])):

@@ -29,7 +29,7 @@ NAME_LISTS_PER_CHUNK = 16
 Longer responses are streamed with backpressure, so only one chunk is buffered.
 """
 
-Body = bytes | AsyncGenerator[bytes, None]
+Body = bytes | AsyncGenerator[bytes]
 
 ENTRY_FORMS = Forms(serialize_entry, reply_converter(KV_ENTRY))
 
@@ -112,7 +112,7 @@ def _parts(entries: Iterable[KVEntry]) -> Iterator[list[KVEntry]]:
         yield from [batch] if value_bytes(batch) <= PART_BYTES else in_parts(batch, lambda entry: len(entry.value))
 
 
-async def _stream_entries(entries: Iterable[KVEntry], body_format: BodyFormat) -> AsyncGenerator[bytes, None]:
+async def _stream_entries(entries: Iterable[KVEntry], body_format: BodyFormat) -> AsyncGenerator[bytes]:
     for part in _parts(entries):
         yield encode_list(part, body_format)
 
@@ -135,7 +135,7 @@ class KeyNamesQuery(PrefixQuery):
     def _encode(self, names: list[bytes]) -> bytes:
         return self._call.body_format.encode(to_texts(names))
 
-    async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
+    async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes]:
         """Yields the encoded key names in chunks: first ``names``, then the lists in ``more``.
 
         A chunk is empty if all of its keys, once cut at the separator, equal a name that was already sent.

@@ -113,7 +113,7 @@ class PageQuery:
                 return self._encode(names)
         return self._stream(names)
 
-    async def _stream(self, names: Iterable[bytes]) -> AsyncGenerator[bytes, None]:
+    async def _stream(self, names: Iterable[bytes]) -> AsyncGenerator[bytes]:
         for part in in_parts(names, len):
             yield self._encode(part)
 

@@ -54,7 +54,7 @@ class ChangeStream:
         self._due = 0.0
         self._is_stopping = False
 
-    async def pieces(self) -> AsyncGenerator[bytes, None]:
+    async def pieces(self) -> AsyncGenerator[bytes]:
         call, api, subject = self._call, self._call.api, _subject(self._call)
         index, reset = self._index or 0, events.reset(INTERRUPTED) if self._index == 0 else b""
         timeline = call.query.get("timeline") if "timeline" in call.query else None

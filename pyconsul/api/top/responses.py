@@ -39,13 +39,13 @@ class _MeteredDeferred(Deferred):
         super().resolve(response)
 
 
-class _MeteredPieces(AsyncGenerator[bytes, None]):
+class _MeteredPieces(AsyncGenerator[bytes]):
     """A wrapper around a streamed body that counts its bytes and CPU time.
 
     It is a class because a generator that is closed before its first step would not close the wrapped body.
     """
 
-    def __init__(self, pieces: AsyncGenerator[bytes, None], time_slices: MeteredSlices) -> None:
+    def __init__(self, pieces: AsyncGenerator[bytes], time_slices: MeteredSlices) -> None:
         self._pieces = pieces
         self._time_slices = time_slices
 

@@ -92,5 +92,5 @@ class FolderFiles:
             if not inside or not path.is_file() or path.stat().st_size > CUSTOM_FILE_BYTES_MAX:
                 return None
             return Asset(path.read_bytes())
-        except (OSError, ValueError):  # an invalid file name, or a file that was just deleted
+        except OSError, ValueError:  # an invalid file name, or a file that was just deleted
             return None

@@ -24,7 +24,7 @@ def connect_tcp(host: str, port: int, timeout_s: float | None = None) -> socket.
         # Passing an ASCII name as bytes avoids the idna codec, which is slow to import.
         name: str | bytes = host.encode("ascii") if host.isascii() else host
         found = socket.getaddrinfo(name or b"localhost", port, type=socket.SOCK_STREAM)
-    except (socket.gaierror, UnicodeError):
+    except socket.gaierror, UnicodeError:
         raise Failure(f"dial tcp: lookup {host}: no such host") from None
     except OSError as error:
         raise Failure(f"dial tcp: lookup {host}: {errno_text(error)}") from error

@@ -20,11 +20,11 @@ from pyconsul.system.windows import IS_WINDOWS, partial_timeouts
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-    from typing import BinaryIO, TypeAlias
+    from typing import BinaryIO
 
     from pyconsul.client.http.settings import Settings
 
-    Body: TypeAlias = "bytes | FileBody | ChunkedBody"
+    type Body = "bytes | FileBody | ChunkedBody"
 
 HEAD_SIZE_MAX = CHUNK_LINE_SIZE_MAX = 131072
 READ_SIZE = 65536

@@ -104,7 +104,7 @@ def _name_mismatch(settings: Settings, name: str, timeout_s: float | None) -> st
             context(settings, check_name=False).wrap_socket(plain, server_hostname=name) as wrapped,
         ):
             certificate = wrapped.getpeercert() or {}
-    except (OSError, Failure):
+    except OSError, Failure:
         certificate = {}
     kind = "IP Address" if _is_address(name) else "DNS"
     alternatives = certificate.get("subjectAltName", ())

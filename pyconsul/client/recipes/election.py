@@ -16,7 +16,7 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pyconsul.client.cancellation import anyio_shield, outlast
 from pyconsul.client.http.client import Answer
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     import asyncio
     from concurrent.futures import Future
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 MARGIN = 0.2
 """The fraction of the TTL by which a term ends early without renewals, to allow for stopping and for clock drift."""
@@ -153,7 +151,7 @@ class AsyncLeadership:
         while self.held and (left_s := deadline - self._now()) > 0:
             await self._candidacy.ended.wait(min(left_s, self._candidacy.remaining_s, CLOCK_CHECK_S))
 
-    async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def to_thread[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Runs a blocking function in a thread, like ``asyncio.to_thread``, and returns its result.
 
         A call that has not begun when it is cancelled, or when the term ends, never begins, and raises CancelledError.

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, TypeVar
 
 from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import TimeSlices
 
-T = TypeVar("T")
 
-
-class Backlog(Generic[T]):
+class Backlog[T]:
     """A queue of at most ``size_max`` bytes, whose items are passed to ``handle`` without starving the event loop.
 
     An item is handled at once while the current time slice lasts, and otherwise in a later one.

@@ -41,7 +41,7 @@ async def resolve(text: str, default_port: int) -> list[ResolvedAddress]:
         pass  # The host is not an IP address, so it is looked up as a name.
     try:
         found = await look_up(host, port)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise PeerError(f"lookup {host}: no such host") from None
     hosts = dict.fromkeys(str(address[0]).partition("%")[0] for _, address in found)
     return [ResolvedAddress(name, ipaddress.ip_address(name).packed, port) for name in hosts]

@@ -10,14 +10,12 @@ import asyncio
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Self, TypeVar
+from typing import Self
 
 from pyconsul.gossip.packet import Security
 from pyconsul.gossip.stream_codec import StreamDecoder, StreamError, StreamMessage, encode_stream
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.work_thread import ThreadPool
-
-T = TypeVar("T")
 
 CHUNK = 64 * 1024
 SHORT = 2 * 1024
@@ -92,7 +90,7 @@ class GossipStream:
         encode = partial(encode_stream, message, self._streams.security, self._initiator, self._streams.compression)
         return encode() if len(message) <= SHORT else await self._in_thread(partial(encode, _pause))
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._streams.thread, work)
 
 

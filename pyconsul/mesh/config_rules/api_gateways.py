@@ -123,7 +123,7 @@ def inline_certificate(name: str, fields: Fields) -> Errors:
     try:
         # Validating the primes takes a second for a long key, and a bad key harms only its owner.
         key = load_pem_private_key(private_key.encode(), None, unsafe_skip_rsa_key_validation=True)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         yield "tls: failed to parse private key"
         return
     if isinstance(key, RSAPrivateKey) and key.key_size < _RSA_BITS_MIN and "BEGIN RSA " in private_key:
@@ -133,7 +133,7 @@ def inline_certificate(name: str, fields: Fields) -> Errors:
         matches = found.public_key() == key.public_key()
         hosts = [str(each.value) for each in found.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)] or [""]
         others = [each.value for each in found.extensions if isinstance(each.value, x509.SubjectAlternativeName)]
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         yield "failed to parse certificate: x509: malformed certificate"
         return
     if not matches:

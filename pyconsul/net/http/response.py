@@ -127,7 +127,7 @@ class StreamedResponse(Response, eq=False, kw_only=True):
     ``held_bytes`` returns how much ``pieces`` has encoded for this response alone and not yet yielded.
     """
 
-    pieces: AsyncGenerator[bytes, None]
+    pieces: AsyncGenerator[bytes]
     size: int | None = None
     hurry: Callable[[], None] | None = None
     held_bytes: Callable[[], int] | None = None

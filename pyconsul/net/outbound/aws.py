@@ -122,7 +122,7 @@ def _problem_of_file(path: str) -> str:
         # An indented line continues the value above it, and botocore's errors quote invalid values such as a region.
         if any(isinstance(value, str) and "\naws_" in value for value in values):
             return f"failed to parse {path}: a line that begins with aws_ is indented further than the one above it"
-    except (FileNotFoundError, NotADirectoryError, ConfigNotFound):
+    except FileNotFoundError, NotADirectoryError, ConfigNotFound:
         pass
     except OSError as error:
         return go_error("open", path, error)

@@ -23,7 +23,7 @@ class Head(NamedTuple):
         return self.headers.get(name, [""])[0]
 
 
-Body = AsyncGenerator[bytes, None]
+Body = AsyncGenerator[bytes]
 """The chunks of a response body. Iterating may raise OSError or DecodeError."""
 
 

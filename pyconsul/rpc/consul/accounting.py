@@ -47,7 +47,7 @@ def label_of(call: RpcCall, address: str) -> RequestLabel:
         else:
             request = METHODS.serving(call.method, argument).decode_request(argument)
             endpoint, name = ENDPOINTS[request.endpoint], request.argument
-    except (CallerError, DecodeError, RecursionError):
+    except CallerError, DecodeError, RecursionError:
         return RequestLabel(RPC, address, "", secret, call.method if call.method in HANDLERS else UNKNOWN_ROUTE)
     return endpoint.label(RPC, address, "", secret, name)
 

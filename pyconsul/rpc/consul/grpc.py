@@ -162,5 +162,5 @@ class GrpcConnection(asyncio.Protocol):
         else:
             send_in_task(request.stream, self._unary(UnaryRequest(path, request.headers, message)))
 
-    async def _unary(self, request: UnaryRequest) -> AsyncGenerator[bytes, None]:
+    async def _unary(self, request: UnaryRequest) -> AsyncGenerator[bytes]:
         yield framed(await unary_reply(request, self._endpoints, self._time_slices))

@@ -32,7 +32,7 @@ class GrpcStream(Protocol):
         """Ends the stream with a gRPC status, after all written data. Does nothing if the stream is closed."""
 
 
-def send_in_task(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None:
+def send_in_task(stream: GrpcStream, chunks: AsyncGenerator[bytes]) -> None:
     """Writes the chunks as fast as the peer reads, then ends the stream: with OK, or the GrpcStatusError raised.
 
     It takes over ``on_drain`` and ``on_close``.
@@ -45,7 +45,7 @@ def send_in_task(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> Non
     stream.on_close = cancel  # This reference also keeps the task from being garbage-collected.
 
 
-async def _send(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None:
+async def _send(stream: GrpcStream, chunks: AsyncGenerator[bytes]) -> None:
     drained = asyncio.Event()
     stream.on_drain = drained.set
     try:

@@ -67,7 +67,7 @@ _identity = msgspec.json.Decoder(_Identity).decode
 
 async def remote_events(
     endpoints: RpcEndpoints, time_slices: TimeSlices, request: SubscribeRequest
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yields the framed gRPC events of a subscription to a remote datacenter. Raises GrpcStatusError when it fails."""
     wan_router = endpoints.router
     if wan_router is not None:

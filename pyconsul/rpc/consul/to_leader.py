@@ -61,7 +61,7 @@ class SickServerRouter:
             if argument.text("Datacenter") not in ("", self._datacenter):
                 return False
             is_stale = argument.flag("AllowStale")
-        except (DecodeError, RecursionError):  # A malformed call is left for the dispatcher to reject.
+        except DecodeError, RecursionError:  # A malformed call is left for the dispatcher to reject.
             return False
         if self.forwarder.is_shedding:
             return not declared.forwarding.for_operators

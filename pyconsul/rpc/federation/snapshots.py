@@ -220,7 +220,7 @@ async def _read_reply(connection: _Connection, is_alive: Callable[[], bool]) -> 
     return reply if isinstance(reply, dict) else {}, reader.rest()
 
 
-async def _chunks(connection: _Connection, first: bytes) -> AsyncGenerator[bytes, None]:
+async def _chunks(connection: _Connection, first: bytes) -> AsyncGenerator[bytes]:
     try:
         chunk = first or await connection.reader.read(CHUNK_BYTES)
         while chunk:

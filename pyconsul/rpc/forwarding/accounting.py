@@ -67,7 +67,7 @@ def account_for_calls(rpc: RpcServer, api: Api) -> None:
 def _limit_of_command(data: bytes) -> tuple[str, str]:
     try:
         kind = type(commands.decode(data))
-    except (DecodeError, RecursionError):  # A malformed command is left for the handler to reject.
+    except DecodeError, RecursionError:  # A malformed command is left for the handler to reject.
         return EXEMPT, ""
     operation = next((each for start, each in _OPERATIONS.items() if kind.__name__.startswith(start)), kind.__name__)
     return EXEMPT if kind in _EXEMPT_COMMANDS else WRITE, operation

@@ -11,7 +11,7 @@ from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG, C
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
 from pyconsul.server.backend import AlwaysHealthy, RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.state.fsm import commands
-from pyconsul.state.fsm.commands import Command, R
+from pyconsul.state.fsm.commands import Command
 from pyconsul.state.store import Store
 
 
@@ -62,7 +62,7 @@ class ClientConsensus:
     def precondition(self, secret: str) -> None:
         """Returns None, because only followers make optimistic writes, which need a precondition."""
 
-    def submit(
+    def submit[R](
         self,
         command: Command[R],
         done: Callable[[R | PyconsulError], None],
@@ -71,7 +71,7 @@ class ClientConsensus:
     ) -> None:
         self._send(command, "", done)
 
-    def _send(self, command: Command[R], secret: str, done: Callable[[R | PyconsulError], None]) -> None:
+    def _send[R](self, command: Command[R], secret: str, done: Callable[[R | PyconsulError], None]) -> None:
         def decoded(result: bytes | PyconsulError) -> None:
             if isinstance(result, PyconsulError):
                 done(result)
@@ -85,10 +85,10 @@ class ClientConsensus:
         is_sync = isinstance(command, commands.Register | commands.Deregister)
         call_server(self._rpc, CLIENT_APPLY, argument, decoded, is_urgent=is_sync)
 
-    async def write(self, command: Command[R], by: bytes = b"") -> R:
+    async def write[R](self, command: Command[R], by: bytes = b"") -> R:
         return await result_of(lambda done: self.submit(command, done))
 
-    async def write_as(self, command: Command[R], secret: str) -> R:
+    async def write_as[R](self, command: Command[R], secret: str) -> R:
         """Writes a command with the ACL token ``secret``. If that is empty, ``secret_for`` chooses the token."""
         return await result_of(lambda done: self._send(command, secret, done))
 

@@ -31,7 +31,7 @@ CALLS_MAX = 65_536
 
 log = logging.getLogger("agent.server")
 
-Chunks = AsyncGenerator[bytes, None]
+Chunks = AsyncGenerator[bytes]
 
 
 class RequestHandle(Protocol):

@@ -11,7 +11,7 @@ from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding.http_messages import HTTP_END, HTTP_PIECE
 
 
-class ResponseBody(AsyncGenerator[bytes, None]):
+class ResponseBody(AsyncGenerator[bytes]):
     """A streamed response body that fetches one chunk from the server per read.
 
     If reading stops early, the request is cancelled on the server.

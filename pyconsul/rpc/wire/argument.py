@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.errors import DecodeError
-
-T = TypeVar("T")
 
 
 class Argument:
@@ -64,7 +62,7 @@ class Argument:
         return [(_typed(key, str, name, ""), _typed(item, str, name, "")) for key, item in found.items()]
 
 
-def _typed(value: Any, kind: type[T], name: str, empty: T) -> T:
+def _typed[T](value: Any, kind: type[T], name: str, empty: T) -> T:
     if value is None:
         return empty
     if not isinstance(value, kind) or (kind is int and isinstance(value, bool)):

@@ -155,7 +155,7 @@ class ValueReader:
         except msgpack.ExtraData as more:
             self._decoded = more.unpacked
             size -= len(more.extra)
-        except (ValueError, TypeError, msgpack.UnpackException):  # The input is incomplete or malformed.
+        except ValueError, TypeError, msgpack.UnpackException:  # The input is incomplete or malformed.
             return False
         self._ends = [size]
         return True

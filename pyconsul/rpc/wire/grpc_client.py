@@ -38,7 +38,7 @@ class GrpcClient:
         self._server_name = server_name
         self._connections: list[_Connection] = []
 
-    async def stream(self, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
+    async def stream(self, path: bytes, request: bytes) -> AsyncGenerator[bytes]:
         """Calls a streaming method, and yields the framed response messages in chunks as they arrive.
 
         A slow consumer applies backpressure to the server. Raises GrpcStatusError if the server ends the stream with a

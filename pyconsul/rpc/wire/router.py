@@ -9,7 +9,7 @@ import ssl
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import (
@@ -35,8 +35,6 @@ from pyconsul.system.log import pairs
 from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_CROSS_DC
-
-Conn = TypeVar("Conn", bound=OutboundProtocol)
 
 CALL_SECONDS = 60.0
 """The default of ``limits.rpc_client_timeout``. It is also how long a blocking query may take beyond its wait time."""
@@ -188,7 +186,9 @@ class WanRouter:
         if not self.is_alive(server) and server.rpc_address in self._callers:
             self._callers.pop(server.rpc_address).close(GONE)
 
-    async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]) -> Conn:
+    async def reach[Conn: OutboundProtocol](
+        self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]
+    ) -> Conn:
         """Opens a dedicated connection to a server for another protocol, such as snapshots. Raises RpcError.
 
         ``make`` creates the connection, which has to handle TLS itself.
@@ -245,7 +245,7 @@ class WanRouter:
             raise detached(result)
         return result
 
-    async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
+    async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes]:
         """Calls a streaming gRPC method in a datacenter, and yields the response in chunks.
 
         Until the first data has arrived, the call fails over, trying each server once. It raises the errors of

@@ -117,7 +117,7 @@ class Archives:
         weakref.finalize(pieces, file.close)
         return SavedSnapshot(index, read, pieces)
 
-    async def _compressed(self, file: IO[bytes], meta: Meta) -> AsyncGenerator[bytes, None]:
+    async def _compressed(self, file: IO[bytes], meta: Meta) -> AsyncGenerator[bytes]:
         async with _closing(file):
             writer = ArchiveWriter(int(self._clock.wall()))
             yield writer.begin(meta)

@@ -9,7 +9,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -27,7 +27,6 @@ from pyconsul.system.work_thread import WorkThread
 if TYPE_CHECKING:
     from types import ModuleType
 
-T = TypeVar("T")
 
 BARRIER = TombstoneReap(0)
 """A log entry that changes nothing, and that servers of every release can read."""
@@ -251,7 +250,7 @@ _x509_threads = WorkThread("certificates", 2)
 """The threads for X.509 work. There are two, so that signing goes on while a large key is generated."""
 
 
-async def in_x509_thread(work: Callable[[ModuleType], T]) -> T:
+async def in_x509_thread[T](work: Callable[[ModuleType], T]) -> T:
     """Calls ``work`` in a thread with the module ``certificates``, which is too slow to import on the event loop."""
 
     def run() -> T:

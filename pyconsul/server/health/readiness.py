@@ -53,7 +53,7 @@ async def why_not_ready(server: ConsensusServer, node: str, for_client: bool = F
         return reason
     try:
         reason = await _ask_leader(server)
-    except (TimeoutError, PyconsulError):
+    except TimeoutError, PyconsulError:
         reason = _unconfirmed(server)
     return _known_reason(server, for_client) or reason or _missing_state(server, node)
 

@@ -42,7 +42,7 @@ async def _predecessor(server: ConsensusServer, voters: list[str], configured_at
     try:  # Only the leader knows which of the replaced voters still answer.
         async with asyncio.timeout(DIAL_ROUND_TRIPS * CONFIRM_SECONDS_MAX):
             state = await server.operators.autopilot_state()
-    except (TimeoutError, PyconsulError):
+    except TimeoutError, PyconsulError:
         return UNCONFIRMED
     if state is None:
         return PREDECESSOR

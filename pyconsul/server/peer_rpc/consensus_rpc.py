@@ -110,7 +110,7 @@ def _decode_or_refuse(data: bytes, reply: Reply) -> tuple[commands.Command[Any],
     """Returns a forwarded command and its bytes for the log. If it is invalid, replies with the error instead."""
     try:
         command = commands.decode(data)
-    except (DecodeError, RecursionError):
+    except DecodeError, RecursionError:
         send_reply(reply, CallerError("the leader has an older version, which does not know this command", 500))
         return None
     if type(command) not in KEY_WRITES:

@@ -17,7 +17,7 @@ from pyconsul.model.catalog import Node
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.fsm.audit_header import with_header_of
-from pyconsul.state.fsm.commands import Command, FormatSet, NodeOp, R, Txn, encode
+from pyconsul.state.fsm.commands import Command, FormatSet, NodeOp, Txn, encode
 from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format, without_dispensable
 from pyconsul.state.fsm.since import COMMANDS
 from pyconsul.system.log import pairs
@@ -64,7 +64,7 @@ class FormatGate:
 
     # Writing
 
-    def propose(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
+    def propose[R](self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
         """Proposes a command like ``RaftLoop.propose``, if all servers can read it. ``data`` is the encoded command.
 
         ``done`` gets NotYetError if a server is too old. If the command needs a newer format than the log has, an entry

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TypeVar
 
 import msgspec
 
@@ -14,9 +13,6 @@ from pyconsul.net.method import Method
 from pyconsul.raft.messages import Number, SnapshotMeta
 from pyconsul.server.peer_rpc.rpc_methods import RpcPool
 from pyconsul.system.retry import RetryPolicy
-
-A = TypeVar("A")
-R = TypeVar("R")
 
 CALL_SECONDS_MAX = 2.0
 CALL_TRIES = 3
@@ -110,7 +106,7 @@ END_DISPUTE = Method[int, None]("verification.end-dispute", FORMAT_6)
 """Tells a server to end its dispute. The argument is the index of the operator's verification in which all agreed."""
 
 
-async def ask(pool: RpcPool, address: str, method: Method[A, R], argument: A) -> R:
+async def ask[A, R](pool: RpcPool, address: str, method: Method[A, R], argument: A) -> R:
     """Calls an idempotent RPC method at ``address``, with retries, because a change of leader closes connections.
 
     Raises RpcError if all ``CALL_TRIES`` attempts fail.

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Hashable
 from itertools import count, islice, takewhile
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
@@ -223,10 +223,7 @@ class ItemTopic(Topic):
         return super().release()
 
 
-T = TypeVar("T", bound=Topic)
-
-
-class Feed(Generic[T]):
+class Feed[T: Topic]:
     """The topics that have subscribers, by name, with one shared size limit for their buffered events."""
 
     def __init__(self) -> None:

@@ -66,7 +66,9 @@ def test_a_service_account_authenticates_with_a_signed_jwt(cloud, tmp_path):
     assert find(credentials_file=write(tmp_path / "key.json", cloud, account)) == ["10.0.0.1", "10.0.0.2"]
     form = dict(parse_qsl(cloud.requests[0].body.decode()))
     assert form["grant_type"] == "urn:ietf:params:oauth:grant-type:jwt-bearer"
-    claims = jwt.decode(form["assertion"], key.public_key(), ["RS256"], audience=f"{cloud.url}/token", issuer="a@p")
+    claims = jwt.decode(
+        form["assertion"], jwt.Key.load(key.public_key(), "RS256"), audience=f"{cloud.url}/token", issuer="a@p"
+    )
     assert claims["scope"] == gce.SCOPE
 
 

@@ -82,7 +82,7 @@ def use(thread: WorkThread) -> None:
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows does not fork")
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # Python 3.12 and later advise against it
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # Python advises against a fork beside threads
 def test_a_forked_process_has_a_thread_of_its_own() -> None:
     thread = WorkThread("test")
     use(thread)

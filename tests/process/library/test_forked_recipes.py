@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 import threading
@@ -14,7 +13,6 @@ from tests.kit.processes import AddressBlock
 
 pytestmark = pytest.mark.consensus
 
-CLEANS_UP = pytest.mark.skipif(not hasattr(os, "waitid"), reason="on macOS, daemons clean up only from Python 3.13 on")
 PRELUDE = """
 import asyncio, logging, os, signal, sys, threading, time, pyconsul
 from pyconsul import testing
@@ -308,7 +306,6 @@ with client.services.registered("shop", port=80, ttl_s=3600):
 """)
 
 
-@CLEANS_UP
 def test_a_daemonized_process_releases_inherited_locks_sessions_and_services_on_exit(program):
     logged = program("""
 from pyconsul.client import inheritance
@@ -325,7 +322,6 @@ print(left_over(), client.lock("lock").acquire(0), file=sys.stderr)
 
 
 @pytest.mark.parametrize(("begin", "end"), [("lock('a')", "release"), ("session()", "end")])
-@CLEANS_UP
 def test_a_daemon_waits_for_its_parent_to_exit_before_releasing_a_lock_or_session(program, begin, end):
     logged = program(f"""
 from pyconsul.client import inheritance
@@ -354,7 +350,6 @@ with client.lock("lock"), client.services.registered("shop"):
 
 
 @pytest.mark.parametrize("other", ["None", "detach()"], ids=["an owner", "a daemon"])
-@CLEANS_UP
 def test_a_daemon_does_not_deregister_a_service_that_another_process_still_uses(program, other):
     logged = program(f"""
 from pyconsul.client import inheritance

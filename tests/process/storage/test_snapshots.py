@@ -69,7 +69,7 @@ def test_a_snapshot_restore_is_atomic_while_servers_are_killed(tmp_path: Path) -
             killer.start()
             try:
                 answer = asked.request("PUT", "/v1/snapshot", (old_archive, new_archive)[number % 2]).status
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 answer = 0  # it was the victim
             killer.join()
             victim.start()

@@ -22,8 +22,7 @@ MISSING = {
     (os, posix): """
         fdatasync posix_fallocate posix_fadvise pipe2 memfd_create eventfd pidfd_open splice copy_file_range getrandom
         sched_getaffinity sched_setaffinity getxattr setxattr listxattr removexattr getresuid getresgid setresuid
-        setresgid unshare setns timerfd_create O_DIRECT O_NOATIME O_PATH O_TMPFILE"""
-    + " waitid" * (sys.version_info < (3, 13)),
+        setresgid unshare setns timerfd_create O_DIRECT O_NOATIME O_PATH O_TMPFILE""",
     (time,): "CLOCK_BOOTTIME CLOCK_TAI pthread_getcpuclockid",
     (_signal,): "SIGRTMIN SIGRTMAX SIGPWR SIGPOLL SIGSTKFLT SIGCLD sigtimedwait sigwaitinfo pidfd_send_signal",
     (_socket,): """
@@ -246,8 +245,7 @@ def imitate():
         for module in modules:
             for name in names.split():
                 vars(module).pop(name, None)
-    if hasattr(os, "process_cpu_count"):  # it would call sched_getaffinity
-        os.process_cpu_count = os.cpu_count
+    os.process_cpu_count = os.cpu_count  # it would call sched_getaffinity
     os.__all__[:] = [name for name in os.__all__ if hasattr(os, name)]
     os.stat, os.lstat, os.readlink = map(hiding, (os.stat, os.lstat, os.readlink))
     select.poll = ApplePoll

@@ -37,7 +37,7 @@ def load_library(name):
     def terminate(job, exit_code):
         try:
             os.killpg(job.value, signal.SIGKILL)
-        except (ProcessLookupError, PermissionError):
+        except ProcessLookupError, PermissionError:
             return False
         return True
 

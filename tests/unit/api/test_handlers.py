@@ -30,7 +30,7 @@ from pyconsul.logs.log_lines import text_line
 from pyconsul.model.catalog import Node
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.server.backend import MemberInfo, ReadMeta, ReadMode
-from pyconsul.state.fsm.commands import Command, KVSet, R
+from pyconsul.state.fsm.commands import Command, KVSet
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.limits import LOG_INTERVAL_SECONDS
 from pyconsul.system.time_slices import BATCH_ROWS
@@ -376,12 +376,12 @@ class Failing(LocalConsensus):
     async def read(self, mode: ReadMode) -> ReadMeta:
         raise self._error
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], *more: object) -> None:
+    def submit[R](self, command: Command[R], done: Callable[[R | PyconsulError], None], *more: object) -> None:
         if not isinstance(self._error, PyconsulError):
             raise self._error
         asyncio.get_running_loop().call_soon(done, self._error)
 
-    def apply(self, command: Command[R]) -> R | PyconsulError:
+    def apply[R](self, command: Command[R]) -> R | PyconsulError:
         return NoLeaderError()
 
 

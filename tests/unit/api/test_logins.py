@@ -251,7 +251,7 @@ async def test_a_validation_key_may_be_a_pem_certificate_with_leading_text(issue
     agent = await trusting(issuer, Config=config)
     await rule(agent)
     claims = {"aud": "consul", "iat": int(SystemClock.wall()), "team": "red"}
-    assert (await login(agent, jwt.encode(claims, key, algorithm="ES256")))["ServiceIdentities"]
+    assert (await login(agent, jwt.encode(claims, jwt.Key.load(key, "ES256"))))["ServiceIdentities"]
 
 
 async def test_login_gives_500_if_the_oidc_provider_is_unreachable(issuer: Issuer) -> None:
@@ -443,8 +443,8 @@ async def test_a_jwt_is_accepted_if_its_algorithm_fits_the_key_and_jwt_supported
     agent = await trusting(issuer, Config={"JWTValidationPubKeys": public.decode(), "JWTSupportedAlgs": algorithms})
     await rule(agent, BindName="web")
     claims = {"iat": int(SystemClock.wall())}
-    await login(agent, jwt.encode(claims, key, algorithm="ES256"), status)
-    await login(agent, jwt.encode(claims, "a shared secret of sufficient length", algorithm="HS256"), 403)
+    await login(agent, jwt.encode(claims, jwt.Key.load(key, "ES256")), status)
+    await login(agent, jwt.encode(claims, jwt.Key.load("a shared secret of sufficient length", "HS256")), 403)
 
 
 @pytest.mark.parametrize(

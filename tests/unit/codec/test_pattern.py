@@ -43,7 +43,6 @@ EXPRESSIONS = st.lists(st.tuples(ATOMS, REPEATS), max_size=6).map(
 def test_a_pattern_matches_the_same_texts_as_pythons_re_module(expression: str, text: str) -> None:
     # Go's $ is the end of the text, Python's also stands before a last line break: \Z is meant. Its groups may repeat.
     standard = expression.replace("$", r"\Z").replace("(?P<x>", "(?:")
-    text = text or "-"  # in an empty text Python before 3.14 finds no \B
     expected = re.search(standard, text, re.ASCII) is not None
     assert Pattern(expression).search(text) is expected
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.gossip.context import AppendToSnapshot, Datagram, Effect, GossipEvent, OpenStream
 from pyconsul.gossip.core import GossipCore
@@ -16,8 +16,6 @@ from pyconsul.gossip.stream_codec import StreamDecoder
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN, Timings
 from pyconsul.system.clock import seeded_random
-
-T = TypeVar("T")
 
 
 def address_of(number: int) -> bytes:
@@ -86,12 +84,12 @@ class Bench:
             meta = encode_tags({"n": str(number)})
             self.hear(Alive(incarnation, f"p{number}", address_of(number), 8301, meta, VERSIONS))
 
-    def sent(self, kind: type[T]) -> list[tuple[bytes, T]]:
+    def sent[T](self, kind: type[T]) -> list[tuple[bytes, T]]:
         """What was sent of this kind, with its destination, since the last call of ``forget``."""
         self.take()
         return [(address, message) for address, message in self._sent if isinstance(message, kind)]
 
-    def sent_serf(self, kind: type[T]) -> list[T]:
+    def sent_serf[T](self, kind: type[T]) -> list[T]:
         decoded = [decode_serf(message.payload) for _, message in self.sent(UserMessage)]
         return [message for message in decoded if isinstance(message, kind)]
 

@@ -37,8 +37,8 @@ def untrusted(tmp_path: Path) -> ssl.SSLContext:
 
 @pytest.fixture
 def home_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ssl.SSLContext]:
-    """Of a server whose authority this system knows. Its certificate has no Authority Key Identifier, which Python asks
-    for from 3.13 on."""
+    """Of a server whose authority this system knows. Its certificate has no Authority Key Identifier, which Python's
+    default context demands."""
     authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], ["127.0.0.1"], True)
     full = x509.load_pem_x509_certificate(made.certificate_pem)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.raft.config import RaftConfig, encode_configuration
 from pyconsul.raft.core import Raft, RaftRole
@@ -24,8 +24,6 @@ from pyconsul.raft.messages import (
     VoteReply,
 )
 from pyconsul.system.clock import seeded_random
-
-M = TypeVar("M")
 
 
 def members(*ids: str, nonvoters: Sequence[str] = ()) -> Configuration:
@@ -84,7 +82,7 @@ class Bench:
                 self.raft.applied(ready.committed[-1].index)
         return self
 
-    def take(self, kind: type[M]) -> list[M]:
+    def take[M](self, kind: type[M]) -> list[M]:
         """Messages of a kind sent since the last such question, whether or not they waited for the disk."""
         self.drain()
         found: list[M] = [message for message in self.sent + self.sent_after_sync if isinstance(message, kind)]

@@ -189,7 +189,7 @@ class Run:
                 self.raft.transfer_leadership(None)
             else:
                 self.raft.propose([SECRET])
-        except (RetryError, CallerError):
+        except RetryError, CallerError:
             return  # an ordinary refusal of a client's request
 
     def step(self) -> str:

@@ -68,7 +68,7 @@ def test_extreme_numbers_in_a_message_never_yield_unencodable_messages_or_state(
             try:
                 message = msgspec.msgpack.decode(msgspec.msgpack.encode([tag, *changed]), type=AnyMessage)
                 bench.raft.step(message)
-            except (msgspec.ValidationError, PeerError):
+            except msgspec.ValidationError, PeerError:
                 continue
             except InvariantError:  # it claims to lead beside the leader, or takes back what is committed
                 continue

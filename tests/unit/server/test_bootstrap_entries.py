@@ -10,7 +10,7 @@ from pyconsul.errors import NotYetError
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.leadership import retry
 from pyconsul.server.leadership.bootstrap_entries import write_bootstrap_entries
-from pyconsul.state.fsm.commands import Command, ConfigEntrySet, R
+from pyconsul.state.fsm.commands import Command, ConfigEntrySet
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.local_backend import LocalConsensus
@@ -21,7 +21,7 @@ class OldServers(LocalConsensus):
 
     refusals = 2
 
-    async def write(self, command: Command[R]) -> R:
+    async def write[R](self, command: Command[R]) -> R:
         if self.refusals:
             self.refusals -= 1
             raise NotYetError("server n2 has to be upgraded first")

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import atexit
 import errno
 import fcntl
-import gc
 import hashlib
 import os
 import resource
@@ -17,7 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.agent.process.gc_tuning import tune_gc
 from pyconsul.client import transport
 from pyconsul.client.http.dial import connect_tcp
 from pyconsul.codec import blake2
@@ -125,15 +122,3 @@ def test_raft_storage_refuses_to_open_when_blake2_is_unavailable(
     monkeypatch.setattr(blake2, "_blake2b", refuse_hash)
     with pytest.raises(StorageError, match="FIPS mode"):
         RaftStorage.open(tmp_path)
-
-
-def test_gc_callback_is_removed_at_exit(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Python 3.14.4 collects once more when the callback's module is already cleared."""
-    at_exit = []
-    monkeypatch.setattr(atexit, "register", lambda *call: at_exit.append(call))
-    monkeypatch.setattr(gc, "freeze", lambda: None)
-    monkeypatch.setattr(gc, "callbacks", [])
-    assert [tune_gc()] == gc.callbacks
-    for function, *arguments in at_exit:
-        function(*arguments)
-    assert gc.callbacks == []

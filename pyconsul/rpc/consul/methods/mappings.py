@@ -7,7 +7,7 @@ such as ``DirEnt.Key``.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
@@ -19,7 +19,6 @@ from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_wire_string
 from pyconsul.server.backend import ReadMode
 
-T = TypeVar("T")
 Fields = dict[str, Any]
 
 
@@ -44,7 +43,7 @@ class FieldMap(NamedTuple):
     apply: Callable[[Call, Any], Any] | None = None
 
 
-def getter(field: str, get: Callable[[Argument, str], T]) -> Callable[[Argument], T]:
+def getter[T](field: str, get: Callable[[Argument, str], T]) -> Callable[[Argument], T]:
     """Returns a function that reads a field by its dotted path. ``get`` is the ``Argument`` method for its type."""
     outer, _, inner = field.partition(".")
     if not inner:

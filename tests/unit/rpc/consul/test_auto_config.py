@@ -54,7 +54,7 @@ def introduction(node: str, **claims: Any) -> str:
     """The token that a host was given."""
     now = int(SystemClock.wall())
     usual = {"iss": "ci", "sub": node, "iat": now, "exp": now + 600}
-    signed: str = jwt.encode({**usual, **claims}, KEY, algorithm="ES256")
+    signed: str = jwt.encode({**usual, **claims}, jwt.Key.load(KEY, "ES256"))
     return signed
 
 

@@ -120,7 +120,7 @@ def covers(theirs: Any, ours: Any) -> bool:
             names = {"ID"}
         return all(covers(theirs.get(name), ours.get(name)) for name in names)
     if isinstance(theirs, list) and isinstance(ours, list) and theirs:
-        return len(theirs) == len(ours) and all(map(covers, theirs, ours))
+        return len(theirs) == len(ours) and all(map(covers, theirs, ours, strict=True))
     if isinstance(theirs, bytes) and len(theirs) == TIME_BYTES and theirs[0] == 1:
         return unpack_time(theirs) == unpack_time(ours)  # in any time zone
     if isinstance(theirs, float) and ours:
