@@ -30,8 +30,11 @@ def ask(address: str, query: str) -> list[Any]:
     try:
         with urllib.request.urlopen(f"{address}/api/v1/query?{urllib.parse.urlencode({'query': query})}") as answer:
             found: list[Any] = json.load(answer)["data"]["result"]
-    except urllib.error.URLError as error:
-        if isinstance(error, urllib.error.HTTPError) and error.code != 503:
-            raise ValueError(f"Prometheus refuses {query}: {error.read()!r}") from error
+    except urllib.error.HTTPError as error:
+        with error:
+            if error.code != 503:
+                raise ValueError(f"Prometheus refuses {query}: {error.read()!r}") from error
+        return []
+    except urllib.error.URLError:
         return []
     return found

@@ -50,6 +50,9 @@ def test_haproxy_adds_and_removes_backends_as_service_instances_register_and_der
             try:
                 with urllib.request.urlopen(f"http://{agent.address}:{PORT}/", timeout=5) as answer:
                     found.add(answer.read().decode().split()[-1])
+            except urllib.error.HTTPError as error:
+                error.close()
+                return set()
             except urllib.error.URLError:
                 return set()
         return found

@@ -38,7 +38,8 @@ class ConfigEntryClient:
             with urlopen(Request(self._url + path, data, self._headers, method=method)) as response:
                 return response.status, json.load(response)
         except HTTPError as error:
-            return error.code, error.read().decode()
+            with error:
+                return error.code, error.read().decode()
 
     def trust_domain(self) -> str:
         return self.ask("GET", "/v1/connect/ca/roots")[1]["TrustDomain"]

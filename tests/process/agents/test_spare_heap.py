@@ -14,8 +14,9 @@ from pyconsul.agent.process.heap import keep_spare_heap
 
 if sys.argv[1] == "tuned":
     keep_spare_heap()
-before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
-for _ in range(100):
+for round_number in range(101):
+    if round_number == 1:  # The first round has to get its memory from the kernel in any case.
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
     copies = [b"x" * (262_144 + number) for number in range(5)]
     del copies
 print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)

@@ -17,7 +17,6 @@ from pyconsul.state.fsm.commands import (
     Command,
     KVDelete,
     KVSet,
-    R,
     Register,
     RestoreEnd,
     RestorePiece,
@@ -49,7 +48,7 @@ class Bench:
         self.expiry.start()
         self.apply(SessionCreate(Session(ID, "", "n", 0, "release", "10s", None, None, [])))
 
-    def apply(self, command: Command[R]) -> R | PyconsulError:
+    def apply[R](self, command: Command[R]) -> R | PyconsulError:
         result = self.machine.apply(self.machine.applied_index + 1, command)
         self.expiry.observe(self.machine.drain_effects())
         return result
