@@ -104,6 +104,11 @@ class Requests:
         self._deadline = math.inf
         """After this time, no request is retried, and a first attempt waits only for ``HURRIED_S``."""
 
+    @property
+    def token(self) -> str:
+        """The ACL token that is sent now, or "". It changes when a replaced token file is read again."""
+        return getattr(self.transport, "token", "")
+
     def on(self, transport: Transport) -> Requests:
         """Returns a copy that has the same settings and agents, but uses another transport."""
         requests = copy(self)

@@ -59,6 +59,23 @@ def has_empty_or_dot_part(key: str) -> bool:
     return not {"", ".", ".."}.isdisjoint(key.split("/"))
 
 
+def key_part_of_field(field: str) -> str:
+    """Returns what a field of a settings file is called in a key. A slash in it separates folders.
+
+    A name such as ``/api`` or ``https://host``, which no URL's path could hold, is percent-encoded.
+    """
+    return _escape(field, _UNRESERVED) if "/" in field and has_empty_or_dot_part(field) else field
+
+
+def field_of_key_part(part: str) -> str:
+    """Reverses ``key_part_of_field``. Any other name with a percent sign stays as it is."""
+    if "%2F" not in part:
+        return part
+    from urllib.parse import unquote
+
+    return field if key_part_of_field(field := unquote(part)) == part else part
+
+
 def folder_prefix(name: str) -> str:
     """Returns the prefix of a folder's keys, which is its name with a final slash.
 
