@@ -192,6 +192,7 @@ COMMANDS = {
     "exec": CliCommand(
         run,
         usage="COMMAND ... or -",
+        program_at=0,
         sets="CS",
         flags=(
             *FILTER_FLAGS,
