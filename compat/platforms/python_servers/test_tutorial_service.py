@@ -78,7 +78,7 @@ class Observers:
             asked = time.monotonic()
             with suppress(OSError, http.client.HTTPException):  # a worker that is killed drops its request
                 page = request(address, "GET", "/", port=8000).json()
-                self.pages.append((asked, page["worker"], int(page["settings"][SETTING])))
+                self.pages.append((asked, page["worker"], int(page["settings"]["round"])))
 
     def workers(self, since, number):
         """Those that have answered the last requests, if all of them have the setting of this round."""
