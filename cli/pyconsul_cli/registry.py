@@ -83,7 +83,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "kv put": ("kv_put", "Create a key or replace its value"),
     "kv run": ("kv_run", "Start a program with keys as environment variables"),
     "kv sync": ("kv_sync", "Make a folder of keys equal to files"),
-    "kv undo": ("kv_history", "Restore a key or a folder to an earlier state"),
+    "kv undo": ("kv_undo", "Restore a key or a folder to an earlier state"),
     "leave": ("leave", "Make the agent leave the cluster gracefully and shut down"),
     "lock": ("lock", "Run a command while holding a distributed lock or semaphore"),
     "login": ("login", "Exchange a bearer token for an ACL token, by an auth method"),

@@ -12,7 +12,8 @@ from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.hint_tools import command_line
 from pyconsul_cli.inputs import read_text
-from pyconsul_cli.keys.import_writes import ImportedKey, write_keys
+from pyconsul_cli.keys.import_writes import ImportedKey, may_be_refused_by_put, needs_several_transactions, write_keys
+from pyconsul_cli.keys.undo_offer import UndoOffer, covering_names
 from pyconsul_cli.progress import ProgressLine
 
 TYPE_CHECKING = False
@@ -52,13 +53,22 @@ def import_(context: Context) -> int:
     entries = [ImportedKey(clean_path(folder + key), value, flags, scope) for key, value, flags, scope in entries]
     for key in _overwritten(entries):
         context.err(f"Warning: {key} is there several times with different values, and the last one counts")
+    client = context.client()
+    offer = None
+    if needs_several_transactions(entries):
+        keys = (each.key for each in entries if not may_be_refused_by_put(each))
+        offer = UndoOffer(context, client, covering_names(keys))
     done = 0
-    with ProgressLine(context.io.stderr) as progress:
-        for written in write_keys(context.client(), entries):
-            done += len(written)
-            context.lines(f"Imported: {entry.key}" for entry in written)
-            if not context.io.stdout.isatty():  # on a terminal, the list of keys shows the progress
-                progress(f"{done} of {len(entries)} keys")
+    try:
+        with ProgressLine(context.io.stderr) as progress:
+            for written in write_keys(client, entries):
+                done += len(written)
+                context.lines(f"Imported: {entry.key}" for entry in written)
+                if not context.io.stdout.isatty():  # on a terminal, the list of keys shows the progress
+                    progress(f"{done} of {len(entries)} keys")
+    finally:
+        if offer and done:
+            offer.print(context.err)
     return 0
 
 
@@ -172,7 +182,7 @@ COMMANDS = {
         "JSON itself, @FILE to read it from a file, or - to read it from stdin. The import is not atomic: it stops at "
         "the first error, and the keys written until then stay. It writes up to 128 keys in one transaction, so these "
         "keys share an index. If the response to a transaction is lost, the error says which keys may have been "
-        "written. To revert a whole import, run 'kv undo' on the folder, with -to set to a time before the import.",
+        "written. After several transactions, the command prints the 'kv undo' that takes all of them back.",
         examples=("kv import @app.json", "kv export app/ | pyconsul kv import -prefix=copy -"),
     ),
 }

@@ -7,6 +7,7 @@ import stops exactly at the key that fails, and with that key's error.
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import NamedTuple
 
 from pyconsul.client.http.errors import ClientError
@@ -40,7 +41,7 @@ class ImportedKey(NamedTuple):
 
 def write_keys(client: Client, entries: list[ImportedKey]) -> Iterator[list[ImportedKey]]:
     """Writes the entries in their order, and yields those that each request has written. Raises CommandError."""
-    batches = Batches(_with_operations(entries), lambda item: (item[1], len(item[0].key) + len(item[0].value)))
+    batches = _batches(entries)
     for items in batches:
         batch = [entry for entry, _ in items]
         if len(batch) > 1 and (response := _try_transaction(client, batch)):
@@ -57,6 +58,15 @@ def write_keys(client: Client, entries: list[ImportedKey]) -> Iterator[list[Impo
             yield [entry]
 
 
+def needs_several_transactions(entries: list[ImportedKey]) -> bool:
+    """Whether the import takes more than the PUT of its first entry and one further request."""
+    return len(list(islice(_batches(entries), 3))) > 2
+
+
+def _batches(entries: list[ImportedKey]) -> Batches[tuple[ImportedKey, int]]:
+    return Batches(_with_operations(entries), lambda item: (item[1], len(item[0].key) + len(item[0].value)))
+
+
 def _with_operations(entries: list[ImportedKey]) -> Iterator[tuple[ImportedKey, int]]:
     """Yields each entry with the operations that it counts for. One that needs a PUT fills a batch by itself.
 
@@ -66,12 +76,12 @@ def _with_operations(entries: list[ImportedKey]) -> Iterator[tuple[ImportedKey, 
     """
     seen: set[str] = set()
     for entry in entries:
-        needs_put = not seen or entry.key in seen or _may_be_refused_by_put(entry)
+        needs_put = not seen or entry.key in seen or may_be_refused_by_put(entry)
         seen.add(entry.key)
         yield entry, OPERATIONS_MAX if needs_put else 1
 
 
-def _may_be_refused_by_put(entry: ImportedKey) -> bool:
+def may_be_refused_by_put(entry: ImportedKey) -> bool:
     """Whether a PUT may refuse the entry for its name or its scope, which a transaction does not check."""
     try:
         path_to_write(entry.key)

@@ -28,6 +28,10 @@ def numbered(count, value=b"x"):
     return [entry(f"app/{number:03}", value) for number in range(count)]
 
 
+def writes(agent):
+    return [each for each in agent.requests if each.startswith("PUT ")]
+
+
 def lines_for(entries):
     return "".join(f"Imported: {each['key']}\n" for each in entries)
 
@@ -45,7 +49,7 @@ def exported(run, environ):
 )
 def test_kv_import_splits_its_transactions_by_key_count_and_size(run, environ, count, size, keys_per_index):
     entries = numbered(count, b"x" * size)
-    assert import_entries(run, environ, entries) == (0, lines_for(entries), "")
+    assert import_entries(run, environ, entries)[:2] == (0, lines_for(entries))
     assert exported(run, environ) == entries
     stored = json.loads(run("kv", "get", "-recurse", "-format=json", environ=environ)[1])
     assert list(Counter(each["ModifyIndex"] for each in stored).values()) == keys_per_index
@@ -67,7 +71,7 @@ def test_kv_import_replaces_a_lone_surrogate_in_a_key_as_consul_does(run, enviro
 def test_kv_import_writes_a_duplicate_key_by_a_separate_put_in_input_order(run, agent):
     agent.otherwise = 200, b'{"Results":[]}'
     assert import_entries(run, agent.environ, list(map(entry, "abcbde")), "-datacenter=dc2")[0] == 0
-    assert agent.requests == [f"PUT /v1/{path}?dc=dc2" for path in ("kv/a", "txn", "kv/b", "txn")]
+    assert writes(agent) == [f"PUT /v1/{path}?dc=dc2" for path in ("kv/a", "txn", "kv/b", "txn")]
 
 
 @pytest.mark.access_control
@@ -84,7 +88,8 @@ def test_an_import_stops_at_a_refused_key_with_the_error_of_its_put(run, refused
         token = run("acl", "token", "create", "-policy-name=p", "-format=json", environ=environ)[1]
         environ["CONSUL_HTTP_TOKEN"] = json.loads(token)["SecretID"]
         before, error = numbered(135), import_entries(run, environ, [refused])[2]
-        assert import_entries(run, environ, [*before, refused, entry("z")]) == (1, lines_for(before), error)
+        code, stdout, stderr = import_entries(run, environ, [*before, refused, entry("z")])
+        assert (code, stdout) == (1, lines_for(before)) and stderr.endswith(f" app/\n{error}")
         assert exported(run, environ) == before
 
 
@@ -116,7 +121,7 @@ def test_a_transaction_with_an_unknown_outcome_ends_the_import_and_names_its_key
     agent.otherwise = 200, b"true"
     agent.says("PUT /v1/txn", text.encode(), status)
     code, stdout, stderr = import_entries(run, agent.environ, numbered(200))
-    assert (code, stdout, len(agent.requests)) == (1, "Imported: app/000\n", 2)
+    assert (code, stdout, len(writes(agent))) == (1, "Imported: app/000\n", 2)
     assert stderr.startswith(f"Error! Failed writing data for key app/001: Unexpected response code: {status} ({text})")
     assert "unknown whether the 128 keys from app/001 to app/128 were written" in stderr
 

@@ -163,7 +163,7 @@ def test_history_never_returns_a_wrong_value_and_reports_its_gaps(
                 if index >= server.store.history.since:
                     wanted = {name: was for name, was in content.items() if recurse or name == key}
                     check_state(server.past(key, recurse), index, wanted)
-                    check_state(past := server.past(key, recurse), past.index_at(at), wanted)
+                    check_state(past := server.past(key, recurse), past.index_at(at, FOREVER), wanted)
 
 
 def check_state(past: HistoryReader, index: int, content: dict[bytes, tuple[bytes, int]]) -> None:
@@ -474,9 +474,27 @@ def test_the_kv_history_maps_a_time_to_the_index_of_the_last_write_up_to_then(se
     times = [(server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR), server.now) for n in range(10)]
     past = server.past()
     for index, at in times:
-        assert past.index_at(at) == past.index_at(at + HOUR - 1) == index
+        assert past.index_at(at, server.now) == past.index_at(at + HOUR - 1, server.now) == index
     with pytest.raises(NotRetainedError):
-        past.index_at(BEGUN - 1)
+        past.index_at(BEGUN - 1, server.now)
+
+
+def test_lookup_by_time_ignores_a_change_that_a_wrong_clock_has_stamped_in_the_future(server: HistoryMachine) -> None:
+    server.do(c.KVSet(b"early", b"1"), 24 * HOUR)
+    good = server.do(c.KVSet(b"good", b"1"), -23 * HOUR)
+    server.do(c.KVSet(b"mistake", b"1"), HOUR)
+    assert server.past().index_at(server.now - 1, server.now) == good
+
+
+def test_no_older_change_is_undone_in_the_place_of_one_that_has_left_the_history(server: HistoryMachine) -> None:
+    server.do(c.KVSet(b"app/file", b"1"))
+    server.do(c.KVSet(b"app/dsn", b"old"), HOUR)
+    older = server.do(c.KVSet(b"app/dsn", b"new"), HOUR)
+    mistake = server.do(c.KVDelete(b"app/file"), HOUR)
+    server.do(c.HistoryTrim(b"app/file", mistake, server.now))
+    with pytest.raises(NotRetainedError, match=f"not in the history; .app/file.*the moment {older - 1} "):
+        server.past(b"app/").last_change()
+    assert server.past(b"app/dsn", False).last_change() == older - 1
 
 
 def test_lookup_by_time_does_not_reveal_changes_of_keys_that_the_reader_may_not_see(
@@ -487,7 +505,7 @@ def test_lookup_by_time_does_not_reveal_changes_of_keys_that_the_reader_may_not_
         server.do(c.KVSet(b"secret" if number % 3 else b"a", b"%d" % number * 100), HOUR)
         was[server.now] = server.content()[b"a"][0]
     past = HistoryReader(server.store, b"", True, [(b"a", b"a\0")])
-    indexes = {at: past.index_at(at) for at in was}
+    indexes = {at: past.index_at(at, server.now) for at in was}
     assert len(set(indexes.values())) == len(set(was.values())) == 3
     assert {at: [known.value for _, known in past.state(index)] for at, index in indexes.items()} == {
         at: [value] for at, value in was.items()
@@ -586,7 +604,7 @@ def test_the_history_starts_anew_after_a_restore(server: HistoryMachine) -> None
     assert server.past().since == end > 900 and server.past().changes(10) == ([], None)
     assert server.store.history.excluded == (b"secret/",)
     with pytest.raises(NotRetainedError):
-        server.past().index_at(server.now - 1)
+        server.past().index_at(server.now - 1, server.now)
     server.do(c.KVSet(b"a", b"after"), HOUR)
     assert known(server, end) == {b"a": (b"restored", 0)}
 

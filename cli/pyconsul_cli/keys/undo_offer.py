@@ -1,0 +1,66 @@
+"""The ``kv undo -to`` that a command prints after several writes, since ``kv undo`` alone reverts only the last."""
+
+from __future__ import annotations
+
+from pyconsul.client.http.errors import ClientError
+from pyconsul_cli.hint_tools import command_line, lookup_client
+from pyconsul_cli.kv_hints import last_change
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from pyconsul.client.http.client import Client
+    from pyconsul_cli.command import Context
+
+COMMANDS_MAX = 5
+"""The most commands that are offered. Beyond that, one command takes back the whole store."""
+
+
+def covering_names(keys: Iterable[str]) -> list[str]:
+    """Returns few and deep folders, and keys outside any folder, that together have these keys."""
+    by_top: dict[str, str] = {}
+    for key in keys:
+        top = "".join(key.partition("/")[:2])
+        name = by_top.setdefault(top, key[: key.rfind("/") + 1] or key)
+        while not key.startswith(name):
+            name = by_top[top] = name[: name.rfind("/", 0, -1) + 1]
+    return list(by_top.values()) if len(by_top) <= COMMANDS_MAX else [""]
+
+
+class UndoOffer:
+    """Remembers the present index of the history. Create it before the first write.
+
+    ``names`` are the keys and folders that will be written, in the order in which to undo them. "" stands for all keys.
+    """
+
+    def __init__(self, context: Context, client: Client, names: Sequence[str]) -> None:
+        self._context, self._client, self._names = context, client, names
+        self._index = _history_index(client, names[0]) if names else 0
+
+    def print(self, say: Callable[[str], None]) -> None:
+        """Prints the commands that go back to that index, unless the history has nothing to go back with."""
+        if not self._index or not (names := [each for each in self._names if self._may_be_recorded(each)]):
+            return
+        say("To take this back:" if all(names) else "To take this back, and with it every later change of any key:")
+        for name in names:
+            flags, arguments = ([], [name]) if name else (["-recurse"], [])
+            say(command_line(self._context, [*flags, f"-to={self._index}"], arguments, name="kv undo"))
+
+    def _may_be_recorded(self, name: str) -> bool:
+        """Whether the history may have a later change. It has none of an excluded prefix."""
+        try:
+            change = last_change(self._client, name)
+        except ClientError:  # After an outage, the user needs the index all the more.
+            return True
+        return change is not None and change["Index"] > self._index
+
+
+def _history_index(client: Client, name: str) -> int:
+    """Returns the index of the present in the history of keys, or 0 if the servers keep none."""
+    try:
+        with lookup_client(client) as lookup:
+            plan = lookup.get(f"/v1/undo/{name}", [("recurse", ""), ("to", "0s"), ("facts", "")]).json_object()
+    except ClientError:  # Consul has no history, and pyconsul's can be switched off.
+        return 0
+    return int(plan.get("Index", 0))
