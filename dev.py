@@ -10,7 +10,8 @@ python3 dev.py coverage all tests but the slow ones, and which lines and
                         branches ran, also in the agents that tests start
 python3 dev.py check    linters, types, import directions
 python3 dev.py ready    only make .venv with pyconsul and its tools in it
-python3 dev.py wheel    dist/pyconsul_server-….whl: for pip
+python3 dev.py wheel    dist/pyconsul_server-….whl for pip, and
+                        dist/pyconsul_client-….whl with only the Python client
 python3 dev.py bundle   dist/pyconsul: everything as one executable file, for
                         any Linux host
 python3 dev.py deb      the same as a package for Debian and Ubuntu, with its
@@ -142,8 +143,8 @@ def check() -> int:
 def wheel() -> int:
     leftovers = ROOT / "build"  # of the last time: they would bring back modules that are deleted
     shutil.rmtree(leftovers, ignore_errors=True)
-    python, dist = str(BIN / "python"), str(ROOT / "dist")
-    code = run(python, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", dist, str(ROOT))
+    python, dist, client = str(BIN / "python"), str(ROOT / "dist"), str(ROOT / "packaging" / "client")
+    code = run(python, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", dist, str(ROOT), client)
     shutil.rmtree(leftovers, ignore_errors=True)
     return code
 

@@ -1,24 +1,41 @@
-"""The wheel alone in a new environment, with the oldest dependencies that it allows."""
+"""The wheels of the server and of the client, each alone in a new environment."""
 
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
-import tomllib
 import venv
 from pathlib import Path
 
 import pytest
 
+from pyconsul import testing
 from tests.kit.processes import AddressBlock
 from tests.support.paths import ROOT
 
-OLDER_PINS = ["multidict==6.9.1"]
-"""They replace those of CI's versions that the oldest dependencies do not accept."""
+pytestmark = [pytest.mark.slow, pytest.mark.installation, pytest.mark.timeout(900)]  # they build beside browsers
 
+PIP = (sys.executable, "-m", "pip", "--quiet")
+CLIENT_ALONE = """
+import pydoc
+import sys
+
+import pyconsul
+from pyconsul import *
+
+pydoc.render_doc(pyconsul)
+with Client(sys.argv[1]) as client, client.lock("deploy"), client.services.registered("shop", port=80):
+    client.kv["shop/port"] = "80"
+    with client.settings("shop/", dict) as settings:
+        assert settings.value == {"port": "80"}
+for name in ("Server", "testing", "AsyncClient"):
+    try:
+        getattr(pyconsul, name)()
+    except ModuleNotFoundError as error:
+        print(error, *getattr(error, "__notes__", ()))
+"""
 PARTS = """
 import asyncio
 import sys
@@ -52,30 +69,50 @@ def run(*command: str | Path) -> str:
     return done.stdout
 
 
-@pytest.mark.slow
-@pytest.mark.installation
-@pytest.mark.timeout(900)  # it builds and installs, beside browsers
-def test_the_installed_wheel_works_with_its_oldest_dependencies(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    source = tmp_path / "source"  # a build leaves files behind
-    source.mkdir()
+@pytest.fixture(scope="module")
+def wheels(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
+    """Of the server and the client, built from a copy of the sources, since a build leaves files behind."""
+    source, built = tmp_path_factory.mktemp("source"), tmp_path_factory.mktemp("wheels")
     for name in ("pyproject.toml", "LICENSE"):
         shutil.copy(ROOT / name, source)
-    for name in ("pyconsul", "cli"):
+    for name in ("pyconsul", "cli", "packaging/client"):
         shutil.copytree(ROOT / name, source / name)
-    run(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", tmp_path, source)
-    [wheel] = tmp_path.glob("*.whl")
-    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    oldest = [each.replace(">=", "==") for each in declared]
-    if constraints := os.environ.get("PIP_CONSTRAINT"):  # CI's versions hold only for what these depend on
-        replaced = tuple(re.sub("[>=]=.*", "==", each) for each in declared + OLDER_PINS)
-        kept = [line for line in Path(constraints).read_text().splitlines() if not line.lower().startswith(replaced)]
-        (tmp_path / "constraints.txt").write_text("\n".join(kept + OLDER_PINS))
-        monkeypatch.setenv("PIP_CONSTRAINT", str(tmp_path / "constraints.txt"))
-    venv.create(tmp_path / "new")
-    python = tmp_path / "new" / "bin" / "python"
-    run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", wheel, *oldest)
+    run(*PIP, "wheel", "--no-deps", "--wheel-dir", built, source, source / "packaging/client")
+    return {name: next(built.glob(f"pyconsul_{name}-*.whl")) for name in ("server", "client")}
+
+
+@pytest.fixture
+def python(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Of a new environment, with a working directory outside the checkout."""
+    monkeypatch.chdir(tmp_path)
+    venv.create(tmp_path / "new", symlinks=True)
+    return tmp_path / "new" / "bin" / "python"
+
+
+def test_the_installed_server_has_its_client_its_fixtures_and_its_command(
+    wheels: dict[str, Path], python: Path, tmp_path: Path
+) -> None:
+    run(*PIP, "--python", python, "install", "--no-compile", wheels["server"])
     with AddressBlock() as block:
         run(python, "-c", PARTS, tmp_path / "data", block.address(1))
     assert run(python, "-m", "pyconsul", "version") == run(python.with_name("pyconsul"), "version")
+
+
+@pytest.mark.parametrize("options", [[], ["--target=."]], ids=["in an environment", "with --target"])
+def test_the_client_alone_works_and_names_the_packages_that_it_lacks(
+    wheels: dict[str, Path], python: Path, options: list[str]
+) -> None:
+    run(*PIP, "--python", python, "install", *options, wheels["client"])
+    with testing.server() as server:
+        lacking = run(python, "-c", CLIENT_ALONE, server.url).splitlines()
+    assert ["pyconsul-server" in line for line in lacking] == [True, True, False] and "[async]" in lacking[2]
+
+
+def test_the_client_has_its_types_and_its_extra_and_outlasts_the_server(wheels: dict[str, Path], python: Path) -> None:
+    run(*PIP, "--python", python, "install", "--no-compile", f"{wheels['client']}[async]")
+    program = "import pyconsul; reveal_type(pyconsul.Client().kv['a'])"
+    assert "bytes" in run(sys.executable, "-m", "mypy", f"--python-executable={python}", "-c", program)
+    run(*PIP, "--python", python, "install", "--no-compile", "--no-deps", wheels["server"])
+    assert "pyconsul_client" not in run(python, "-c", "import pyconsul; print(pyconsul.__file__)")
+    run(*PIP, "--python", python, "uninstall", "--yes", "pyconsul-server")
+    run(python, "-c", "import pyconsul; pyconsul.Client(); pyconsul.AsyncClient()")

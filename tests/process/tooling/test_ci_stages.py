@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tomllib
 
+import grimp
 import pytest
 from packaging.requirements import Requirement
 
@@ -53,6 +54,16 @@ def test_ci_tests_each_dependency_at_the_lowest_version_that_users_can_get():
     for requirement in (Requirement(each) for group in groups for each in group):
         assert requirement.name in pins, "add it to .ci/constraints.txt"
         assert f">={pins[requirement.name]}" in map(str, requirement.specifier), "raise its bound in pyproject.toml"
+
+
+def test_the_clients_distribution_needs_what_the_servers_does_and_has_every_module_that_the_client_imports():
+    server, client = (tomllib.loads((ROOT / each / "pyproject.toml").read_text()) for each in (".", "packaging/client"))
+    assert client["project"]["requires-python"] == server["project"]["requires-python"]
+    assert set(client["project"]["optional-dependencies"]["async"]) <= set(server["project"]["dependencies"])
+    included = client["tool"]["hatch"]["build"]["targets"]["wheel"]["force-include"]
+    packed = {each.removeprefix("../../").removesuffix(".py").replace("/", ".") for each in included}
+    needed = grimp.build_graph("pyconsul", cache_dir=None).find_upstream_modules("pyconsul.client", as_package=True)
+    assert needed and not {each for each in needed if packed.isdisjoint([each, ".".join(each.split(".")[:2])])}
 
 
 @pytest.mark.gate
