@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.settings import Settings
 
-    type Body = "bytes | FileBody | ChunkedBody"
+    type Body = bytes | FileBody | ChunkedBody
 
 HEAD_SIZE_MAX = CHUNK_LINE_SIZE_MAX = 131072
 READ_SIZE = 65536
