@@ -26,7 +26,7 @@ MAIN = f'import sys\n\nsys.argv[0] = sys._xoptions["pyconsul"]\n{tree.MAIN}'
 """The program is the file that was started."""
 
 DYNAMIC = f"{LIBRARY}/lib-dynload"
-FIRST_FILES = ("bin/python", "lib/libzstd.so.1", f"{DYNAMIC}/_zstd.cpython-*.so")
+FIRST_FILES = ("bin/python", "lib/libgcc_s.so.1", "lib/libzstd.so.1", f"{DYNAMIC}/_zstd.cpython-*.so")
 """What the first start needs before it can unpack the rest."""
 FIRST_LIBRARY = f"{LIBRARY.replace('.', '')}.zip"
 FIRST_MODULES = ("encodings/__init__.pyc", "encodings/aliases.pyc", "encodings/utf_8.pyc")
