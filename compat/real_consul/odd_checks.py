@@ -9,6 +9,7 @@ from __future__ import annotations
 import gzip
 import socket
 import struct
+from dataclasses import replace
 from typing import Any
 
 from compat.real_consul.odd_servers import OK, Authority, Case, Reply
@@ -273,7 +274,7 @@ TLS = {
     "RSA of 1024 bits": secured(rsa_bits=1024),
     "RSA of 1024 bits in TLS 1.2": secured(rsa_bits=1024, version="TLSv1_2"),
     **{
-        each: secured(rsa_bits=1024, version="TLSv1_2", ciphers=each)
+        each: replace(secured(rsa_bits=1024, version="TLSv1_2", ciphers=each), needs_old_go="ECDHE" not in each)
         for each in ("AES128-SHA", "AES256-GCM-SHA384", "ECDHE-RSA-AES256-SHA", "ECDHE-RSA-CHACHA20-POLY1305")
     },
     "expired": secured(CRITICAL, "expired", day=-5),

@@ -51,6 +51,8 @@ class Case:
     cause: str = ""
     """A part of our output."""
     differs: str = ""
+    needs_old_go: bool = False
+    """Consul's releases pass this case, but a Consul that is built with Go 1.27 cannot. Only our status is judged."""
 
 
 class Authority:

@@ -41,6 +41,8 @@ def differences(theirs: tuple[AgentProcess, Servers], ours: tuple[AgentProcess, 
         expected, found = (each[name] for each in results)
         expected_output, output = their_site.general(expected["Output"]), site.general(found["Output"])
         both = f"\n  Consul: {expected_output[:300]!r}\n  ours:   {output[:300]!r}"
+        if case.needs_old_go and found["Status"] == case.status:
+            continue
         if not (output and expected_output) or {expected["Status"], found["Status"]} != {case.status}:
             yield f"{name}: {expected['Status']} in Consul, {found['Status']} here, {case.status} in the table{both}"
         elif case.cause not in output:
