@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyconsul.client.http.error_texts import LOST_TO_HISTORY
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.redirects import require_clean
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
@@ -53,11 +54,12 @@ def undo(context: Context) -> int:
     done = _write(context, client, key, recurse, plan)
     if _takes_several_writes(done["Changes"]):
         context.err(f"To take this back:\n{_undo_to(context, key, done['Index'])}")
+    has_lost = any(LOST_TO_HISTORY.matches(each["Why"]) for each in done["Left"])
     if earlier:
         context.out(f"Undid only the last write. {_counts(done)}. {_of_earlier(context, key, earlier)}")
     else:
-        context.out(f"{'Undid a part.' if done['Left'] else 'Success!'} {_counts(done)}")
-    return 0
+        context.out(f"{'Undid only a part.' if has_lost else 'Success!'} {_counts(done)}")
+    return int(has_lost)
 
 
 def _write(context: Context, client: Client, key: str, recurse: Query, plan: dict[str, Any]) -> dict[str, Any]:
@@ -94,8 +96,9 @@ def _of_earlier(context: Context, key: str, earlier: EarlierWrites) -> str:
     writes = "one write" if earlier.number == 1 else f"{earlier.number:,} writes"
     what = "the last minute of them (kv history lists all)" if earlier.has_more else "all of it"
     at_least = "more than " if earlier.has_more else ""
+    advice = f"If that was part of the mistake, undo {what}"
     command = _undo_to(context, key, earlier.index_before).lstrip()
-    return f"The same author changed further keys in {at_least}{writes} just before it. To undo {what}: {command}"
+    return f"The same author changed further keys in {at_least}{writes} just before it. {advice}: {command}"
 
 
 def _counts(done: dict[str, Any]) -> str:
@@ -134,7 +137,7 @@ COMMANDS = {
         "exist then is deleted. An argument that ends with a slash is a folder, and includes all keys below it. The "
         "command lists the keys that would change, and asks for confirmation. If one of them is changed in the "
         "meantime, it restores nothing, or stops halfway if there are over 2,000 keys or 8 MiB. It then prints "
-        "the command that finishes the job.\n\n"
+        "the command that finishes the job. If the history has lost a value, it restores the rest and exits with 1.\n\n"
         "The last change is one write, such as one transaction. If the same author changed further keys of the folder "
         "just before, the command says so, and prints the -to that undoes those writes too.",
         examples=("kv undo app/dsn", "kv undo -to=2h app/", "kv undo -recurse -to=2026-12-23T14:00:00Z"),

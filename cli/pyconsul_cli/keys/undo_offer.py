@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from pyconsul.client.http.errors import ClientError
+from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul_cli.hint_tools import command_line, lookup_client
 from pyconsul_cli.kv_hints import last_change
+from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
+    from typing import Any
 
     from pyconsul.client.http.client import Client
     from pyconsul_cli.command import Context
 
+HEADING = "To take this back"
 COMMANDS_MAX = 5
 """The most commands that are offered. Beyond that, one command takes back the whole store."""
 
@@ -31,7 +34,7 @@ def covering_names(keys: Iterable[str]) -> list[str]:
 class UndoOffer:
     """Remembers the present index of the history. Create it before the first write.
 
-    ``names`` are the keys and folders that will be written, in the order in which to undo them. "" stands for all keys.
+    ``names`` are the keys and folders that will be written. "" stands for all keys.
     """
 
     def __init__(self, context: Context, client: Client, names: Sequence[str]) -> None:
@@ -40,12 +43,34 @@ class UndoOffer:
 
     def print(self, say: Callable[[str], None]) -> None:
         """Prints the commands that go back to that index, unless the history has nothing to go back with."""
-        if not self._index or not (names := [each for each in self._names if self._may_be_recorded(each)]):
+        if self._index and (names := [each for each in self._names if self._may_be_recorded(each)]):
+            say(f"{HEADING}:" if all(names) else f"{HEADING}, and with it every later change of any key:")
+            say("\n".join(map(self._command, names)))
+
+    def print_for_move(self, say: Callable[[str], None], source: str) -> None:
+        """Prints the commands for a move that has deleted keys of ``source``.
+
+        The copies may be all that is left, so they are deleted only after the old keys are back.
+        """
+        if not self._index:
             return
-        say("To take this back:" if all(names) else "To take this back, and with it every later change of any key:")
-        for name in names:
-            flags, arguments = ([], [name]) if name else (["-recurse"], [])
-            say(command_line(self._context, [*flags, f"-to={self._index}"], arguments, name="kv undo"))
+        if self._may_restore(source):
+            say(f"{HEADING}:\n" + " &&\n".join(map(self._command, (source, *self._names))))
+        else:
+            say(one_line(f"The history cannot bring back all of {source}. To take this back, move the keys back"))
+
+    def _command(self, name: str) -> str:
+        flags, arguments = ([], [name]) if name else (["-recurse"], [])
+        return command_line(self._context, [*flags, f"-to={self._index}"], arguments, name="kv undo")
+
+    def _may_restore(self, name: str) -> bool:
+        """Whether an undo would leave no key out, as far as the agent tells."""
+        try:
+            return not _plan(self._client, name, str(self._index)).get("Left")
+        except StatusError as error:
+            return error.code >= 500
+        except ClientError:  # After an outage, the user needs the index all the more.
+            return True
 
     def _may_be_recorded(self, name: str) -> bool:
         """Whether the history may have a later change. It has none of an excluded prefix."""
@@ -59,8 +84,12 @@ class UndoOffer:
 def _history_index(client: Client, name: str) -> int:
     """Returns the index of the present in the history of keys, or 0 if the servers keep none."""
     try:
-        with lookup_client(client) as lookup:
-            plan = lookup.get(f"/v1/undo/{name}", [("recurse", ""), ("to", "0s"), ("facts", "")]).json_object()
+        return int(_plan(client, name, "0s").get("Index", 0))
     except ClientError:  # Consul has no history, and pyconsul's can be switched off.
         return 0
-    return int(plan.get("Index", 0))
+
+
+def _plan(client: Client, name: str, moment: str) -> dict[str, Any]:
+    recurse = [("recurse", "")] if name.endswith("/") or not name else []
+    with lookup_client(client) as lookup:
+        return lookup.get(f"/v1/undo/{name}", [*recurse, ("to", moment), ("facts", "")]).json_object()

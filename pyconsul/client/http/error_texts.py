@@ -70,6 +70,8 @@ FAILED_CHECK = ErrorText("index is stale", "failed index check", "failed to chec
 """An operation of a transaction has found another modify index than it expected."""
 
 NOTHING_TO_UNDO = ErrorText("no change in the history")
+LOST_TO_HISTORY = ErrorText("too large to be kept", "its history begins at", "a damaged page")
+"""Why an undo has left a key that it should have restored. The other reasons are locks, heartbeats and settings."""
 NOT_IN_HISTORY = ErrorText("the history of keys ", "there is no ", '"', at_start=True)
 """The key history lacks the requested data. The lone quote matches messages that begin with a quoted key."""
 

@@ -5,10 +5,13 @@ import shlex
 import pytest
 
 import pyconsul
+from pyconsul.client.http.error_texts import LOST_TO_HISTORY
 from pyconsul.client.http.errors import RequestError, StatusError
 from pyconsul.client.txn import delete, put
 from pyconsul.model import undo_batches
+from pyconsul.model.history import DAMAGED, DROPPED, EXCLUDED, Gap
 from pyconsul.state.history.pages import VALUE_MAX
+from pyconsul.state.history.reader import _reason
 from pyconsul_cli.agent_client import AgentClient
 from pyconsul_cli.keys.earlier_writes import EarlierWrites, earlier_writes
 
@@ -82,11 +85,24 @@ def test_earlier_writes_are_those_of_the_same_author_without_a_pause(writes, fou
     assert earlier_writes(History(writes), "", {"To": 99, "Changes": [{"Key": "k0"}], "Left": []}) == found
 
 
-def test_an_undo_that_leaves_a_key_is_not_called_a_success(kv, client):
+def test_an_undo_that_lacks_a_value_is_not_called_a_success(kv, client):
     client.transaction([put("app/a", "1"), put("app/large", "x" * (VALUE_MAX + 1))])
     client.kv.delete_all("app/")
-    last_line = kv("undo", "-yes", "app/")[1].splitlines()[-1]
-    assert last_line == "Undid a part. Keys brought back: 1. Keys or folders left as they are: 1"
+    code, stdout, _ = kv("undo", "-yes", "app/")
+    last_line = "Undid only a part. Keys brought back: 1. Keys or folders left as they are: 1"
+    assert (code, stdout.splitlines()[-1]) == (1, last_line)
+
+
+def test_an_undo_that_leaves_only_a_lock_is_a_success(kv, client):
+    client.kv["app/a"] = "1"
+    with client.lock("app/leader"):
+        code, stdout, stderr = kv("undo", "-yes", "app/")
+    assert code == 0 and "Success!" in stdout and "Left as it is: app/leader" in stderr
+
+
+@pytest.mark.parametrize(("cause", "is_lost"), [(DROPPED, True), (DAMAGED, True), (EXCLUDED, False)])
+def test_the_command_tells_a_lost_history_from_an_excluded_one_by_the_servers_text(cause, is_lost):
+    assert LOST_TO_HISTORY.matches(_reason(Gap(b"app/", 7, 0, cause))) == is_lost
 
 
 @pytest.mark.parametrize(
