@@ -38,7 +38,9 @@ def nested(prefix: str, values: Mapping[str, bytes]) -> Tree:
 
 
 def merged(lower: Any, upper: Any) -> Any:
-    """Merges folders name by name. Any other value of ``upper``, also a list, replaces that of ``lower``."""
+    """Merges folders name by name. An empty section leaves a folder as it is, and any other value replaces it."""
+    if isinstance(lower, dict) and upper in ("", None):
+        return lower
     if not (isinstance(lower, dict) and isinstance(upper, dict)):
         return upper
     return lower | {name: merged(lower.get(name), value) for name, value in upper.items()}

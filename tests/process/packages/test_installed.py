@@ -34,7 +34,7 @@ for name in ("Server", "testing", "AsyncClient"):
     try:
         getattr(pyconsul, name)()
     except ModuleNotFoundError as error:
-        print(error, *getattr(error, "__notes__", ()))
+        print(error)
 """
 PARTS = """
 import asyncio
