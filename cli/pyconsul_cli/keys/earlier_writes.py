@@ -5,6 +5,7 @@ The history does not say where a piece of work began, so the result is only told
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any, NamedTuple
 
 from pyconsul.codec.duration import SECOND
@@ -41,9 +42,10 @@ def earlier_writes(client: Client, prefix: str, plan: dict[str, Any]) -> Earlier
     undone = {each["Key"] for each in (*plan["Changes"], *plan["Left"])}
     indexes: set[int] = set()
     has_further_keys = has_more = False
-    last_ns = first_ns = parse_time(last["Time"])
+    time_of = cache(parse_time)  # The changes of one write have the same time.
+    last_ns = first_ns = time_of(last["Time"])
     for change in changes:
-        at_ns = parse_time(change["Time"])
+        at_ns = time_of(change["Time"])
         if first_ns - at_ns > PAUSE_NS:
             break
         if change["Index"] <= plan["To"] and change["By"] == last["By"]:
