@@ -15,7 +15,7 @@ unpack() (
   mkdir -p "$new/bin" "$new/LIBRARY/lib-dynload" && : >"$new/LIBRARY/os.pyc" || exit
 PARTS
   chmod 1755 "$new/bin/python" || exit
-  env -i "$new/bin/python" -I -S "$new/unpack.py" "$0" OFFSET "$new" "$1/NAME"
+  env -i LD_ORIGIN_PATH="$new/bin" "$new/bin/python" -I -S "$new/unpack.py" "$0" OFFSET "$new" "$1/NAME"
 )
 # Prints the folder that has the program. For a subshell.
 find_place() {
@@ -48,6 +48,8 @@ $problem"
 }
 pyconsul_place=/var/cache/pyconsul # root's, for all
 has_it "$pyconsul_place" || pyconsul_place=$(find_place) || exit
+# Without /proc, the loader cannot tell where Python is, and so where its libraries are.
+[ -e /proc/self/exe ] || export LD_ORIGIN_PATH="$pyconsul_place/NAME/bin"
 
 # A shell drops, adds and changes variables, so the program gets a copy of the caller's (own_process.py).
 # Linux takes 128 kB in a variable, and 2 MB in all.
