@@ -54,6 +54,8 @@ def app(environ, start_response):
 def agent(tmp_path):
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
+        # As on the page, the shop has a setting before it starts.
+        assert cluster.agents[0].request("PUT", "/v1/kv/shop/settings/currency", b"EUR").status == 200
         yield cluster.agents[0]
 
 
