@@ -34,7 +34,7 @@ EXEMPT = {
         local/check_sockets:run_udp migration/agent_probe:silent_members""",
     "decodes a message that is complete": """
         gossip/msgpack_codec:Cursor.__init__ rpc/consul/accounting:counting rpc/wire/calls:unpack_all
-        keys/formats:_parse_dotenv server/secondary/config_entry_replication:_unpacked
+        server/secondary/config_entry_replication:_unpacked
         state/archive/config_entry_records:config_entry_from_record""",
     "leaves the framing to a buffered reader of the standard library": """
         agent/auto_join/exec:output_of agent/auto_join/lookup:_results_of_process
@@ -96,7 +96,7 @@ async def test_every_byte_stream_reader_is_covered_by_the_chunking_tests_or_exem
     exempt = {name for names in EXEMPT.values() for name in names.split()}
     missing = "\n".join(sorted(left_out - exempt))
     assert not missing, f"add a conversation to conversations.py for these readers, or exempt them:\n{missing}"
-    assert not exempt - left_out, "these exemptions are no longer needed"
+    assert not exempt - left_out, f"these exemptions are no longer needed: {sorted(exempt - left_out)}"
 
 
 @pytest.mark.parametrize(
