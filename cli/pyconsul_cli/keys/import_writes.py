@@ -7,7 +7,6 @@ import stops exactly at the key that fails, and with that key's error.
 
 from __future__ import annotations
 
-from itertools import islice
 from typing import NamedTuple
 
 from pyconsul.client.http.errors import ClientError
@@ -60,7 +59,7 @@ def write_keys(client: Client, entries: list[ImportedKey]) -> Iterator[list[Impo
 
 def needs_several_transactions(entries: list[ImportedKey]) -> bool:
     """Whether the import takes more than the PUT of its first entry and one further request."""
-    return len(list(islice(_batches(entries), 3))) > 2
+    return len(list(_batches(entries[: 2 * OPERATIONS_MAX + 1]))) > 2  # Two batches cannot hold as many.
 
 
 def _batches(entries: list[ImportedKey]) -> Batches[tuple[ImportedKey, int]]:
