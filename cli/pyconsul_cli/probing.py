@@ -10,6 +10,7 @@ from typing import Any
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.dial import connect_tcp
 from pyconsul.client.http.errors import ClientError, Failure, StatusError
+from pyconsul.client.http.hidden_keys import AUTHORIZE
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.codec.ip import is_loopback
@@ -129,7 +130,7 @@ def _allowed(own: Client, scheme: str, address: str, port: int) -> Sequence[str]
     ]
     with _client(address, scheme, port) as client:
         try:
-            response = client.request("POST", "/v1/internal/acl/authorize", body=to_bytes(to_json(checks)))
+            response = client.request("POST", AUTHORIZE, body=to_bytes(to_json(checks)))
             if response.status == 401:  # ACLs are disabled
                 return EVERYTHING
             allowed = response.expect_ok().json_objects()

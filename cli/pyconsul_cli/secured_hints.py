@@ -10,6 +10,7 @@ from shlex import quote
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import RequestError
+from pyconsul.client.http.hidden_keys import has_acls
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.system.windows import IS_WINDOWS
@@ -47,7 +48,7 @@ def _serves_https(url: str) -> bool:
         client.settings.verify = False
         client.timeout_s = TIMEOUT_SECONDS
         try:
-            return "x-consul-default-acl-policy" in client.request("GET", "/v1/status/leader").headers
+            return has_acls(client.request("GET", "/v1/status/leader"))
         except RequestError as error:
             return error_texts.TLS_REFUSED.matches(error)  # The agent requires a client certificate.
 

@@ -12,6 +12,7 @@ from pyconsul_cli.commands.kv_history import FAILED, failing_for_key, key_and_qu
 from pyconsul_cli.hint_tools import command_line
 from pyconsul_cli.keys.batches import may_have_written
 from pyconsul_cli.keys.earlier_writes import EarlierWrites, earlier_writes
+from pyconsul_cli.keys.undo_offer import HEADING
 from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
@@ -53,7 +54,7 @@ def undo(context: Context) -> int:
             return 1
     done = _write(context, client, key, recurse, plan)
     if _takes_several_writes(done["Changes"]):
-        context.err(f"To take this back:\n{_undo_to(context, key, done['Index'])}")
+        context.err(f"{HEADING}:\n{_undo_to(context, key, done['Index'])}")
     has_lost = any(LOST_TO_HISTORY.matches(each["Why"]) for each in done["Left"])
     if earlier:
         context.out(f"Undid only the last write. {_counts(done)}. {_of_earlier(context, key, earlier)}")

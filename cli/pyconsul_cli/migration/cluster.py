@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError
+from pyconsul.client.http.hidden_keys import AUTHORIZE
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.system.retry import RetryPolicy
@@ -152,7 +153,7 @@ def authorize(client: Client, resources: Iterable[str], agent: str = "") -> Answ
     ``agent`` is the node name for which the resource ``agent`` is checked. Raises ClientError if there is no response.
     """
     checks = [{"Resource": each, "Access": "write", "Segment": agent if each == "agent" else ""} for each in resources]
-    return client.request("POST", "/v1/internal/acl/authorize", body=json.dumps(checks).encode())
+    return client.request("POST", AUTHORIZE, body=json.dumps(checks).encode())
 
 
 def require_permissions(client: Client, resources: Iterable[str], agent: str = "") -> None:

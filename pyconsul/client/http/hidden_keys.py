@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 AUTHORIZE = "/v1/internal/acl/authorize"
 
 
-def has_acls(listing: Answer) -> bool:
-    return bool(_default_policy(listing))
+def has_acls(response: Answer) -> bool:
+    return bool(_default_policy(response))
 
 
 def is_anonymous(token: str) -> bool:
@@ -38,5 +38,5 @@ def may_hide_keys(listing: Answer, token: str, answer: Answer | None) -> bool:
     return not any(each.get("Allow") for each in answer.json_objects())
 
 
-def _default_policy(listing: Answer) -> str:
-    return listing.headers.get("x-consul-default-acl-policy", "")
+def _default_policy(response: Answer) -> str:
+    return response.headers.get("x-consul-default-acl-policy", "")
