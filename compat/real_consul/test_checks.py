@@ -19,7 +19,8 @@ from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, WaitedTooL
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 UNSET = [f"--unset={each}" for name in ("http", "https", "no") for each in (f"{name}_proxy", f"{name.upper()}_PROXY")]
-PASSWORD = re.compile(r"^(HTTP \w+ \w+://[^/:]*:)[^/]*@")
+PASSWORD = re.compile(r"^(HTTP \w+ \w+://(?:[^/:]*:)?)[^/]*@")
+QUERY = re.compile(r"^(HTTP \w+ [^?\s]*\?).+?(?=: \d{3})")
 """The password of the URL in a check's output, which Consul shows and pyconsul hides."""
 
 
@@ -49,10 +50,14 @@ def differences(theirs: tuple[AgentProcess, Servers], ours: tuple[AgentProcess, 
             yield f"{name}: the output lacks {case.cause!r}{both}"
         elif case.differs:
             continue
-        elif expected_output.startswith("HTTP ") and output != PASSWORD.sub(r"\1***@", expected_output):
+        elif expected_output.startswith("HTTP ") and output != masked(expected_output):
             yield f"{name}: another output{both}"
         elif requests(case, their_site.received) != requests(case, site.received):
             yield f"{name}: other requests\n  Consul: {sorted(their_site.received)}\n  ours:   {sorted(site.received)}"
+
+
+def masked(output: str) -> str:
+    return QUERY.sub(r"\1***", PASSWORD.sub(r"\1***@", output))
 
 
 def requests(case: Case, received: set[str]) -> set[str]:

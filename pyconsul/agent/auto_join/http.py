@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from pyconsul.agent.auto_join.errors import DiscoveryError, scrubbed
 from pyconsul.agent.auto_join.retries import TEMPORARY_STATUSES, Retries
-from pyconsul.codec.url import without_password
+from pyconsul.codec.url import masked_url
 from pyconsul.net.outbound.fetch import FetchError, FetchRequest, download
 from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls
 from pyconsul.net.proxy import describe_route
@@ -75,7 +75,7 @@ def _send(request: FetchRequest, secrets: tuple[str, ...], timeout_seconds: floa
     with suppress(ValueError):  # describe_route raises ValueError for an invalid URL.
         if request.proxy is None and (route := describe_route(request.url)):
             why += f"; {route}"
-    raise DiscoveryError(f"{request.method} {without_password(request.url).partition('?')[0]}: {why}")
+    raise DiscoveryError(f"{request.method} {masked_url(request.url).removesuffix('?***')}: {why}")
 
 
 def _message(body: bytes) -> str:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from pyconsul.state.fsm.commands import HistoryKeep
 from pyconsul.state.history.pages import VALUE_MAX
 from tests.kit.memory import MemoryAgent, Reply, headers_of
 
@@ -154,6 +155,22 @@ async def test_the_value_before_a_series_is_withheld_from_a_token_that_was_made_
     newest, series, *older = json.loads((await read(site, "history/app/db", token)).body)["Changes"]
     assert newest["Before"]["Value"] == series["After"]["Value"] == b64encode(b"3").decode() and series["Count"] > 10
     assert all(each["Before"] is None or each["Before"]["Value"] is None for each in (series, *older))
+
+
+async def test_the_value_before_a_series_stays_hidden_when_the_start_of_the_history_moves_into_the_series() -> None:
+    agent = await MemoryAgent().with_acls()
+    for number in range(20):
+        middle = await put(agent, "app/db", PASSWORDS[0] + b"%03d" % number)
+    for number in range(5):
+        await put(agent, "app/db", b"%d" % number)
+    await agent.ask("DELETE", "/v1/kv/app/?recurse")
+    await put(agent, "app/db", b"current")
+    token = (await agent.create_token(WRITE))["SecretID"]
+    agent.apply(HistoryKeep(True, middle))
+    reply = await agent.fetch("GET", "/v1/history/app/db", token=token)
+    changes = json.loads(reply.body)["Changes"]
+    assert changes[-1]["First"]["Index"] < middle < changes[-1]["Index"]
+    assert [each["Before"]["Value"] for each in changes if each["Before"]] == [None] * (len(changes) - 1)
 
 
 async def test_values_that_are_empty_or_were_never_kept_do_not_count_as_withheld(site: Site) -> None:

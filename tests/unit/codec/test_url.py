@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.codec.url import parse_url, without_password
+from pyconsul.codec.url import masked_url, parse_url
 from pyconsul.errors import DecodeError
 
 
@@ -65,5 +65,19 @@ def test_invalid_url_is_refused_with_a_reason(given: str, cause: str) -> None:
 
 def test_the_password_of_a_url_is_decoded_and_can_be_removed() -> None:
     assert parse_url("http://u:gr%C3%BCn:a@b@web").credentials == (b"u", "grün:a@b".encode())
-    assert without_password("http://u:a@b@web:80/x@y") == "http://u:***@web:80/x@y"
-    assert without_password("http://web:80/x@y") == "http://web:80/x@y"
+    assert masked_url("http://u:a@b@web:80/x@y") == "http://u:***@web:80/x@y"
+    assert masked_url("http://web:80/x@y") == "http://web:80/x@y"
+
+
+@pytest.mark.parametrize(
+    ("url", "shown"),
+    [
+        ("http://web/health?token=secret", "http://web/health?***"),
+        ("http://u:secret@web?to=a@b&token=secret", "http://u:***@web?***"),
+        ("https://secret@web/", "https://***@web/"),
+        ("/next?token=secret", "/next?***"),
+        ("http://web/health?", "http://web/health?"),
+    ],
+)
+def test_a_masked_url_shows_neither_its_query_nor_a_lone_user_name(url: str, shown: str) -> None:
+    assert masked_url(url) == shown

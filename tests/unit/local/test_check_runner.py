@@ -51,8 +51,9 @@ async def test_the_http_status_decides_the_status_and_output_of_the_check(
     runner: CheckRunner, head: bytes, status: str
 ) -> None:
     async with listening(answering(head)) as port:
-        url = f"http://127.0.0.1:{port}/health?x=%2F"
-        assert await runner.once(CheckDefinition(http=url)) == (status, f"HTTP GET {url}: {head.decode()} Output: ")
+        url = f"http://127.0.0.1:{port}/health"
+        result = await runner.once(CheckDefinition(http=f"{url}?token=secret"))
+    assert result == (status, f"HTTP GET {url}?***: {head.decode()} Output: ")
 
 
 @pytest.mark.parametrize("head", [b"503 Hors service, r\xe9essayez", b"500 \xed\xa0\x80"])
@@ -70,6 +71,13 @@ async def test_an_http_check_follows_redirects_unless_it_is_told_not_to(runner: 
             assert (await runner.once(CheckDefinition(http=url)))[0] == PASSING
             told = await runner.once(CheckDefinition(http=url, disable_redirects=True))
     assert told == (CRITICAL, f"HTTP GET {url}: 302 Found Output: ")
+
+
+@pytest.mark.parametrize("location", ["/again?token=secret", "ftp://host/?token=secret"])
+async def test_the_error_of_a_redirect_does_not_show_the_query_of_its_url(runner: CheckRunner, location: str) -> None:
+    async with listening(answering(f"302 Found\r\nLocation: {location}".encode())) as port:
+        status, output = await runner.once(CheckDefinition(http=f"http://127.0.0.1:{port}/?token=secret"))
+    assert status == CRITICAL and "?***" in output and "secret" not in output
 
 
 async def test_an_http_check_sends_the_configured_request(runner: CheckRunner) -> None:
