@@ -1,4 +1,7 @@
-"""Both take the same policies, and they mean the same. Only levels with capital letters may give less here."""
+"""Both take the same policies, and they mean the same. Only levels with capital letters may give less here.
+
+pyconsul also refuses a policy with a restriction that has no effect.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ def differences(theirs: PolicyClient, ours: PolicyClient, texts: list[str]) -> I
         name = f"p{number}"
         refusals = [server.policy(name, text) for server in (theirs, ours)]
         if any(refusals):
-            if not all(refusals):
+            if not all(refusals) and (refusals[0] or "would allow more than it says" not in refusals[1]):
                 yield f"{text}: {refusals}"
             continue
         there, here = (int(server.answers(server.token(name)), 16) for server in (theirs, ours))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.acl.policy_lint import WARNINGS_MAX, lint_policy
+from pyconsul.acl.policy_lint import WARNINGS_MAX, lint_policy, lost_restriction
 from pyconsul.acl.rules import parse_document, rules_in
 
 
@@ -65,3 +65,35 @@ def test_warnings_are_limited_in_number_and_length() -> None:
     found = lint_policy(document, mistake)
     assert len(found) == WARNINGS_MAX + 1
     assert all(len(doubt) < 200 for doubt in found)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ('key_prefx "a" { policy = "deny" }', "Did you mean key_prefix?"),
+        ('keys "a" { policy = "Read" }', "Did you mean key?"),
+        ('key-prefix "a" { policy = "list" }', "Did you mean key_prefix?"),
+        ('namespace "a" { key "b" { policy = "deny" } }', "only Consul Enterprise has it"),
+        ('key_prefix { policy = "deny" }', "lacks a name"),
+        ('service "a" { policy = "write" intention = "deny" }', "Did you mean intentions?"),
+        ('key_prefix "" { policy = "write" key "a" { policy = "deny" } }', '"key" has no effect'),
+        ('{"key": {"a": {"policy": "write"}}} {"key": {"b": {"policy": "deny"}}}', "What follows has no effect"),
+    ],
+)
+def test_a_restriction_without_effect_is_reported_with_its_cause(text: str, cause: str) -> None:
+    assert cause in lost_restriction(*parse_document(text), text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'key_prefx "a" { policy = "write" }',
+        'identity_prefix "" { policy = "read" } intention_prefix "" { policy = "read" }',
+        'namespace_prefix "" { key_prefix "" { policy = "read" } }',
+        'node { policy = "read" }',
+        '{"key": {"a": {"policy": "deny"}}} {"key": {"b": {"policy": "write"}}}',
+        'Key "deny" { Policy = "Deny" } # policy = "deny"',
+    ],
+)
+def test_a_mistake_that_loses_no_restriction_is_only_a_warning(text: str) -> None:
+    assert doubts(text) and not lost_restriction(*parse_document(text), text)

@@ -46,7 +46,7 @@ async def test_a_stored_policy_still_grants_its_permissions_when_its_text_no_lon
 
 async def test_writing_a_policy_warns_of_rules_without_effect(caplog: pytest.LogCaptureFixture) -> None:
     agent = await guarded()
-    rules = 'key_prefix "" { policy = "write" }\nkéy "a" { policy = "deny" }'
+    rules = 'key_prefix "" { policy = "write" }\nkéy "a" { policy = "write" }'
     body = json.encode({"Name": "p", "Rules": rules})
     answer = await agent.respond("PUT", "/v1/acl/policy", body, MANAGEMENT)
     assert answer.status == 200 and json.decode(answer.body)["Rules"] == rules
@@ -56,6 +56,17 @@ async def test_writing_a_policy_warns_of_rules_without_effect(caplog: pytest.Log
     assert [record.getMessage() for record in caplog.records] == [f'ACL policy "p": {doubt}']
     clear = json.encode({"Name": "q", "Rules": 'key "a" { policy = "deny" }'})
     assert "X-Pyconsul-Warnings" not in headers_of(await agent.respond("PUT", "/v1/acl/policy", clear, MANAGEMENT))
+
+
+async def test_a_deny_without_effect_is_refused_in_new_rules_but_a_stored_policy_keeps_it() -> None:
+    agent, rules = await guarded(), 'key_prefx "secret/" { policy = "deny" }'
+    refusal = await agent.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": rules}, 500, token=MANAGEMENT)
+    assert "would allow more than it says" in refusal and refusal.endswith("Did you mean key_prefix?")
+    path = f"/v1/acl/policy/{(await agent.ask('PUT', '/v1/acl/policy', {'Name': 'p'}, token=MANAGEMENT))['ID']}"
+    assert await agent.ask("PUT", path, {"Name": "p", "Rules": rules}, 500, token=MANAGEMENT) == refusal
+    (policy,) = agent.backend.consensus.store.acl.policies.find("name", "p")
+    agent.backend.consensus.apply(AclSet(msgspec.structs.replace(policy, text=rules)))
+    assert (await agent.ask("PUT", path, {"Name": "renamed", "Rules": rules}, token=MANAGEMENT))["Rules"] == rules
 
 
 async def test_a_policy_that_cannot_be_read_does_not_stop_a_restore(caplog: pytest.LogCaptureFixture) -> None:
