@@ -148,3 +148,19 @@ def test_top_without_a_quorum_measures_the_surviving_server_and_names_unreachabl
     assert done.returncode == 2, done
     assert re.search(rf"(?m)^{last.name} +follower", done.stdout)
     assert set(re.findall(r"(\S+) was not measured: \S", done.stderr)) == {dead.name, frozen.name}
+
+
+def test_the_buffers_of_a_server_include_the_instances_that_dns_has_answered_with(fleet):
+    server = fleet[0][0]
+
+    def size():
+        reports = call_api(server, "GET", "/v1/operator/top?duration=100ms")["Servers"]
+        return sum(each["Buffers"]["dns-instances"] for each in reports)
+
+    before = size()
+    for number in range(20):
+        service = {"Service": "counted", "ID": str(number)}
+        call_api(server, "PUT", "/v1/catalog/register", {"Node": "external", "Address": "10.0.0.1", "Service": service})
+    call_api(server, "GET", "/v1/catalog/service/counted?consistent")
+    dns.query.udp(dns.message.make_query("counted.service.consul", "A"), server.address, 10, 8600)
+    assert size() - before > 20 * 100
