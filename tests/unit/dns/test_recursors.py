@@ -23,6 +23,11 @@ KNOWN = {
     ("six.example.com.", "AAAA"): "2001:db8::6",
     ("1.2.0.192.in-addr.arpa.", "PTR"): "both.example.com.",
 }
+CHAINS = {
+    "chain.example.com.": [f"hop{number}.example.com." for number in range(4)],
+    "long.example.com.": [f"{letter * 60}.{letter * 60}.example.com." for letter in "abcd"],
+}
+"""The CNAMEs that lead from a name to its addresses."""
 
 
 class NameServer(asyncio.DatagramProtocol):
@@ -39,7 +44,12 @@ class NameServer(asyncio.DatagramProtocol):
         name, kind = str(asked.question[0].name), dns.rdatatype.to_text(asked.question[0].rdtype)
         self.asked.append(f"{name} {kind}")
         made = dns.message.make_response(asked, recursion_available=True)
-        if (name, kind) in KNOWN:
+        if name in CHAINS:
+            for target in CHAINS[name]:
+                made.answer.append(dns.rrset.from_text(name, 300, "IN", "CNAME", target))
+                name = target
+            made.answer.append(dns.rrset.from_text(name, 300, "IN", "A", "192.0.2.7", "192.0.2.8"))
+        elif (name, kind) in KNOWN:
             made.answer.append(dns.rrset.from_text(name, 300, "IN", kind, KNOWN[name, kind]))
         elif name not in {known for known, _ in KNOWN}:
             made.set_rcode(dns.rcode.NXDOMAIN)
@@ -60,7 +70,7 @@ class ZoneWithRecursor:
         self.other = NameServer()
         agent = MemoryAgent()
         self.responder = agent.dns
-        for name in ("both", "six"):
+        for name in ("both", "six", "chain", "long"):
             node = Node("", name, f"{name}.example.com", "dc1")
             agent.apply(Register(node, Service(name, name, name, port=80), [], False))
         inside = Node("", "inside", "10.0.0.1", "dc1", tagged_addresses={"lan_ipv6": "2001:db8::2"})
@@ -96,6 +106,16 @@ async def test_an_external_cname_target_is_resolved_for_the_queried_address_fami
 ) -> None:
     assert await zone.records(name, "A") == ["CNAME both.example.com.", "A 192.0.2.1"]
     assert await zone.records(name, "AAAA") == ["CNAME both.example.com.", "AAAA 2001:db8::1"]
+
+
+async def test_an_answer_without_edns_has_a_whole_chain_of_cnames_and_an_address(zone: ZoneWithRecursor) -> None:
+    """The C library neither uses EDNS nor follows a CNAME by itself."""
+    *chain, address = await zone.records("chain.service.consul", "A")
+    assert len(chain) == 5 and address.startswith("A 192.0.2.")
+
+
+async def test_a_chain_of_cnames_that_exceeds_a_datagram_sends_the_client_to_tcp(zone: ZoneWithRecursor) -> None:
+    assert (await zone.ask("long.service.consul")).flags & dns.flags.TC
 
 
 async def test_an_ipv6_only_host_has_no_a_record_behind_its_cname(zone: ZoneWithRecursor) -> None:
