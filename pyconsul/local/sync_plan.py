@@ -153,7 +153,7 @@ class SyncPlan:
         kind, id_ = subject_of(command)
         if isinstance(command, Deregister):
             self._deleted.add((kind, id_.lower()))
-            (state.listed_checks if kind == "check" else state.listed_names).pop(id_.lower(), None)
+            (state.listed_checks if kind == "check" else state.listed_services).pop(id_.lower(), None)
             return
         if self._turns is not None and kind != "node":
             service_id = id_ if command.service is not None else command.checks[0].service_id
@@ -162,7 +162,7 @@ class SyncPlan:
             self._turns.released.update(self._replaced.get(service_id, ()))
         if command.service is not None:
             self._written.add((kind, id_.lower()))
-            state.listed_names[id_.lower()] = command.service.service
+            state.listed_services[id_.lower()] = command.service
         for check in command.checks:
             self._written.add(("check", check.check_id.lower()))
             state.listed_checks[check.check_id.lower()] = check
@@ -189,18 +189,19 @@ class SyncPlan:
     def _rank(self, service_id: str) -> Rank:
         state = self._state
         worst = max((severity(check.record) for check in state.checks_of(service_id)), default=0)
-        name = state.listed_names.get(service_id.lower())
-        if name is None:
+        listed = state.listed_services.get(service_id.lower())
+        if listed is None:
             return Rank(worst, NameChange.NEW)
-        return Rank(worst, NameChange.NONE if name == state.services[service_id].service else NameChange.RENAMED)
+        is_renamed = listed.service != state.services[service_id].service
+        return Rank(worst, NameChange.RENAMED if is_renamed else NameChange.NONE)
 
     def _waits_for(self, added_names: set[str], service_id: str) -> bool:
         """Returns whether this instance's writes must be ordered relative to the registrations of ``added_names``."""
         state = self._state
         if (service := state.services.get(service_id)) is not None:
             return service_id in state.dirty_services or service.service.lower() in added_names
-        name = state.listed_names.get(service_id.lower())
-        return name is None or name.lower() in added_names or bool(state.service_spellings.of(service_id))
+        listed = state.listed_services.get(service_id.lower())
+        return listed is None or listed.service.lower() in added_names or bool(state.service_spellings.of(service_id))
 
     async def _without_healthy_instance(self, names: set[str], changed: Set[str]) -> set[str]:
         """Returns those of the service names that have no healthy local instance apart from the ``changed`` ones."""
@@ -220,8 +221,8 @@ class SyncPlan:
         state, released = self._state, () if self._turns is None else self._turns.released
         leaving: defaultdict[str, list[str]] = defaultdict(list)
         async for each in in_steps(sorted(state.removed_services.difference(released))):
-            if not state.service_spellings.of(each) and (listed := state.listed_names.get(each.lower())):
-                leaving[listed.lower()].append(each)
+            if not state.service_spellings.of(each) and (listed := state.listed_services.get(each.lower())):
+                leaving[listed.service.lower()].append(each)
         healthy: defaultdict[str, list[str]] = defaultdict(list)
         async for each in in_steps(sorted(ranks, key=ranks.__getitem__) if leaving else ()):
             rank, name = ranks[each], state.services[each].service.lower()

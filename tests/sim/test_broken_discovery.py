@@ -12,7 +12,7 @@ import pytest
 from pyconsul.api.cache.agent_cache import AgentCache
 from pyconsul.dns import search
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.local import node_owner
+from pyconsul.local import anti_entropy, denied_writes, node_owner
 from pyconsul.local.check_runner import CheckRunner
 from pyconsul.local.last_run import Downtime, LastRun
 from pyconsul.local.services import LocalServices
@@ -81,6 +81,21 @@ def an_instance_is_removed_before_its_successor_is_written(patch: Patch) -> None
     _remove_first(patch, lambda command: command.service_id)
 
 
+@bug(NOT_SYNCED, "deleted-service-token:client")
+def results_are_written_only_with_the_services_token(patch: Patch) -> None:
+    patch.setattr(anti_entropy, "substitute_for", lambda denied, state, node: None)
+
+
+@bug("passes, and is unhealthy", "deleted-agent-token:client")
+def removals_are_written_only_with_the_agents_token(patch: Patch) -> None:
+    patch.setattr(anti_entropy, "substitute_for", lambda denied, state, node: None)
+
+
+@bug("passes, and is unhealthy", "deleted-service-token:client")
+def an_instance_stays_at_the_port_that_it_has_left(patch: Patch) -> None:
+    patch.setattr(denied_writes, "_place", lambda service: ())
+
+
 @bug("shows a state from before that server's disk", "new-disk:follower")
 def a_server_without_state_serves_stale_reads(patch: Patch) -> None:
     patch.setattr(RaftLoop, "has_state", True)
@@ -98,7 +113,7 @@ def the_cache_keeps_its_first_result(patch: Patch) -> None:
 
 @bug("a DNS read of .* shows a state that the catalog did not have")
 def dns_serves_critical_instances(patch: Patch) -> None:
-    patch.setattr(search, "is_healthy", lambda checks, only_passing: True)
+    patch.setattr(search, "is_healthy", lambda statuses, only_passing: True)
 
 
 @bug("passes, and its host has not returned", "blackout-and-loss:client")

@@ -17,7 +17,9 @@ from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
 from pyconsul.server.backend import CaApi, resolve_token
 from pyconsul.server.connect.spiffe import SERVICE, Host
 from pyconsul.server.peer_rpc.rpc_replies import ReplyTasks
+from pyconsul.system.failures import reported_as
 from pyconsul.system.retry import RetryPolicy
+from pyconsul.system.tasks import Tasks
 
 CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2, repeatable=True)
 """The method that signs a service's leaf certificate. It takes an ACL token secret, the service name and a CSR."""
@@ -36,6 +38,10 @@ class ClientCa:
     def __init__(self, rpc: ClientRpc, secret_for: Callable[[str], str]) -> None:
         self._rpc = rpc
         self._secret_for = secret_for
+        self._rotations: dict[str, asyncio.Event] = {}
+        """By the ID of each root that certificates wait on: the event that is set when another root is active."""
+        self._tasks = Tasks(reported_as("waiting for a new CA root"))
+        self.stop = self._tasks.stop
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
         assert kind == SERVICE and not hosts  # Agent certificates are requested in agent_certificate.py.
@@ -51,12 +57,20 @@ class ClientCa:
         _refuse()
 
     async def wait_for_new_root(self, root_id: str) -> None:
+        """Waits until another root is active. All certificates of a root share one request to a server."""
+        if root_id not in self._rotations:
+            self._rotations[root_id] = asyncio.Event()
+            self._tasks.start(self._ask_for_rotation(root_id))
+        await self._rotations[root_id].wait()
+
+    async def _ask_for_rotation(self, root_id: str) -> None:
         changed = False
         while not changed:
             try:
                 changed = await await_server_call(self._rpc, CLIENT_ROOT, root_id)
             except PyconsulError:  # no server replies; the certificate stays valid meanwhile
                 await asyncio.sleep(RETRY.delay())
+        self._rotations.pop(root_id).set()
 
 
 def _refuse() -> NoReturn:

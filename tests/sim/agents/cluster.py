@@ -24,8 +24,13 @@ from tests.sim.servers.network import Network
 CLIENT_AGENTS = 2
 FAULTS_PER_RUN = 2
 ROOT = "11111111-2222-3333-4444-555555555555"
-TOKENS = f'initial_management = "{ROOT}", default = "{ROOT}"'
-ACLS = f'acl {{ enabled = true, default_policy = "deny", tokens {{ {TOKENS} }} }}'
+
+
+def acl_settings(**more_tokens: str) -> str:
+    """HCL that enables ACLs. Requests without a token have all rights. The arguments go into ``acl.tokens``."""
+    secrets = {"initial_management": ROOT, "default": ROOT, **more_tokens}
+    tokens = ", ".join(f'{name} = "{secret}"' for name, secret in secrets.items())
+    return f'acl {{ enabled = true, default_policy = "deny", tokens {{ {tokens} }} }}'
 
 
 class Setting:
@@ -86,7 +91,7 @@ class AgentSimulation:
 
     def more_settings(self, machine: AgentMachine) -> str:
         """HCL that its agent reads at each start and reload."""
-        return ACLS if self.has_acls else ""
+        return acl_settings() if self.has_acls else ""
 
     def new_value(self) -> bytes:
         return b"<value %d>" % next(self._values)

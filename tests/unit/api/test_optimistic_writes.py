@@ -257,10 +257,11 @@ async def revoked_token_of_a_service(cluster):
     await asyncio.sleep(LAG_SECONDS)
     with cluster.lagging():
         await cluster.root("DELETE", f"/v1/acl/token/{cluster.accessor}")
-        sent = asyncio.create_task(deployment.send("PUT", "/v1/agent/service/register", '{"Name": "web", "Port": 1}'))
+        changed = '{"Name": "web", "Tags": ["new"]}'
+        sent = asyncio.create_task(deployment.send("PUT", "/v1/agent/service/register", changed))
         await asyncio.sleep(LAG_SECONDS)
     await sent
-    assert cluster.leader.consensus.store.catalog.service("n3", "web").port == 0
+    assert not cluster.leader.consensus.store.catalog.service("n3", "web").tags
 
 
 async def session_at_its_limit_of_keys(cluster):

@@ -13,6 +13,7 @@ from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.local import leaf_certificates
 from pyconsul.local.leaf_certificates import LeafCertificateCache, until_due
 from pyconsul.model.ca import Certificate
+from pyconsul.rpc.forwarding.ca import ClientCa
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.memory_server import MovableClock
 
@@ -101,3 +102,27 @@ async def test_unused_certificate_whose_renewal_was_denied_is_dropped_from_the_c
 ) -> None:
     monkeypatch.setattr(leaf_certificates, "UNUSED_SECONDS", 300)
     assert await refusing.requests_within(600) == 1 and refusing.cache.get("web") is None
+
+
+async def test_all_certificates_of_a_client_agent_share_one_wait_for_a_new_root(monkeypatch) -> None:
+    """Each wait takes memory at a server."""
+    asked: list[str] = []
+    rotated = asyncio.Event()
+
+    async def call_server(rpc: object, method: object, root_id: str) -> bool:
+        asked.append(root_id)
+        return await rotated.wait()
+
+    monkeypatch.setattr("pyconsul.rpc.forwarding.ca.await_server_call", call_server)
+    ca = ClientCa(None, str)
+    first, *others = (asyncio.create_task(ca.wait_for_new_root("old")) for _ in range(100))
+    await asyncio.wait([first], timeout=1)
+    first.cancel()
+    assert not (await asyncio.wait(others, timeout=1))[0]
+    rotated.set()
+    await asyncio.wait_for(asyncio.gather(*others), 1)
+    assert asked == ["old"]
+    rotated.clear()  # The old root is active again.
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(ca.wait_for_new_root("old"), 1)
+    await ca.stop()

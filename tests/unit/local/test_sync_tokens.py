@@ -3,7 +3,11 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
+from pyconsul.errors import CallerError
+from pyconsul.model.catalog import Check, Node
+from pyconsul.state.fsm.commands import Register
 from tests.kit.deployment import ROOT, deployed
 
 pytestmark = [pytest.mark.virtual_time, pytest.mark.access_control]
@@ -31,7 +35,71 @@ async def test_operators_token_syncs_the_maintenance_check_but_not_later_changes
     await deployment.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}", token=ROOT)
     await deployment.ask("PUT", "/v1/agent/service/maintenance/web?enable=true", token=ROOT)
     assert catalog.check("n3", "_service_maintenance:web") is not None
-    await deployment.ask("PUT", "/v1/agent/check/pass/service:web", token=ROOT)
-    assert catalog.check("n3", "service:web").status == "critical"
+    deployment.agent.local.state.add_service(replace(deployment.agent.local.state.services["web"], tags=["new"]), (), 0)
+    await deployment.agent.local.sync.sync_full()
+    assert not catalog.service("n3", "web").tags
     await deployment.ask("PUT", "/v1/agent/service/maintenance/web?enable=false", token=ROOT)
     assert catalog.check("n3", "_service_maintenance:web") is None
+
+
+async def give_agent_a_node_identity(deployment):
+    """Returns the agent's new token, which may write its node, but no service."""
+    identity = json.dumps({"NodeIdentities": [{"NodeName": "n3", "Datacenter": "dc1"}]})
+    token = await deployment.ask("PUT", "/v1/acl/token", identity, ROOT)
+    await deployment.ask("PUT", "/v1/agent/token/agent", json.dumps({"Token": token["SecretID"]}), ROOT)
+    return token
+
+
+async def delete(deployment, token):
+    await deployment.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}", token=ROOT)
+
+
+@pytest.fixture
+async def catalog(deployment):
+    """The leader's catalog, with the passing service ``web``, whose token was deleted."""
+    await give_agent_a_node_identity(deployment)
+    token = await register_with_own_token(deployment, "web")
+    await deployment.ask("PUT", "/v1/agent/check/pass/service:web", token=ROOT)
+    await delete(deployment, token)
+    return deployment.use("leader").consensus.store.catalog
+
+
+async def test_the_status_of_a_service_whose_token_was_deleted_follows_its_check_both_ways(deployment, catalog):
+    for verb, status in (("fail", "critical"), ("pass", "passing")):
+        await deployment.ask("PUT", f"/v1/agent/check/{verb}/service:web", token=ROOT)
+        assert catalog.check("n3", "service:web").status == status
+    assert "refuse the registration of service web" in deployment.agent.local.sync.problem()
+
+
+@pytest.mark.parametrize("change", [{"port": 81}, {"address": "10.9.9.9"}, {"service": "shop"}], ids=str)
+async def test_an_instance_that_has_moved_is_removed_if_the_catalog_refuses_its_new_place(deployment, catalog, change):
+    state = deployment.agent.local.state
+    state.add_service(replace(state.services["web"], **change), (), 0)
+    await deployment.agent.local.sync.sync_changes()
+    assert catalog.service("n3", "web") is None
+    assert "refuse the registration of service web" in deployment.agent.local.sync.problem()
+
+
+async def test_an_instance_does_not_begin_to_pass_while_the_catalog_lacks_a_failing_check(deployment, catalog):
+    state = deployment.agent.local.state
+    await deployment.ask("PUT", "/v1/agent/check/fail/service:web", token=ROOT)
+    state.add_check(replace(state.checks["service:web"].definition, check_id="new"), 0)
+    await deployment.ask("PUT", "/v1/agent/check/pass/service:web", token=ROOT)
+    assert catalog.check("n3", "new") is None and catalog.check("n3", "service:web").status == "critical"
+
+
+@pytest.mark.parametrize("path", ["service/deregister/web", "check/deregister/service:web"])
+async def test_the_services_token_syncs_a_removal_if_the_agents_token_was_deleted(deployment, path):
+    catalog = deployment.use("leader").consensus.store.catalog
+    own, token = await give_agent_a_node_identity(deployment), await register_with_own_token(deployment, "web")
+    await delete(deployment, own)
+    await deployment.ask("PUT", f"/v1/agent/{path}", token=token["SecretID"])
+    assert catalog.check("n3", "service:web") is None
+    assert ("web" in deployment.agent.local.state.secrets) == (catalog.service("n3", "web") is not None)
+
+
+@pytest.mark.parametrize("check_id", ["new", "serfHealth"])
+async def test_the_agents_token_cannot_give_a_service_another_check(deployment, catalog, check_id):
+    check = Check("n3", check_id, "", "passing", service_id="web")
+    with pytest.raises(CallerError, match="Permission denied"):
+        await deployment.agent.consensus.write(Register(Node("", "n3", "", "dc1"), None, [check], True))

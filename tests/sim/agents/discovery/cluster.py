@@ -14,7 +14,8 @@ from pyconsul.local import check_sockets
 from pyconsul.local.anti_entropy import AntiEntropy
 from pyconsul.state.fsm import commands
 from pyconsul.system import time_slices
-from tests.sim.agents.cluster import AgentSimulation
+from tests.sim.agents.cluster import AgentSimulation, acl_settings
+from tests.sim.agents.discovery import tokens
 from tests.sim.agents.discovery.clients import DNS_PORT, LoadBalancers
 from tests.sim.agents.discovery.invariants import SYNC_SECONDS, DiscoveryChecker
 from tests.sim.agents.discovery.nemesis import FAULTS, DiscoveryNemesis
@@ -41,6 +42,8 @@ class DiscoverySimulation(AgentSimulation):
         super().__init__(seed, drawn if faults is None else faults, story=story)
         self.programs: dict[int, Program] = {}
         self.lost: list[AgentMachine] = []
+        self.has_acls = not set(self.setting.faults).isdisjoint(tokens.FAULTS)
+        self.agent_secrets: dict[AgentMachine, str] = {}
         self.history = DiscoveryChecker(self)
         self.nemesis = DiscoveryNemesis(self)
         pauses = zip((*self.clients, self.servers[0]), chance.sample(PAUSES_SECONDS, 3), strict=True)
@@ -50,7 +53,8 @@ class DiscoverySimulation(AgentSimulation):
     def more_settings(self, machine: AgentMachine) -> str:
         cache = "dns_config { use_cache = true }" if machine.name == "c1" else ""
         services = self.hosts[machine].hcl() if machine in self.hosts else ""
-        return f"ports {{ dns = {DNS_PORT} }}\n{cache}\n{services}"
+        acls = acl_settings(agent=self.agent_secrets.get(machine, "")) if self.has_acls else ""
+        return f"ports {{ dns = {DNS_PORT} }}\n{cache}\n{services}\n{acls}"
 
     def run(self) -> None:
         write = AntiEntropy._write

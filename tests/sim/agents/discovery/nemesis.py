@@ -5,7 +5,7 @@ other-address  a script keeps writing another address for the node, and its agen
 new-disk       a server comes back without data, and gets the state over a late link
 no-quorum      two servers are down
 
-reboots.py has those that reboot hosts.
+reboots.py has those that reboot hosts, and tokens.py those that delete ACL tokens.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import json
 
-from tests.sim.agents.discovery import reboots
+from tests.sim.agents.discovery import reboots, tokens
 from tests.sim.agents.http import request
 from tests.sim.agents.machine import AgentMachine
 from tests.sim.agents.nemesis import FAULTS as SERVER_FAULTS
@@ -21,13 +21,16 @@ from tests.sim.agents.nemesis import POLL_SECONDS
 from tests.sim.runtime import io_error
 
 _AT_CLIENTS = ("hung-disk", "full-disk", "broken-disk", "other-address", "killed", "power-loss", "cut-off")
-OWN_FAULTS = (*(f"{kind}:client" for kind in _AT_CLIENTS), "new-disk:follower", "no-quorum:follower", *reboots.FAULTS)
+OWN_FAULTS = (
+    *(f"{kind}:client" for kind in _AT_CLIENTS), "new-disk:follower", "no-quorum:follower", *reboots.FAULTS,
+    *tokens.FAULTS,
+)  # fmt: skip
 FAULTS = (*OWN_FAULTS, *(each for each in SERVER_FAULTS if not each.startswith("peers-json")))
 SICK_SECONDS = 10.0, 15.0
 """Longer than the bounds of the invariants."""
 
 
-class DiscoveryNemesis(reboots.Reboots):
+class DiscoveryNemesis(reboots.Reboots, tokens.DeletedTokens):
     async def _choose(self, role: str) -> AgentMachine:
         """Programs die and recover just then, so that the fault meets writes in flight. The ``server`` has some."""
         cluster = self._cluster

@@ -82,6 +82,8 @@ class Deployments:
         self._cluster, self._at, self._chance = cluster, at, cluster.runtime.random
         self._pause_seconds = pause_seconds
         self._configured: list[Program] = []
+        self.with_token: list[tuple[Program, str]] = []
+        """Further programs in the agent's configuration, each with the secret of its own ACL token."""
         self.steady: list[Program] = []
         self.is_on = asyncio.Event()
         self.is_on.set()
@@ -114,9 +116,10 @@ class Deployments:
     def hcl(self) -> str:
         """The services of the agent's configuration."""
         blocks = []
-        for each in self._configured:
+        for each, secret in (*((each, "") for each in self._configured), *self.with_token):
             check = ", ".join(f'{key} = "{value}"' for key, value in {"id": each.check_id, **each.check()}.items())
-            blocks.append(f'{{ name = "db", id = "{each.id}", port = {each.port}, check = {{ {check} }} }}')
+            service = f'name = "{each.service}", id = "{each.id}", port = {each.port}, token = "{secret}"'
+            blocks.append(f"{{ {service}, check = {{ {check} }} }}")
         return f"services = [{', '.join(blocks)}]"
 
     async def _run_api(self, has_ttl: bool) -> None:

@@ -13,7 +13,7 @@ from pyconsul.errors import ConfigError, LogConflictError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.core import Raft
 from pyconsul.storage.peers_file import UNUSED_NAME
-from tests.sim.agents.cluster import ACLS, TOKENS
+from tests.sim.agents.cluster import acl_settings
 from tests.sim.agents.discovery.clients import DNS_PORT
 from tests.sim.agents.http import request
 from tests.sim.agents.machine import DATA, AgentMachine, configuration, host_of
@@ -124,7 +124,7 @@ class Host(AgentMachine):
         setting = self.cluster.setting
         lines = [f"ports {{ dns = {DNS_PORT} }}", f"performance {{ raft_multiplier = {setting.multiplier} }}"]
         if setting.has_acls:
-            lines.append(ACLS.replace(TOKENS, f'{TOKENS}, agent_recovery = "{RECOVERY_TOKEN}"'))
+            lines.append(acl_settings(agent_recovery=RECOVERY_TOKEN))
         if self.is_server:
             autopilot = f"min_quorum = {setting.min_quorum}, cleanup_dead_servers = {str(setting.cleans_up).lower()}"
             lines += [self.founding, f"autopilot {{ {autopilot} }}"]
