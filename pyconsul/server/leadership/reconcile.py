@@ -23,6 +23,7 @@ from pyconsul.model.catalog import (
     Service,
 )
 from pyconsul.raft.messages import Configuration, Server
+from pyconsul.server.leadership.session_timers import ttl_seconds
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.state.store import Store
@@ -99,16 +100,26 @@ def gone_actions(members: Collection[str], store: Store, own_id: str) -> list[Ac
     """Returns the actions that deregister the nodes of agents that are not among the gossip ``members``.
 
     Such a node remains if its member was reaped while another server was the leader. If the node is a server's,
-    autopilot then removes that server from Raft, unless it still answers.
+    autopilot then removes that server from Raft, unless it still answers. A node that has failed stays while it has a
+    session with a TTL.
     """
     actions: list[Action] = []
     known = {name.lower() for name in members}  # the catalog may have another spelling
     for node in store.catalog.nodes():
         if node.node.lower() in known or node.id == own_id:
             continue
-        if store.catalog.check(node.node, SERF_CHECK_ID) is not None:
+        check = store.catalog.check(node.node, SERF_CHECK_ID)
+        if check is not None and not (check.status == CRITICAL and has_session_with_ttl(node.node, store)):
             actions.append(Deregister(node.node))
     return actions
+
+
+def has_session_with_ttl(node: str, store: Store) -> bool:
+    """Returns whether a node has a session with a TTL, so that the leader must not remove the node by itself.
+
+    The removal would end the session while its holder still trusts it, and its locks would get a second holder.
+    """
+    return any(ttl_seconds(session.ttl) for session in store.sessions.of_node(node))
 
 
 def _alive(member: MemberView, store: Store, configuration: Configuration, own_id: str) -> list[Action]:
