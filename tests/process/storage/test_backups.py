@@ -10,7 +10,19 @@ from pathlib import Path
 import pytest
 
 from pyconsul.testing.memory_server import server
-from tests.kit.processes import PYCONSUL, AgentProcess, run_command, wait_for, whole_cluster
+from tests.kit.processes import (
+    MANAGEMENT,
+    PYCONSUL,
+    AgentProcess,
+    Cluster,
+    acl_flags,
+    new_token,
+    run_command,
+    running,
+    wait_for,
+    wait_for_log,
+    whole_cluster,
+)
 
 pytestmark = pytest.mark.storage
 
@@ -80,3 +92,24 @@ def test_a_snapshot_agent_can_be_stopped_after_its_agent_is_gone(tmp_path: Path)
         process.terminate()
         process.communicate(timeout=60)
         assert process.returncode == 0
+
+
+@pytest.mark.gate
+@pytest.mark.access_control
+@pytest.mark.parametrize("is_known", [True, False], ids=["lacks acl:write", "unknown"])
+def test_a_snapshot_agent_with_a_refused_token_ends_and_leaves_the_lock_to_its_standby(
+    tmp_path: Path, is_known: bool
+) -> None:
+    rules = "\n".join(f'{kind}_prefix "" {{ policy = "write" }}' for kind in ("key", "session", "service"))
+    (backups := tmp_path / "backups").mkdir()
+    with Cluster(tmp_path, 1, acl_flags(), token=MANAGEMENT) as cluster:
+        cluster.start()
+        [agent] = cluster.agents
+        command = [*PYCONSUL, "snapshot", "agent", f"-http-addr={agent.http_url}", f"-local-path={backups}"]
+        token = new_token(agent, "backups", rules) if is_known else MANAGEMENT[::-1]
+        with running([*command, "-interval=2s", f"-token={token}"], log := tmp_path / "refused.log") as refused:
+            wait_for_log(log, "ERROR")
+            with running([*command, f"-token={MANAGEMENT}"], tmp_path / "standby.log"):
+                wait_for("the standby saves a snapshot", lambda: list(backups.glob("*.snap")))
+            assert refused.wait(60) == 1
+        assert 'It needs acl = "write"' in log.read_text()
