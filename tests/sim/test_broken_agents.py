@@ -21,6 +21,7 @@ from pyconsul.server.health.own_health import ServerHealth
 from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.state.changes.recent_changes import RecentChanges
 from pyconsul.state.changes.timeline import Timeline
+from pyconsul.state.store import Store
 from tests.sim.agent_cluster import run_seed
 from tests.sim.injected_bugs import LONG_SEEDS_MAX, Bug, Patch, Plant, find
 
@@ -117,6 +118,11 @@ def a_resumed_stream_skips_a_change(patch: Patch) -> None:
 @bug("peers-json:follower", "is not the next one")
 def a_stream_resumes_in_another_timeline(patch: Patch) -> None:
     patch.setattr(Timeline, "includes", lambda self, id_, index: True)
+
+
+@bug("peers-json:follower", "a write gets the index")
+def a_recovery_uses_the_indexes_of_the_lost_writes_again(patch: Patch) -> None:
+    patch.setattr(Store, "skip_indexes", lambda self, count: None)
 
 
 @pytest.mark.parametrize("name", BUGS)

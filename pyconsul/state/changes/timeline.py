@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from pyconsul.codec.timeline import NO_TIMELINE
 
 RECOVERED = "recovered"
-"""The placeholder timeline ID between a recovery with ``peers.json`` and the next ``TimelineSet``.
+"""The timeline ID between a recovery with ``peers.json`` and the next ``TimelineSet`` or ``RecoveryEnd``.
 
 All servers must write the same snapshot during a recovery, so they cannot choose a random ID. Every recovery uses this
 same ID, so no subscriber may resume with it.
@@ -28,6 +28,11 @@ VERSION_DIGIT, KEPT_ORIGIN = 14, "8"
 
 Fully random IDs have version 4.
 """
+
+
+def after_recovery(random_id: str) -> str:
+    """Returns a timeline ID with a new origin, marked so that the raised index is not taken for an old restore's."""
+    return random_id[:VERSION_DIGIT] + KEPT_ORIGIN + random_id[VERSION_DIGIT + 1 :]
 
 
 class Timeline:

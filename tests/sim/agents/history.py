@@ -1,10 +1,11 @@
 """What the keys really were, one version after the other, and whether what the API told agrees with it.
 
 The order of the log is the witness for linearizability, so nothing has to be searched. Restores and recoveries add a
-version too: positions in the history only grow, even where indexes begin again.
+version too: positions in the history only grow, even where a key's index goes back.
 
 - Reads, blocking queries and acknowledged writes are linearizable, at every agent.
 - No write or restore is applied twice, and none that was refused with ``No cluster leader`` is applied.
+- Each write gets a higher index than all before it, also after a recovery. So fencing tokens do not fall.
 - A watcher's index goes back only after a restore or a recovery.
 - A stream's snapshot is the state at its index, and each event is the very next change, or a ``reset``.
 - A stale read is at most a second older than its ``X-Consul-LastContact`` says.
@@ -58,6 +59,7 @@ class History:
         """The restores that were requested and not refused."""
         self._runtime = runtime
         self._applied_index = 0
+        self._highest_index = 0
         self._restores = 0
         self._logged: dict[bytes, int] = {}
         self._written: dict[bytes, int] = {}
@@ -70,6 +72,10 @@ class History:
             return
         self._applied_index = index = store.applied_index
         self._note(store, replaced)
+        if VALUE.search(data):
+            if store.state_index <= self._highest_index:
+                self._fail(f"a write gets the index {store.state_index}, and an earlier one had {self._highest_index}")
+            self._highest_index = store.state_index
         self._restores += replaced
         self._check_restores()
         for value in () if isinstance(command, RestorePiece) else VALUE.findall(data):

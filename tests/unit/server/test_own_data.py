@@ -14,7 +14,16 @@ from pyconsul.model.catalog import Node
 from pyconsul.server.secondary.own_data_duties import SECONDARY as FORMAT_3
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
+from pyconsul.state.fsm.commands import (
+    AclBootstrap,
+    AclDelete,
+    AclSet,
+    AuthoritySet,
+    Deregister,
+    HistoryKeep,
+    OwnPrimarySet,
+    Register,
+)
 from pyconsul.state.own_data import primary_of
 from pyconsul.state.store import Store
 from pyconsul.testing.config import agent_config
@@ -45,6 +54,10 @@ STATES = {
     "replicated tokens without a history": ([NODE, POLICY, ANONYMOUS, AclSet(TOKEN)], "dc1"),
     "moved from Consul": ([NODE, POLICY, FORMAT_3, root("signed"), AclBootstrap(TOKEN)], "dc1"),
     "a primary of a version that obeys the setting": ([NODE, *HISTORY, AclBootstrap(TOKEN), root()], "dc1"),
+    "recorded as a primary": ([NODE, *HISTORY, OwnPrimarySet(True), AclBootstrap(TOKEN)], ""),
+    "recorded as a primary, before its bootstrap": ([NODE, *HISTORY, OwnPrimarySet(True), POLICY, ANONYMOUS], "dc1"),
+    "promoted": ([NODE, *HISTORY, root("signed"), ANONYMOUS, AclSet(TOKEN), OwnPrimarySet(True)], ""),
+    "converted": ([NODE, *HISTORY, OwnPrimarySet(True), AclBootstrap(TOKEN), OwnPrimarySet(False)], "dc1"),
 }
 
 

@@ -33,7 +33,7 @@ async def test_the_times_of_check_status_changes_survive_a_failover_and_a_restar
     cluster.configure(key_history=default(KeyHistory, enabled=key_history))
     leader = await cluster.start_voters()
     await leader.consensus.write(FormatSet(FORMAT_5, RELEASES[FORMAT_5]))
-    await until(lambda: all(each.consensus.store.format == FORMAT_5 for each in cluster.running), "format 5")
+    await until(lambda: all(each.consensus.store.format >= FORMAT_5 for each in cluster.running), "format 5")
     for server, status in zip(cluster.running, (PASSING, WARNING, CRITICAL), strict=True):
         checks = [Check("db", "disk", "", status)]
         await server.consensus.write(Register(Node("", "db", "10.0.0.1", "dc1"), None, checks))
