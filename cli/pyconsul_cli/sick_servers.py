@@ -19,7 +19,10 @@ from pyconsul_cli.hint_tools import lookup_client
 PATH = "/v1/operator/autopilot/health"
 SEE = 'More: "A server is sick" in docs/reference/repair.md.'
 SEE_FAILED = 'More: "A server has failed" in docs/reference/repair.md.'
-RESTART = f"Start it again, or check its network if it runs. Stop no other server meanwhile. {SEE_FAILED}"
+RESTART = (
+    "Start it again, or check its network if it runs. Stop no other server meanwhile. If it is gone for good, run "
+    f"pyconsul force-leave -prune NODE. {SEE_FAILED}"
+)
 REPLACE = (
     "Start a server that has not been replaced, or add a new one. For each that is gone for good, run pyconsul "
     f"force-leave -prune NODE. {SEE_FAILED}"

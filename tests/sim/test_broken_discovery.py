@@ -93,7 +93,7 @@ def removals_are_written_only_with_the_agents_token(patch: Patch) -> None:
 
 @bug("passes, and is unhealthy", "deleted-service-token:client")
 def an_instance_stays_at_the_port_that_it_has_left(patch: Patch) -> None:
-    patch.setattr(denied_writes, "_place", lambda service: ())
+    patch.setattr(denied_writes, "_place", lambda service, node: ())
 
 
 @bug("shows a state from before that server's disk", "new-disk:follower")

@@ -16,6 +16,7 @@ from tests.kit.processes import (
     AgentProcess,
     Cluster,
     acl_flags,
+    call_api,
     new_token,
     run_command,
     running,
@@ -113,3 +114,24 @@ def test_a_snapshot_agent_with_a_refused_token_ends_and_leaves_the_lock_to_its_s
                 wait_for("the standby saves a snapshot", lambda: list(backups.glob("*.snap")))
             assert refused.wait(60) == 1
         assert 'It needs acl = "write"' in log.read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.access_control
+def test_a_snapshot_agent_that_has_saved_outlasts_a_time_in_which_its_token_is_refused(tmp_path: Path) -> None:
+    """A rebuilt cluster lacks the token until the restore."""
+    rules = "\n".join(f'{kind}_prefix "" {{ policy = "write" }}' for kind in ("key", "session", "service"))
+    (backups := tmp_path / "backups").mkdir()
+    with Cluster(tmp_path, 1, acl_flags(), token=MANAGEMENT) as cluster:
+        cluster.start()
+        [agent] = cluster.agents
+        token = new_token(agent, "backups", f'{rules} acl = "write"')
+        policy = call_api(agent, "GET", "/v1/acl/policy/name/backups")
+        flags = f"-http-addr={agent.http_url}", f"-local-path={backups}", "-interval=2s", f"-token={token}"
+        with running([*PYCONSUL, "snapshot", "agent", *flags], log := tmp_path / "log") as process:
+            wait_for("two snapshots", lambda: len(list(backups.glob("*.snap"))) > 1)
+            call_api(agent, "PUT", f"/v1/acl/policy/{policy['ID']}", {**policy, "Rules": rules})
+            wait_for("many refusals", lambda: log.read_text().count("ERROR") > 8 or process.poll() is not None, 120)
+            saved = set(backups.glob("*.snap"))
+            call_api(agent, "PUT", f"/v1/acl/policy/{policy['ID']}", policy)
+            wait_for("another snapshot", lambda: set(backups.glob("*.snap")) - saved)

@@ -75,6 +75,9 @@ def test_warnings_are_limited_in_number_and_length() -> None:
         ('key-prefix "a" { policy = "list" }', "Did you mean key_prefix?"),
         ('namespace "a" { key "b" { policy = "deny" } }', "only Consul Enterprise has it"),
         ('key_prefix { policy = "deny" }', "lacks a name"),
+        ('operator = "deny" operator = "Write"', '"operator" is given twice, and "write" replaces "deny"'),
+        ('key "a" { policy = "deny" policy = "read" }', '"policy" is given twice'),
+        ('{"key": {"": {"policy": "read"}, "a": {"policy": "deny", "policy": "write"}}}', '"policy" is given twice'),
         ('service "a" { policy = "write" intention = "deny" }', "Did you mean intentions?"),
         ('key_prefix "" { policy = "write" key "a" { policy = "deny" } }', '"key" has no effect'),
         ('{"key": {"a": {"policy": "write"}}} {"key": {"b": {"policy": "deny"}}}', "What follows has no effect"),
@@ -97,3 +100,16 @@ def test_a_restriction_without_effect_is_reported_with_its_cause(text: str, caus
 )
 def test_a_mistake_that_loses_no_restriction_is_only_a_warning(text: str) -> None:
     assert doubts(text) and not lost_restriction(*parse_document(text), text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'acl = "deny" acl = "deny"',
+        'acl = "write" acl = "deny"',
+        '# acl = "deny"\nacl = "write"',
+        'key "a" { policy = "deny" } key "a" { policy = "write" }',
+    ],
+)
+def test_a_repeated_field_or_rule_is_accepted_if_no_deny_is_replaced(text: str) -> None:
+    assert not lost_restriction(*parse_document(text), text)

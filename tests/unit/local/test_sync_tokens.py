@@ -5,8 +5,8 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from pyconsul.errors import CallerError
-from pyconsul.model.catalog import Check, Node
+from pyconsul.errors import PyconsulError
+from pyconsul.model.catalog import Check
 from pyconsul.state.fsm.commands import Register
 from tests.kit.deployment import ROOT, deployed
 
@@ -80,12 +80,24 @@ async def test_an_instance_that_has_moved_is_removed_if_the_catalog_refuses_its_
     assert "refuse the registration of service web" in deployment.agent.local.sync.problem()
 
 
-async def test_an_instance_does_not_begin_to_pass_while_the_catalog_lacks_a_failing_check(deployment, catalog):
+async def test_an_instance_stays_if_its_refused_change_only_spells_out_the_nodes_address(deployment, catalog):
     state = deployment.agent.local.state
-    await deployment.ask("PUT", "/v1/agent/check/fail/service:web", token=ROOT)
-    state.add_check(replace(state.checks["service:web"].definition, check_id="new"), 0)
-    await deployment.ask("PUT", "/v1/agent/check/pass/service:web", token=ROOT)
-    assert catalog.check("n3", "new") is None and catalog.check("n3", "service:web").status == "critical"
+    state.add_service(replace(state.services["web"], address=catalog.node("n3").address), (), 0)
+    await deployment.agent.local.sync.sync_changes()
+    assert catalog.service("n3", "web").address == ""
+
+
+async def test_a_new_failing_check_reaches_the_catalog_although_its_services_token_was_deleted(deployment, catalog):
+    check = json.dumps({"Name": "new", "ServiceID": "web", "TTL": "1h"})
+    await deployment.ask("PUT", "/v1/agent/check/register", check, ROOT)
+    assert catalog.check("n3", "new").status == "critical"
+
+
+async def test_a_check_with_a_refused_token_of_its_own_does_not_enter_the_catalog(deployment, catalog):
+    state = deployment.agent.local.state
+    state.add_check(replace(state.checks["service:web"].definition, check_id="new", secret=ROOT[::-1]), 0)
+    await deployment.agent.local.sync.sync_changes()
+    assert catalog.check("n3", "new") is None
 
 
 @pytest.mark.parametrize("path", ["service/deregister/web", "check/deregister/service:web"])
@@ -98,8 +110,13 @@ async def test_the_services_token_syncs_a_removal_if_the_agents_token_was_delete
     assert ("web" in deployment.agent.local.state.secrets) == (catalog.service("n3", "web") is not None)
 
 
-@pytest.mark.parametrize("check_id", ["new", "serfHealth"])
-async def test_the_agents_token_cannot_give_a_service_another_check(deployment, catalog, check_id):
-    check = Check("n3", check_id, "", "passing", service_id="web")
-    with pytest.raises(CallerError, match="Permission denied"):
-        await deployment.agent.consensus.write(Register(Node("", "n3", "", "dc1"), None, [check], True))
+async def test_the_agents_token_can_neither_change_a_service_nor_write_checks_of_another_node(deployment, catalog):
+    own, other = catalog.node("n3"), catalog.node("n0")
+    for command in (
+        Register(own, replace(catalog.service("n3", "web"), port=1), [], True),
+        Register(other, None, [Check("n0", "new", "", "critical", service_id="consul")], True),
+        Register(own, None, [Check("n0", "new", "", "critical", service_id="consul")], True),
+    ):
+        with pytest.raises(PyconsulError):
+            await deployment.agent.consensus.write(command)
+    assert catalog.check("n0", "new") is None and catalog.service("n3", "web").port == 0
