@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to
 
 UNSET = [f"--unset={each}" for name in ("http", "https", "no") for each in (f"{name}_proxy", f"{name.upper()}_PROXY")]
 PASSWORD = re.compile(r"^(HTTP \w+ \w+://(?:[^/:]*:)?)[^/]*@")
-QUERY = re.compile(r"^(HTTP \w+ [^?\s]*\?).+?(?=: \d{3})")
+QUERY = re.compile(r"^(HTTP (?:(?!: )[^?])*\?).+?(?=: \d{3})")
 """The password of the URL in a check's output, which Consul shows and pyconsul hides."""
 
 
