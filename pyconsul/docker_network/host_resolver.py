@@ -14,6 +14,8 @@ import socket
 from contextlib import ExitStack
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.interface_address import InterfaceAddress
 from pyconsul.config.interfaces import host_interfaces
@@ -65,6 +67,11 @@ class HostResolver:
             task.add_done_callback(lambda _: self._in_flight.pop(key))
         answer = await asyncio.shield(task)
         return answer and message[:2] + answer[2:]
+
+    async def ask_first_server(self, message: bytes) -> bytes | None:
+        """Sends a DNS query over UDP to the first name server alone. Returns its response, or None if it fails."""
+        servers = self._servers()
+        return await self._recursors.ask(replace(servers, recursors=servers.recursors[:1]), message, False)
 
     async def stop(self) -> None:
         for task in self._in_flight.values():

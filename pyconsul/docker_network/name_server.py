@@ -4,10 +4,10 @@ Docker's embedded DNS knows only its host's containers, and forwards other queri
 which is ADDRESS. Each network has that address in its own namespace, so the socket that receives a query tells which
 network it came from.
 
-A query for an unknown name is either forwarded to the host's resolver or answered with REFUSED. REFUSED makes Docker
-try its next server, which NXDOMAIN would not. It is the answer for containers with only internal networks, for other
-hosts of the LAN, and for all containers if ``-resolve`` is off. The installer turns that flag off by default if the
-administrator has chosen servers in daemon.json.
+A query for an unknown name is either forwarded, to the host's resolver and the agent, or answered with REFUSED. REFUSED
+makes Docker try its next server, which NXDOMAIN would not. It is the answer for containers with only internal networks,
+for other hosts of the LAN, and for all containers if ``-resolve`` is off. The installer turns that flag off by default
+if the administrator has chosen servers in daemon.json.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from ipaddress import ip_address
 from pyconsul.dns import wire
 from pyconsul.dns.names import reversed_address
 from pyconsul.dns.responder import Send
-from pyconsul.docker_network.host_resolver import HostResolver
+from pyconsul.docker_network.agent_resolver import AgentResolver
 from pyconsul.errors import DecodeError
 from pyconsul.system.clock import Random
 from pyconsul.system.tasks import Tasks
@@ -58,7 +58,7 @@ class NameServer:
         find: Find,
         find_name: FindName,
         random: Random,
-        resolver: HostResolver | None,
+        resolver: AgentResolver | None,
         may_recurse: Callable[[str], bool],
         is_undecided: Callable[[str, str], bool] = lambda client, name: False,
     ) -> None:
@@ -127,7 +127,7 @@ class NameServer:
             chosen.pop()
 
     async def _forward(
-        self, resolver: HostResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send
+        self, resolver: AgentResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send
     ) -> None:
         answer = await resolver.ask(message, over_tcp)
         send(answer or wire.write_rcode(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))

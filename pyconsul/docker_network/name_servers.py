@@ -8,7 +8,7 @@ from functools import partial
 
 from pyconsul.config.interfaces import host_interfaces
 from pyconsul.dns.server import DnsListener
-from pyconsul.docker_network.host_resolver import HostResolver
+from pyconsul.docker_network.agent_resolver import AgentResolver
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import PORT, NameServer
 from pyconsul.docker_network.overlay.names import Directory
@@ -36,7 +36,7 @@ class NameServers:
         self,
         segments: Segments,
         directory: Directory,
-        resolver: HostResolver | None,
+        resolver: AgentResolver | None,
         clock: Clock,
         random: Random,
     ) -> None:

@@ -87,6 +87,8 @@ class NetworkStates:
     def __init__(self) -> None:
         self._states: dict[int, NetworkState] = {}
         """Omits the networks that are ABSENT, so that removed ones take no memory."""
+        self.has_list = False
+        """Whether the engine has listed its networks yet. Until it has, the networks that it has are ABSENT too."""
 
     def __getitem__(self, vni: int) -> NetworkState:
         return self._states.get(vni, NetworkState.ABSENT)
@@ -94,6 +96,12 @@ class NetworkStates:
     def reserved(self) -> set[int]:
         """The VNIs of the networks that users are creating on this host."""
         return {vni for vni, state in self._states.items() if state is NetworkState.RESERVED}
+
+    def present(self) -> set[int]:
+        """The VNIs of the networks that the engine has, as far as known."""
+        return {
+            vni for vni, state in self._states.items() if state in (NetworkState.PRESENT, NetworkState.JUST_CREATED)
+        }
 
     def apply(self, event: NetworkEvent, vni: int) -> None:
         state = self._states.pop(vni, NetworkState.ABSENT)
@@ -108,6 +116,6 @@ class NetworkStates:
 
     def apply_list(self, listed: Iterable[int]) -> None:
         """Applies the engine's list of networks: LISTED to the VNIs in it, and NOT_LISTED to all others."""
-        vnis = set(listed)
+        vnis, self.has_list = set(listed), True
         for vni in vnis | self._states.keys():
             self.apply(NetworkEvent.LISTED if vni in vnis else NetworkEvent.NOT_LISTED, vni)

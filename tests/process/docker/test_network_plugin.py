@@ -26,6 +26,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from pyconsul.client.http.settings import Settings
 from pyconsul.docker_network import daemon, saved_state
+from pyconsul.docker_network.agent_resolver import AgentDns, AgentResolver
 from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.daemon import Daemon, Options
 from pyconsul.docker_network.data_plane import DataPlane
@@ -73,7 +74,8 @@ def new_paths() -> DataPlane:
     return DataPlane(segments, new_names(segments), Pinger(SystemClock()))
 
 
-def new_names(segments: Segments, resolver: HostResolver | None = None) -> NameServers:
+def new_names(segments: Segments, host: HostResolver | None = None) -> NameServers:
+    resolver = host and AgentResolver(host, AgentDns, system_random())
     return NameServers(segments, Directory(lambda address: False), resolver, SystemClock(), system_random())
 
 
@@ -419,7 +421,7 @@ async def the_plugin_takes_no_record_until_its_host_has_the_address_of_the_agent
         return asyncio.run(ask_plugin(str(folder / "plugin.sock"))).problems
 
     async def of_another_host(self):
-        return "docker1", "192.0.2.1"
+        return "docker1", "192.0.2.1", AgentDns()
 
     with server() as consul, patch.object(AgentStore, "self_info", of_another_host):
         pool = IPv4Network("10.77.0.0/16")

@@ -16,6 +16,7 @@ import pytest
 from pyconsul.dns import wire
 from pyconsul.dns.server import DnsListener
 from pyconsul.docker_network import host_resolver
+from pyconsul.docker_network.agent_resolver import AgentDns, AgentResolver
 from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.name_server import ANSWERS_MAX, PAUSES, NameServer
 from pyconsul.system.clock import SystemClock, seeded_random
@@ -32,13 +33,13 @@ Asking = Callable[[str, int], bytes]
 
 
 @asynccontextmanager
-async def served(resolver: HostResolver | None = None, may_ask_it: bool = True) -> AsyncIterator[tuple[str, int]]:
+async def served(host: HostResolver | None = None, may_ask_it: bool = True) -> AsyncIterator[tuple[str, int]]:
     """Where it answers, by UDP and TCP."""
     server = NameServer(
         lambda _, name: NAMES.get(name),
         lambda _, address: POINTERS.get(address),
         seeded_random(1),
-        resolver,
+        host and AgentResolver(host, AgentDns, seeded_random(1)),
         lambda _: may_ask_it,
     )
     port = DnsListener(server, SystemClock(), logging.getLogger("test"))
