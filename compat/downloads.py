@@ -73,6 +73,11 @@ def debian_with_systemd(suite: str) -> Path:
     return fetching.debian_system(suite, "systemd", "systemd-sysv", "dbus", "libnss-systemd", "openssh-server")
 
 
+def debian_kernel() -> Path:
+    """A folder with the files of Debian 12's current kernel package: ``boot/vmlinuz-*`` and the modules."""
+    return fetching.debian_packages("bookworm", "true", "?reverse-depends(?exact-name(linux-image-amd64))")
+
+
 def released_deb() -> Path:
     """A folder with the Debian package of the last release, built by that release's own scripts."""
     script = """git -c 'safe.directory=*' -C "$1" archive "$2" | tar -x --one-top-level=source
@@ -241,7 +246,8 @@ PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name i
 ONLY_FOR_THE_FULL_SUITE: Jobs = {
     **PACKAGES,
     **{f"Debian {suite} with systemd": partial(debian_with_systemd, suite) for suite in BOOTED_SUITES},
-    **_by_name(released_deb, windows_python, current_compose, older_compose, cni_plugins, kubectl, terraform),
+    **_by_name(debian_kernel, released_deb, windows_python),
+    **_by_name(current_compose, older_compose, cni_plugins, kubectl, terraform),
 }
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)
