@@ -146,6 +146,7 @@ class Run:
             assert not one.addresses().overlaps(other.addresses())
         for host in self.hosts:
             assert {(network.shared.vni, network.shared.name) for network in host.networks} == stored
+            assert not host.controller.missing_networks(view, ()), "a host reports a network that it has as missing"
         assert set(view.endpoints) == {vni for vni, _ in stored}
         assert not any(endpoints.by_address for endpoints in view.endpoints.values()), "addresses are left behind"
 

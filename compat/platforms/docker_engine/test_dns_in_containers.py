@@ -1,4 +1,4 @@
-"""Containers resolve ``web.service.consul`` with the settings of docs/use-with/dns-in-containers.md."""
+"""Containers resolve ``web.service.consul``: by the plugin alone, or as docs/use-with/dns-in-containers.md says."""
 
 from __future__ import annotations
 
@@ -26,6 +26,11 @@ NAMES = {"web.service.consul": AGENT, "www.example.org": "192.0.2.7"}
 PLACEHOLDERS = {"192.168.10.1": USUAL_SERVER, "eth0": "ens33", "my-app": "busybox"}
 SETUP = "Make the agent the containers' DNS server"
 DNSMASQ = "dnsmasq --bind-interfaces --no-resolv --no-hosts --user=root --pid-file=/run/dnsmasq.pid"
+OTHER_CLUSTER = (
+    "pyconsul agent -dev -node=other -bind=127.0.0.1 -dns-port=8653 -http-port=8553 -grpc-port=-1 -server-port=8353 "
+    "-serf-lan-port=8354 -serf-wan-port=-1"
+)
+"""A second agent on a host, which has no services but its own ``consul``."""
 WITHOUT_SYSTEMD = 'mkdir -p /run/bin; ln -sf /bin/true /run/bin/systemctl; export PATH="/run/bin:$PATH"'
 
 
@@ -128,6 +133,35 @@ def install(host: PluginHost, command: str) -> None:
     shell(host.engine, f"{WITHOUT_SYSTEMD}; {command} -yes")
     host.engine.config = json.loads(shell(host.engine, "cat /etc/docker/daemon.json"))
     host.flags = tuple(re.findall(r"-resolve=\w+", shell(host.engine, f"cat /{UNIT}")))
+
+
+def test_plugin_resolves_services_without_set_up_unless_the_network_is_internal_or_the_host_has_another_cluster(
+    engines: list[Engine], tmp_path: Path
+) -> None:
+    """The second host's agent has the default settings, and its resolver does not know the domain ``consul``."""
+    host = PluginHost(engines[1], tmp_path)
+    install(host, "pyconsul docker-network install")
+    try:
+        host.start_helper()
+        start(host.engine, tmp_path)
+        host.create_network("prod_net")
+        host.create_network("inner", "--internal")
+        host.docker("network", "create", "own")
+        for network in ("prod_net", "own", "bridge"):
+            wait_for(f"names resolve in {network}", lambda at=network: resolved(host.engine, in_network(at)) == NAMES)
+        assert resolved(host.engine, in_network("inner")) == {}
+        host.run_container("prod_net")
+        assert host.finds_over_tcp("web.service.consul")
+
+        shell(host.engine, f"exec >/run/other.log 2>&1; {OTHER_CLUSTER} &")
+        shell(host.engine, f"{DNSMASQ} --listen-address=127.0.0.1 --server=/consul/127.0.0.1#8653")
+        shell(host.engine, "echo nameserver 127.0.0.1 >/etc/resolv.conf")
+        its_server = {"consul.service.consul": "127.0.0.1"}
+        in_prod_net = partial(resolved, host.engine, in_network("prod_net"))
+        wait_for("the other cluster answers", lambda: in_prod_net(its_server) == its_server)
+        assert in_prod_net({"web.service.consul": AGENT}) == {}
+    finally:
+        host.close()
 
 
 def test_containers_in_plugin_networks_resolve_services_through_the_agent_or_the_hosts_resolver(

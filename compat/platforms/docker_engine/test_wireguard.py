@@ -1,13 +1,15 @@
-"""Encryption between hosts: the first handshake, a dead agent or wireguard-go, and a host that is shut out."""
+"""Encryption between hosts: the first handshake, a dead agent or wireguard-go, a shut-out host, and a taken port."""
 
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import sys
 from functools import partial
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
@@ -28,6 +30,14 @@ from pyconsul.docker_network.wireguard import Wireguard
 name, address, *given = sys.argv[1:]
 print(getattr(Wireguard(address, pathlib.Path("/run/plugin")), name)(*map(json.loads, given)))
 """
+VPN = """
+import socket, sys
+with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as port:
+    port.bind(("", 51821))
+    print(flush=True)
+    sys.stdin.read()
+"""
+"""Holds WireGuard's port until its input ends."""
 HANDSHAKES = ("ip", "netns", "exec", "pyconsul.encrypted", "wg", "show", "all", "latest-handshakes")
 
 
@@ -105,15 +115,17 @@ def test_forget_shuts_out_a_running_host_without_a_session_until_its_agent_is_ba
     other.host.agent.kill9()
     wait_for("the session has ended", lambda: "has no contact with the servers" in one.status())
     one.ping(address)
+    assert one.finds(other.container)
 
     done = forget()
     assert (done.returncode, "It is now shut out of encrypted networks" in done.stderr) == (1, True)
     wait_for("no packet passes", lambda: not other.reaches(other.container, one.address("secret")))
+    assert not one.finds(other.container)
     assert "its containers are shut out of encrypted networks" in one.status()
     assert address in one.host.succeed("kv", "get", "-recurse", "docker-network/endpoints/")
 
     tutorial.start(other.host)
-    wait_for("packets pass again", partial(one.reaches, one.container, address))
+    wait_for("packets pass again", partial(one.reaches, one.container, other.container))
 
 
 def test_encrypted_traffic_returns_after_the_wireguard_device_has_gone(hosts):
@@ -122,6 +134,38 @@ def test_encrypted_traffic_returns_after_the_wireguard_device_has_gone(hosts):
     one.shell("ip -netns pyconsul.encrypted link delete pyconsul-wg")
     wait_for_log(one, "The WireGuard device is gone")
     wait_for("packets pass again", partial(other.reaches, other.container, one.address("secret")))
+
+
+def test_tunnel_is_set_up_again_after_both_hosts_have_learned_wrong_ports(hosts):
+    """WireGuard keeps the port of a peer's last packet, which a NAT rule may have changed."""
+    one, other, _ = hosts
+    address, rule = other.address("secret"), "INPUT --protocol udp --dport 51821 --jump DROP"
+    for host in (one, other):
+        host.shell(f"iptables --wait --insert {rule}")  # A packet would correct the port.
+    for host, peer in ((one, other), (other, one)):
+        wrong = f"peer {peer.key()} endpoint {peer.host.address}:21771"
+        host.shell(f"ip netns exec pyconsul.encrypted wg set pyconsul-wg {wrong}")
+    for host in (one, other):
+        host.shell(f"iptables --wait --delete {rule}")
+    wait_for("packets pass again", partial(one.reaches, one.container, address), 120)
+    assert "Setting up silent WireGuard tunnels again" in one.log() + other.log()
+
+
+def test_status_of_another_host_names_a_taken_port_that_keeps_a_network_out_after_a_reboot(hosts):
+    one, other, _ = hosts
+    other.lose_power()
+    with subprocess.Popen([*other.host.prefix, sys.executable, "-c", VPN], stdin=PIPE, stdout=PIPE) as vpn:
+        vpn.stdout.readline()
+        other.boot()
+        other.engine.wait_until_serving()
+        other.engine.try_docker("start", other.container)
+        one.create_network("newer")
+        for name in ("secret", "newer"):
+            missing = re.compile(f"The network {name} is missing on docker2: .* need port 51821/udp")
+            wait_for(f"{name} is reported", lambda missing=missing: missing.search(one.status()))
+    other.docker("start", other.container)
+    wait_for("all is well", lambda: "All is well" in one.status(), 120)
+    assert other.has_network("newer")
 
 
 def test_a_rebooted_host_keeps_its_latest_key_and_so_reaches_a_host_whose_plugin_is_down(hosts):

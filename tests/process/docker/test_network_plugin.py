@@ -14,12 +14,14 @@ import tempfile
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from ipaddress import IPv4Network
+from itertools import count
 from pathlib import Path
 from unittest.mock import patch
 
 import dns.message
 import dns.rrset
 import pytest
+from msgspec import json
 from msgspec.structs import replace
 from pyroute2 import AsyncIPRoute, IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
@@ -31,19 +33,23 @@ from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.daemon import Daemon, Options
 from pyconsul.docker_network.data_plane import DataPlane
 from pyconsul.docker_network.dns_probe import Sandbox, find_dns_problems
+from pyconsul.docker_network.engine import DockerEngine
 from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.name_servers import NameServers
 from pyconsul.docker_network.overlay.changes import Refused
+from pyconsul.docker_network.overlay.interfaces import EngineError
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.options import MTU
-from pyconsul.docker_network.overlay.records import HOSTS_VNI, Network
+from pyconsul.docker_network.overlay.records import HOSTS_VNI, Network, Networks
+from pyconsul.docker_network.overlay.view import NETWORKS
 from pyconsul.docker_network.ping import Pinger
 from pyconsul.docker_network.report import Report, ask_plugin
 from pyconsul.docker_network.segments import NO_NSID, NO_SUPPRESSION, Segments, mac_of
 from pyconsul.docker_network.wireguard import NEEDED_FOR_NEW_NETWORKS
 from pyconsul.system.clock import SystemClock, system_random
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.memory_server import server
 from tests.kit.processes import wait_for
 from tests.support import netns
@@ -326,6 +332,20 @@ async def a_plain_tunnel_is_replaced() -> None:
     assert shown[1] == shown[2]
 
 
+async def a_taken_wireguard_port_is_named_and_leaves_nothing_behind() -> None:
+    paths = new_paths()
+    for family in (socket.AF_INET, socket.AF_INET6):
+        with socket.socket(family, socket.SOCK_DGRAM) as vpn:
+            if family == socket.AF_INET6:
+                vpn.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            vpn.bind(("", 51821))
+            with pytest.raises(LinkError, match="need port 51821/udp, but another program or VPN has it"):
+                await paths.make(ENCRYPTED)
+        assert [name for _, name in socket.if_nameindex() if name.startswith("pyconsul")] == []
+    await paths.make(ENCRYPTED)
+    assert show_tunnel().endswith("encrypted")
+
+
 async def encryption_comes_back() -> None:
     """Its device was a process that has ended. Without the tools, the plugin starts nevertheless."""
     segments = Segments("127.0.0.1", ADDRESS, DATA_DIR)
@@ -436,6 +456,35 @@ async def the_plugin_takes_no_record_until_its_host_has_the_address_of_the_agent
         plugin.cancel()
 
 
+async def the_hosts_record_names_a_missing_network_whether_the_engine_hangs_or_fails_in_ever_new_words() -> None:
+    """The message goes when the network is removed, although the engine has not recovered."""
+    folder, has_woken, attempts = Path(tempfile.mkdtemp(dir="/run")), asyncio.Event(), count()
+
+    async def networks(self, view):
+        await has_woken.wait()
+        raise EngineError(f"attempt {next(attempts)} fails")
+
+    def published(text: str) -> bool:
+        hosts = saved_state.load_view(folder).hosts.values()
+        return any(text in conflict for host in hosts for conflict in host.conflicts)
+
+    with (
+        server() as consul,
+        patch.object(DockerEngine, "networks", networks),
+        patch.multiple(daemon, CHECK_SECONDS=0.2, RETRY=RetryPolicy(0.01), PAUSE=RetryPolicy(0.01)),
+    ):
+        await asyncio.to_thread(consul.client.kv.put, NETWORKS, json.encode(Networks([replace(PLAIN, name="db")])))
+        pool = IPv4Network("10.77.0.0/16")
+        options = Options(Settings(consul.address), "none.sock", folder / "plugin.sock", folder, pool, False)
+        plugin = asyncio.create_task(Daemon(options).run())
+        await asyncio.to_thread(wait_for, "the network is missing", lambda: published("The network db is missing on"))
+        has_woken.set()
+        await asyncio.to_thread(wait_for, "the cause is known", lambda: published(": attempt "))
+        await asyncio.to_thread(consul.client.kv.delete, NETWORKS)
+        await asyncio.to_thread(wait_for, "the message is gone", lambda: not published("missing"))
+        plugin.cancel()
+
+
 needs_wireguard = pytest.mark.skipif(
     not shutil.which("wg") or not shutil.which("wireguard-go"), reason="there is no WireGuard here"
 )
@@ -456,12 +505,14 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
         an_old_kernel_carries_plain_networks_and_its_limits_are_named,
         the_plugin_starts_on_a_kernel_without_vxlan_and_reports_it,
         the_plugin_takes_no_record_until_its_host_has_the_address_of_the_agent,
+        the_hosts_record_names_a_missing_network_whether_the_engine_hangs_or_fails_in_ever_new_words,
         a_name_server_of_the_host_works_beside_ours,
         pytest.param(containers_of_all_networks_ask_the_resolver_of_the_host, marks=needs_iptables),
         without_tools_nothing_is_encrypted,
         wireguard_in_the_kernel_is_found_without_leaving_a_device,
         a_plugin_that_encrypts_new_networks_notes_a_lack_of_wireguard_until_it_is_installed,
         pytest.param(a_plain_tunnel_is_replaced, marks=needs_wireguard),
+        pytest.param(a_taken_wireguard_port_is_named_and_leaves_nothing_behind, marks=needs_wireguard),
         pytest.param(encryption_comes_back, marks=needs_wireguard),
         pytest.param(the_key_of_a_running_device_replaces_a_missing_or_outdated_file, marks=needs_wireguard),
         pytest.param(encrypted_paths_outlive_a_restart_without_the_store, marks=needs_wireguard),

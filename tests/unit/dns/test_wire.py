@@ -178,6 +178,17 @@ def test_records_of_a_recursor_are_parsed() -> None:
             read_records(data[:length])
 
 
+def test_zone_is_read_from_a_denial_and_is_empty_if_the_denial_lacks_it_or_is_cut_off() -> None:
+    denial = dns.message.make_response(dns.message.make_query("web.service.consul", "A"))
+    bare = denial.to_wire()
+    denial.authority.append(dns.rrset.from_text("consul.", 0, "IN", "SOA", "ns. admin. 1 1 1 1 0"))
+    data = denial.to_wire()
+    assert (wire.read_zone(data), wire.read_zone(bare)) == ("consul", "")
+    assert {wire.read_zone(data[:length]) for length in range(len(bare) + 2)} == {""}
+    denial.answer.append(dns.rrset.from_text("web.service.consul.", 5, "IN", "CNAME", "gone.consul."))
+    assert wire.read_zone(denial.to_wire()) == ""
+
+
 @pytest.mark.parametrize("name", [b"\xc0\x0c", b"\xc0\x20", b"\x01a\xc0\x0c"])
 def test_a_loop_of_compression_pointers_is_refused(name: bytes) -> None:
     data = b"\0\0\x81\x80\0\0\0\1\0\0\0\0" + name + b"\0\1\0\1\0\0\0\0\0\4\1\2\3\4"

@@ -89,6 +89,15 @@ def test_containers_of_a_host_without_a_session_are_found_while_it_answers_pings
     assert directory("192.0.2.3").find_addresses(1, "10.77.0.2", "lost") == ["10.77.0.4"]
 
 
+def test_host_that_is_shut_out_of_encrypted_networks_has_no_names_there_although_it_answers_pings() -> None:
+    found = directory("192.0.2.3")
+    found.view = view(replace(NETWORK, options={"encrypted": "true"}))
+    assert (found.find_addresses(1, "10.77.0.2", "lost"), found.find_name(1, "10.77.0.2", "10.77.0.4")) == (None, None)
+    with_key = KVEntry(f"{HOSTS}docker3".encode(), msgspec.json.encode(Host("192.0.2.3", "key")), 0, 2, 2)
+    found.view = View([*found.view.entries(), with_key])
+    assert found.find_addresses(1, "10.77.0.2", "lost") == ["10.77.0.4"]
+
+
 def test_containers_of_a_host_whose_address_a_new_host_has_taken_do_not_resolve() -> None:
     found = directory("192.0.2.3")
     successor = KVEntry(f"{HOSTS}new".encode(), msgspec.json.encode(Host("192.0.2.3")), 0, 2, 2)
