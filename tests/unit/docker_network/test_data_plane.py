@@ -5,11 +5,13 @@ from __future__ import annotations
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from msgspec.structs import replace
 
 from pyconsul.docker_network import path_probe
 from pyconsul.docker_network.data_plane import MUTE_CHECKS, DataPlane
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_servers import NameServers
+from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.ping import Pinger
 from pyconsul.docker_network.segments import Segments
@@ -85,6 +87,14 @@ async def test_reset_does_not_bring_back_a_peer_that_was_shut_out_during_the_pro
     await host.check(MUTE_CHECKS - 1)
     host.segments.received_bytes.side_effect = shut_out
     assert await host.check(1) == []
+
+
+async def test_network_with_ipv6_is_missing_if_the_hosts_mtu_has_become_too_low_for_it(host):
+    network = replace(NETWORK, subnet6="fd00::/64")
+    host.segments.interface_mtu.return_value = 1300
+    with pytest.raises(Refused) as raised:
+        await host.plane.make(network)
+    assert host.plane.missing_networks([network])[network.vni].endswith(str(raised.value))
 
 
 @pytest.mark.parametrize("is_removed", [False, True], ids=["repaired", "removed"])
