@@ -147,8 +147,8 @@ def test_tunnel_is_set_up_again_after_both_hosts_have_learned_wrong_ports(hosts)
         host.shell(f"ip netns exec pyconsul.encrypted wg set pyconsul-wg {wrong}")
     for host in (one, other):
         host.shell(f"iptables --wait --delete {rule}")
-    wait_for("packets pass again", partial(one.reaches, one.container, address), 120)
-    assert "Setting up silent WireGuard tunnels again" in one.log() + other.log()
+    wait_for_log(lambda: one.log() + other.log(), "Setting up silent WireGuard tunnels again")
+    wait_for("packets pass again", partial(one.reaches, one.container, address))
 
 
 def test_status_of_another_host_names_a_taken_port_that_keeps_a_network_out_after_a_reboot(hosts):

@@ -6,6 +6,7 @@ The kernel also has a clock of its own, which a test can set back. There is neit
 from __future__ import annotations
 
 import sys
+from contextlib import contextmanager
 from functools import partial
 
 import pytest
@@ -86,10 +87,12 @@ class Host:
     def sent_bytes(self):
         return int(self.shell(f"{WG} show {LINK} transfer").split()[-1])
 
-    def end_sessions(self):
-        """Does what WireGuard does to a session after three minutes. It remembers the peers' handshakes."""
-        self.shell(f"for state in down up; do ip -netns {NAMESPACE} link set {LINK} $state; done")
-        self.shell(f"ip -netns {NAMESPACE} route replace default dev {LINK}")
+    @contextmanager
+    def wireguard_down(self):
+        """Ends the sessions, as WireGuard does after three minutes. The device begins a handshake after the block."""
+        self.shell(f"ip -netns {NAMESPACE} link set {LINK} down")
+        yield
+        self.shell(f"ip -netns {NAMESPACE} link set {LINK} up; ip -netns {NAMESPACE} route add default dev {LINK}")
 
 
 @pytest.fixture(scope="module")
@@ -215,19 +218,18 @@ def test_host_is_shut_out_while_its_peer_lacks_its_key(hosts):
 def set_the_clocks_back(one, other):
     """WireGuard ignores a handshake whose time is before that of the last one which the same peer began."""
     for host, peer in ((one, other), (other, one)):
-        host.end_sessions()
+        with host.wireguard_down():
+            pass
         wait_for_traffic(host, peer)
-    one.shell("date -s @$(($(date +%s) - 3600))")
-    one.end_sessions()
-    other.end_sessions()
+    with one.wireguard_down(), other.wireguard_down():
+        one.shell("date -s @$(($(date +%s) - 3600))")
 
 
 def mislead_about_ports(one, other):
     """WireGuard keeps the port of a peer's last packet, which a NAT rule may have changed."""
-    one.shell("ip link set lan down")
-    for host, peer in ((one, other), (other, one)):
-        host.shell(f"{WG} set {LINK} peer {peer.call('key')} endpoint {peer.address}:{PORT + 1}")
-    one.shell("ip link set lan up")
+    with one.wireguard_down(), other.wireguard_down():  # Any packet would correct the port.
+        for host, peer in ((one, other), (other, one)):
+            host.shell(f"{WG} set {LINK} peer {peer.call('key')} endpoint {peer.address}:{PORT + 1}")
 
 
 @pytest.mark.parametrize("block", [set_the_clocks_back, mislead_about_ports])
