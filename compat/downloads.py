@@ -90,6 +90,10 @@ def nginx() -> Path:
     return fetching.debian_packages("bookworm", "true", "nginx") / "usr/sbin/nginx"  # it has no --version to try
 
 
+def traefik() -> Path:
+    return fetching.conda_package("traefik=3.7.1") / "bin/traefik"
+
+
 def cni_plugins() -> Path:
     return fetching.debian_packages("bookworm", "usr/lib/cni/bridge", "containernetworking-plugins") / "usr/lib/cni"
 
@@ -247,7 +251,7 @@ ONLY_FOR_THE_FULL_SUITE: Jobs = {
     **PACKAGES,
     **{f"Debian {suite} with systemd": partial(debian_with_systemd, suite) for suite in BOOTED_SUITES},
     **_by_name(debian_kernel, released_deb, windows_python),
-    **_by_name(current_compose, older_compose, cni_plugins, kubectl, terraform),
+    **_by_name(current_compose, older_compose, cni_plugins, kubectl, terraform, traefik),
 }
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from pyconsul.codec.json_text import parse_json
 from pyconsul.codec.text import decode_text
-from pyconsul.codec.unit_file import command_line
+from pyconsul.codec.unit_file import arguments_of, command_line
 from pyconsul.docker_network.host_resolver import name_servers
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.errors import ConfigError
@@ -114,6 +114,16 @@ def has_token_in_unit(root: Path) -> bool:
 def has_token(root: Path) -> bool:
     """Returns whether the installed systemd unit starts the plugin with ``-token`` or ``-token-file``."""
     return re.search(rb"^ExecStart=.*[ \"]-token(-file)?=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
+
+
+def installed_flags(root: Path) -> dict[str, str]:
+    """Returns the flags that ``install`` has written into the unit, by name. Raises ConfigError."""
+    line = re.search(r"^ExecStart=(.*)$", os.fsdecode(_read(root / UNIT) or b""), re.MULTILINE)
+    try:
+        flags = (word.partition("=") for word in arguments_of(line[1] if line else ""))
+    except ValueError as error:
+        raise ConfigError(f"Cannot read ExecStart in {root / UNIT}: {error}") from error
+    return {name.lstrip("-"): value for name, equals, value in flags if equals and name.startswith("-")}
 
 
 def is_dns_configured(root: Path) -> bool:
