@@ -1,4 +1,7 @@
-"""``pyconsul docker-network status`` shows the settings that are in force, and says when Compose cannot change them."""
+"""``pyconsul docker-network status`` shows the services, the settings in force, and when Compose cannot change them."""
+
+from contextlib import closing
+from http.client import HTTPConnection
 
 import msgspec
 import pytest
@@ -8,6 +11,7 @@ from pyconsul.docker_network import diagnosis, installation, report
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS
+from pyconsul.docker_network.services.core import records
 from pyconsul.testing.local_thread import running_local_server
 
 COMPOSE = {"com.docker.compose.project": "shop"}
@@ -34,7 +38,7 @@ def status(run, monkeypatch):
     monkeypatch.setattr(installation, "has_token_in_unit", lambda root: False)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
 
-    def run_status(networks, containers=()):
+    def run_status(networks, containers=(), requests=()):
         values = {NETWORKS: Networks(networks)}
         for one, name in zip(networks, containers, strict=False):
             endpoint = ContainerEndpoint(f"host-{name}", name, [name])
@@ -43,6 +47,10 @@ def status(run, monkeypatch):
             environ = {"CONSUL_HTTP_ADDR": address}
             for key, value in values.items():
                 assert run("kv", "put", key, msgspec.json.encode(value).decode(), environ=environ)[0] == 0
+            for path, body in requests:
+                with closing(HTTPConnection(address)) as connection:
+                    connection.request("PUT", path, body and msgspec.json.encode(body))
+                    assert connection.getresponse().status == 200
             with Client(address) as client, client.session() as session:
                 assert session.put(f"{HOSTS}docker1", msgspec.json.encode(Host("192.0.2.1")))
                 code, out, _ = run("docker-network", "status", environ=environ)
@@ -85,3 +93,27 @@ def test_compose_network_copy_used_only_here_gets_a_note_to_run_compose_down_fir
         "Note: On this host, docker compose up does not apply new settings, such as encrypted, to copy. To apply them, "
         "run docker compose down first."
     )
+
+
+def test_the_services_of_containers_are_listed_with_their_ids_and_the_reason_of_a_failure(status):
+    def service(id_, network, address, is_healthy=True):
+        meta = {records.PROCESS_KEY: "1", records.NETWORK_KEY: network}
+        definition = records.ServiceDefinition(id_.partition(":")[2], (), address, 80, meta, "")
+        return records.register_service(id_, definition, is_healthy, True)
+
+    requests = [
+        service("b:web", "prod", "10.77.0.2"),
+        service("a:web", "prod", "10.77.0.3", is_healthy=False),
+        records.fail_container_check("a:web", "The container is paused"),
+        service("c:admin", "host", ""),
+        ("/v1/agent/service/maintenance/c:admin?enable=true&reason=new%0Adisk", None),
+        ("/v1/agent/service/register", {"Name": "by-hand"}),
+    ]
+    code, (table, _) = status([], requests=requests)
+    assert code == 0
+    assert table.splitlines() == [
+        "Service  ID       Network  Address         Health",
+        "admin    c:admin  host     (this host):80  critical: Service Maintenance Mode: new disk",
+        "web      a:web    prod     10.77.0.3:80    critical: The container is paused",
+        "web      b:web    prod     10.77.0.2:80    passing",
+    ]

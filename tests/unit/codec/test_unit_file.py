@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.codec.unit_file import command_line
+from pyconsul.codec.unit_file import arguments_of, command_line
 
 
 @pytest.mark.parametrize(
@@ -25,3 +25,8 @@ from pyconsul.codec.unit_file import command_line
 )
 def test_arguments_are_quoted_for_a_systemd_unit(word: str, written: str) -> None:
     assert command_line(["echo", word, "end"]) == f"echo {written} end"
+
+
+def test_arguments_are_read_back_as_they_were_written() -> None:
+    arguments = ["-a=/plain", "", "it's here", 'say "x"', "100%%", "$$HOME", "a\\b\\", "#;"]
+    assert arguments_of(command_line(["/a b/echo", *arguments])) == arguments

@@ -37,6 +37,7 @@ class FakeDocker:
         self.container |= {"HostConfig": {"NetworkMode": "prod"}, "NetworkSettings": {"Networks": {"prod": SETTINGS}}}
         self.has_container = True
         self.posted: list[tuple[str, Any]] = []
+        self.events: list[bytes] = []
 
     def set_state(self, state: str, is_connected: bool) -> None:
         self.network["Containers"] = {"c1": ENDPOINT} if is_connected and state == "running" else {}
@@ -47,6 +48,8 @@ class FakeDocker:
         if request.method == "POST":
             self.posted.append((path, await request.json()))
             return web.json_response({})
+        if path == "/events":
+            return web.Response(body=b"".join(self.events))
         answers = {
             "/version": {"Version": "28.5.2", "ApiVersion": "1.51", "MinAPIVersion": "1.24"},
             "/networks": [self.network],
@@ -174,3 +177,8 @@ async def test_settings_of_a_service_are_forgotten_when_it_no_longer_needs_them(
     docker.set_state("exited", is_connected=False)
     assert not await engine.restore_services(PROD.vni)
     assert not docker.posted
+
+
+async def test_an_event_with_a_megabyte_of_labels_arrives_whole(docker, engine) -> None:
+    docker.events = [b"x" * 1_000_000 + b"\n", b"{}\n"]
+    assert [line async for line in engine.events()] == [b"", *docker.events]
