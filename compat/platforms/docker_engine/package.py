@@ -57,7 +57,7 @@ def write_image(path: Path) -> None:
     """A root file system for ``docker import``."""
     with tarfile.open(path, "w") as image:
         image.add(busybox(), "bin/busybox")
-        for name in ("sh", "sleep", "ping", "nslookup"):
+        for name in ("sh", "sleep", "ping", "nslookup", "httpd", "wget"):
             link = tarfile.TarInfo(f"bin/{name}")
             link.type, link.linkname = tarfile.SYMTYPE, "busybox"
             image.addfile(link)

@@ -56,21 +56,21 @@ class PluginHost:
         starts = self.log().count(READY)
         with self._log.open("ab") as log:
             command = [*tutorial.console_script(), "docker-network", "-log-level=DEBUG", *self.flags]
-            self._helper = self._start("helper", command, log)
+            self._helper = self.start_process("helper", command, log)
         if waits:
             wait_for_log(self, READY, count=starts + 1)
 
     def start_inside(self, name: str, command: Sequence[str]) -> subprocess.Popen[bytes]:
         """A program of the host in the network of its container."""
         process = self.docker("inspect", "-f", "{{.State.Pid}}", self.container)
-        return self._start(name, ["nsenter", f"--target={process}", "--net", *command], subprocess.PIPE)
+        return self.start_process(name, ["nsenter", f"--target={process}", "--net", *command], subprocess.PIPE)
 
-    def _start(self, name: str, command: Sequence[str], output: int | IO[bytes]) -> subprocess.Popen[bytes]:
+    def start_process(self, name: str, command: Sequence[str], output: int | IO[bytes]) -> subprocess.Popen[bytes]:
         """The process that is returned only waits for the one inside of the machine."""
         whole = [*self.engine.machine.prefix, "sh", "-c", START, "sh", name, *command]
         return subprocess.Popen(whole, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
 
-    def _signal(self, name: str, signal: str) -> None:
+    def signal(self, name: str, signal: str) -> None:
         self.engine.run("sh", "-c", f"kill -{signal} $(cat /run/{name}.pid)")
 
     def renew_key(self) -> None:
@@ -80,7 +80,7 @@ class PluginHost:
         wait_for("there is a new key", lambda: self.key() not in ("", before))
 
     def ask_for_a_new_key(self) -> None:
-        self._signal("helper", "HUP")
+        self.signal("helper", "HUP")
 
     def key(self) -> str:
         host = json.loads(self.host.succeed("kv", "get", f"docker-network/hosts/{self.host.name}"))
@@ -88,7 +88,7 @@ class PluginHost:
 
     def stop_helper(self) -> None:
         assert self._helper is not None
-        self._signal("helper", "TERM")
+        self.signal("helper", "TERM")
         assert self._helper.wait(20) == 0
 
     def status(self) -> str:
@@ -173,7 +173,7 @@ class PluginHost:
         """From its container, many times per second, without the engine. No packet may be lost."""
         ping = self.start_inside("ping", ["busybox", "ping", "-i", "0.05", address])
         yield
-        self._signal("ping", "INT")
+        self.signal("ping", "INT")
         said = ping.communicate(timeout=20)[0].decode()
         answered = [int(number) for number in re.findall(r" seq=(\d+) ", said)]
         assert answered == list(range(len(answered))), said  # the last one may still have been on its way
@@ -217,8 +217,8 @@ def ping_by_name(hosts: Sequence[PluginHost]) -> None:
 
 
 @contextlib.contextmanager
-def plugin_hosts(folder: Path, path: str, image: Path) -> Iterator[list[PluginHost]]:
-    """Three joined hosts with their engines running, and an image on each."""
+def plugin_hosts(folder: Path, path: str, image: Path, flags: tuple[str, ...] = ()) -> Iterator[list[PluginHost]]:
+    """Three joined hosts with their engines running, and an image on each. ``flags`` are those of the plugins."""
     with (
         tutorial.hosts_in_namespaces(folder) as hosts,
         engines_on(hosts, folder, path, lambda host: CONFIG) as engines,
@@ -228,6 +228,7 @@ def plugin_hosts(folder: Path, path: str, image: Path) -> Iterator[list[PluginHo
         made = [PluginHost(engine, folder) for engine in engines]
         for one in made:
             stack.callback(one.close)
+            one.flags = flags
             one.start_helper()
             one.engine.start()
         for one in made:

@@ -15,7 +15,7 @@ from compat.platforms.docker_engine.engine import Engine, engines_on
 from compat.platforms.docker_engine.plugin import NAME_SERVER, PluginHost, ping_by_name
 from compat.platforms.docker_engine.tutorial_steps import register, send_large_values, share_a_network
 from compat.platforms.real_links.link import RealLinks
-from tests.kit.processes import run_command, wait_for
+from tests.kit.processes import run_command, wait_for, wait_for_log
 from tests.support import tutorial
 from tests.support.tutorial import Host
 
@@ -104,3 +104,32 @@ def test_docker_engines_share_cluster_store_and_plugin_networks_through_a_tls_se
             wait_for("the network is there", partial(host.has_network, "by_plugin"))
             host.run_container("by_plugin")
         ping_by_name(hosts)
+        follow_a_service_through_a_change_of_the_token(hosts[0], token)
+
+
+def follow_a_service_through_a_change_of_the_token(host: PluginHost, token_file: Path) -> None:
+    """The agent syncs a service with the token that has registered it, which is then deleted."""
+
+    def status_in_catalog() -> str:
+        checks = host.host.succeed("watch", "-type=checks", "-service=web")
+        return next((one["Status"] for one in json.loads(checks) if one["CheckID"] == "app:web:container"), "")
+
+    def replace_token(name: str) -> str:
+        token_file.write_text(
+            secret := make_token(host.host, name, f'{PLUGIN_RULES} service "web" {{ policy = "write" }}')
+        )
+        return secret
+
+    host.docker(
+        "run", "--detach", "--name=app", "--network=by_plugin", "-l=pyconsul.service.web=80", "busybox", "httpd", "-f"
+    )
+    wait_for_log(host, "token may not register the service web of the container app")
+    first = replace_token("first")
+    wait_for("the service passes", lambda: status_in_catalog() == "passing")
+    replace_token("second")
+    accessor = json.loads(host.host.succeed("acl", "token", "read", "-self", f"-token={first}", "-format=json"))
+    host.host.succeed("acl", "token", "delete", f"-accessor-id={accessor['AccessorID']}")
+    host.docker("pause", "app")
+    wait_for("the service fails", lambda: status_in_catalog() == "critical")
+    host.docker("rm", "--force", "app")
+    wait_for("the service is removed", lambda: not status_in_catalog())
