@@ -1,9 +1,9 @@
 """What the plugin learns from the real kernel about a process that has a network namespace of its own."""
 
-import os
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -57,7 +57,7 @@ def test_only_the_waiting_sockets_of_the_containers_namespace_are_found(containe
     execute(container, "a = create_server(('', 80)); b = create_server(('::1', 1000), family=AF_INET6)")
     execute(container, "c = socket(AF_INET6, SOCK_DGRAM); c.bind(('::ffff:127.0.0.2', 80))")
     execute(container, "d = create_connection(('127.0.0.1', 80), source_address=('', 81))")
-    before = os.readlink("/proc/thread-self/ns/net")
+    before = Path("/proc/thread-self/ns/net").readlink()
     with socket.create_server(("127.0.0.1", 0)) as of_host:
         expected = {
             ContainerPort(80, "tcp"): {"0.0.0.0"},
@@ -67,7 +67,7 @@ def test_only_the_waiting_sockets_of_the_containers_namespace_are_found(containe
             ContainerPort(of_host.getsockname()[1], "tcp"): set(),
         } | {ContainerPort(port, "tcp"): {"127.0.0.1"} for port in range(1001, 1900)}
         assert listeners(container.pid, expected) == expected
-    assert os.readlink("/proc/thread-self/ns/net") == before
+    assert Path("/proc/thread-self/ns/net").readlink() == before
 
 
 def test_an_opened_port_is_seen_at_once_a_closed_one_within_seconds_and_a_zombie_has_ended(container):

@@ -31,6 +31,7 @@ EXEMPT = {
     "reads datagrams, which arrive whole": """
         dns/wildcard_udp:WildcardTransport._read docker_network/dns_probe:_timed_out
         docker_network/host_resolver:_answers docker_network/path_probe:unanswered
+        docker_network/services/kernel:_waiting_sockets
         local/check_sockets:run_udp migration/agent_probe:silent_members""",
     "decodes a message that is complete": """
         gossip/msgpack_codec:Cursor.__init__ rpc/consul/accounting:counting rpc/wire/calls:unpack_all

@@ -192,6 +192,14 @@ async def test_without_the_engine_a_restarted_plugin_keeps_living_services_and_r
     assert host.findings.report() == Report()
 
 
+async def test_an_inspection_that_loses_its_connection_is_repeated_within_seconds(host):
+    host.docker.run("app")
+    host.docker.is_up = False
+    await settle()
+    host.docker.is_up = True
+    assert await host.offered_after(3) == ["app"]
+
+
 async def test_a_missed_event_is_made_up_for_within_a_minute(host):
     host.docker.run("quiet", is_announced=False)
     assert await host.offered_after(61) == ["quiet"]
