@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -52,11 +53,13 @@ def add_link(netlink: Any, kind: str, **settings: Any) -> None:
 
 
 def devices_with(netlink: Any, address: str) -> list[int]:
-    """Returns the indexes of the network devices that have this IP address.
+    """Returns the indexes of the network devices that have this IPv4 address.
 
-    ``IFA_LOCAL`` is checked first, because ``IFA_ADDRESS`` is the peer's address on a point-to-point link.
+    ``IFA_LOCAL`` is checked first, because ``IFA_ADDRESS`` is the peer's address on a point-to-point link. IPv6
+    addresses are not read: each container adds one, and the kernel interrupts a long list when a container starts.
     """
-    own = ((each["index"], each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")) for each in netlink.get_addr())
+    listed = netlink.get_addr(family=socket.AF_INET)
+    own = ((each["index"], each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")) for each in listed)
     return [device for device, found in own if found == address]
 
 
