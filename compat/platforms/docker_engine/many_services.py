@@ -15,7 +15,9 @@ import statistics
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
+from functools import partial
 from pathlib import Path
 
 from compat.platforms.docker_engine import package
@@ -53,6 +55,11 @@ def plugin_seconds(host: PluginHost) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+def start(host: PluginHost, number: int) -> None:
+    labels = ("--label=pyconsul.service.web=80", f"--label=pyconsul.service.web.tag.c{number}")
+    host.docker("run", "--detach", f"--name=c{number}", "--network=prod_net", *labels, "busybox", "httpd", "-f")
+
+
 def measure(host: PluginHost, count: int, idle_seconds: float) -> str:
     wait_for("all containers pass", lambda: len(json.loads(ask(host))) == count, 300)
     time.sleep(15)  # The first run of each new check changes its output.
@@ -80,11 +87,8 @@ def main() -> None:
             host.create_network("prod_net", "--subnet=10.77.0.0/20", f"--internal={options.internal}")
             started = 0
             for count in sorted(options.counts):
-                for number in range(started, count):
-                    labels = ("--label=pyconsul.service.web=80", f"--label=pyconsul.service.web.tag.c{number}")
-                    host.docker(
-                        "run", "-d", f"--name=c{number}", "--network=prod_net", *labels, "busybox", "httpd", "-f"
-                    )
+                with ThreadPoolExecutor(4) as pool:
+                    list(pool.map(partial(start, host), range(started, count)))
                 started = count
                 print(measure(host, count, options.idle_seconds), file=results, flush=True)
 

@@ -122,6 +122,13 @@ async def test_a_service_that_the_agent_removed_for_its_port_returns_as_failing_
     assert await host.checks() == {"container": "passing", "port": status}
 
 
+async def test_a_recovering_container_gets_a_new_check_and_its_service_and_port_check_are_not_registered_again(host):
+    await host.sync(live(Paused=True))
+    paths = [request.path for request, _ in await host.sync(live())]
+    assert paths == [f"/v1/agent/check/deregister/{ID}:container", "/v1/agent/check/register"]
+    assert await host.checks() == {"container": "passing", "port": "passing"}
+
+
 async def test_a_new_token_registers_each_service_again_once(host):
     await host.sync(live())
     host.token = "new"
