@@ -25,6 +25,8 @@ from compat.platforms.docker_engine.plugin import PluginHost, plugin_hosts
 from tests.kit.processes import wait_for
 
 STOPS = 9
+SETTLE_SECONDS = 470
+"""An agent writes the first output of each new check within one and a half times ``check_update_interval``."""
 STOP_AND_ASK = """
 import subprocess, sys, time, dns.message, dns.query
 name = sys.argv[1]
@@ -62,7 +64,7 @@ def start(host: PluginHost, number: int) -> None:
 
 def measure(host: PluginHost, count: int, idle_seconds: float) -> str:
     wait_for("all containers pass", lambda: len(json.loads(ask(host))) == count, 300)
-    time.sleep(15)  # The first run of each new check changes its output.
+    time.sleep(SETTLE_SECONDS if count else 0)
     first_index, first_seconds = index(host), plugin_seconds(host)
     time.sleep(idle_seconds)
     share, has_moved = (plugin_seconds(host) - first_seconds) / idle_seconds, index(host) != first_index

@@ -61,7 +61,7 @@ def parse_labels(labels: Mapping[str, str]) -> tuple[list[DeclaredService], list
     for key, value in sorted(labels.items()):
         name, _, setting = key.removeprefix(SERVICE_PREFIX).partition(".")
         if mistake := _mistake(key, name, setting, value):
-            problems.append(f"its label {key!r} {mistake}")
+            problems.append(f"{key!r} {mistake}")
             invalid.add(name)
         else:
             by_name.setdefault(name, {})[setting] = value

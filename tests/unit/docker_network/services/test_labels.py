@@ -53,7 +53,7 @@ def test_labels_declare_several_services_with_ports_networks_and_tags():
 def test_an_invalid_label_is_named_with_its_cause_and_leaves_other_services_alone(key, value, cause):
     services, (problem,) = parse_labels({key: value, "pyconsul.service.web": "80"})
     assert [service.name for service in services] == ["web"]
-    assert problem.startswith(f"its label {key!r} {cause}")
+    assert problem.startswith(f"{key!r} {cause}")
 
 
 def test_a_service_with_a_misspelt_label_is_left_out():
