@@ -28,7 +28,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from pyconsul.client.http.settings import Settings
 from pyconsul.docker_network import daemon, saved_state
-from pyconsul.docker_network.agent_resolver import AgentDns, AgentResolver
+from pyconsul.docker_network.agent_resolver import AgentResolver, DnsInterface
 from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.daemon import Daemon, Options
 from pyconsul.docker_network.data_plane import DataPlane
@@ -81,7 +81,7 @@ def new_paths() -> DataPlane:
 
 
 def new_names(segments: Segments, host: HostResolver | None = None) -> NameServers:
-    resolver = host and AgentResolver(host, AgentDns, system_random())
+    resolver = host and AgentResolver(host, DnsInterface, system_random())
     return NameServers(segments, Directory(lambda address: False), resolver, SystemClock(), system_random())
 
 
@@ -441,7 +441,7 @@ async def the_plugin_takes_no_record_until_its_host_has_the_address_of_the_agent
         return asyncio.run(ask_plugin(str(folder / "plugin.sock"))).problems
 
     async def of_another_host(self):
-        return "docker1", "192.0.2.1", AgentDns()
+        return "docker1", "192.0.2.1", DnsInterface()
 
     with server() as consul, patch.object(AgentStore, "self_info", of_another_host):
         pool = IPv4Network("10.77.0.0/16")

@@ -15,7 +15,7 @@ import pytest
 
 from pyconsul.dns.server import DnsListener
 from pyconsul.docker_network import agent_resolver, host_resolver
-from pyconsul.docker_network.agent_resolver import PATIENCE_SECONDS, AgentDns, AgentResolver
+from pyconsul.docker_network.agent_resolver import PATIENCE_SECONDS, AgentResolver, DnsInterface
 from pyconsul.docker_network.host_resolver import TIMEOUT_SECONDS, HostResolver
 from pyconsul.system.clock import SystemClock, seeded_random
 from tests.kit.virtual_time import elapsed
@@ -69,7 +69,7 @@ class Site:
     def __init__(self, port, resolv_conf):
         self.first, self.second = Server({"example.org": "192.0.2.7"}), Server()
         self.agent = Server({WEB: OWN_WEB, DB: OWN_DB, "web.service.corp.test": OWN_WEB}, ("consul", "corp.test"))
-        self.dns = AgentDns(f"{AGENT}:{port}", ("consul", "corp.test"))
+        self.dns = DnsInterface(f"{AGENT}:{port}", ("consul", "corp.test"))
         resolv_conf.write_text(f"nameserver {FIRST}\nnameserver {SECOND}\n")
         random = seeded_random(1)
         self.resolver = AgentResolver(HostResolver(random, "169.254.53.53", resolv_conf), lambda: self.dns, random)
@@ -125,7 +125,7 @@ async def test_name_outside_the_agents_domains_costs_one_query_to_the_hosts_reso
 
 async def test_agent_is_not_asked_any_more_once_its_dns_is_switched_off(site):
     assert await site.look_up(WEB) == OWN_WEB
-    site.dns = AgentDns()
+    site.dns = DnsInterface()
     assert await site.look_up(WEB) == "NXDOMAIN"
 
 
@@ -194,10 +194,10 @@ async def test_name_of_the_greatest_length_gets_the_answer_of_the_hosts_resolver
 )
 def test_agents_settings_give_an_address_to_connect_to_and_domains_in_lower_case(listed, address):
     config = {"DNSAddrs": listed, "DNSDomain": "Corp.Test.", "DNSAltDomain": ""}
-    assert AgentDns.of(config) == AgentDns(address, ("corp.test",))
-    assert AgentDns.of({**config, "DNSAltDomain": "sd."}).domains == ("corp.test", "sd")
+    assert DnsInterface.of(config) == DnsInterface(address, ("corp.test",))
+    assert DnsInterface.of({**config, "DNSAltDomain": "sd."}).domains == ("corp.test", "sd")
 
 
 @pytest.mark.parametrize("config", [{}, {"DNSAddrs": None}, {"DNSAddrs": [], "DNSDomain": "consul."}])
 def test_agent_without_a_dns_address_has_no_domains(config):
-    assert AgentDns.of(config) == AgentDns()
+    assert DnsInterface.of(config) == DnsInterface()

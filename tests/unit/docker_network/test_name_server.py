@@ -16,7 +16,7 @@ import pytest
 from pyconsul.dns import wire
 from pyconsul.dns.server import DnsListener
 from pyconsul.docker_network import host_resolver
-from pyconsul.docker_network.agent_resolver import AgentDns, AgentResolver
+from pyconsul.docker_network.agent_resolver import AgentResolver, DnsInterface
 from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.name_server import ANSWERS_MAX, PAUSES, NameServer
 from pyconsul.system.clock import SystemClock, seeded_random
@@ -39,7 +39,7 @@ async def served(host: HostResolver | None = None, may_ask_it: bool = True) -> A
         lambda _, name: NAMES.get(name),
         lambda _, address: POINTERS.get(address),
         seeded_random(1),
-        host and AgentResolver(host, AgentDns, seeded_random(1)),
+        host and AgentResolver(host, DnsInterface, seeded_random(1)),
         lambda _: may_ask_it,
     )
     port = DnsListener(server, SystemClock(), logging.getLogger("test"))
