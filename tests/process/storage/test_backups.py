@@ -113,7 +113,7 @@ def test_a_snapshot_agent_with_a_refused_token_ends_and_leaves_the_lock_to_its_s
             with running([*command, f"-token={MANAGEMENT}"], tmp_path / "standby.log"):
                 wait_for("the standby saves a snapshot", lambda: list(backups.glob("*.snap")))
             assert refused.wait(60) == 1
-        assert 'It needs acl = "write"' in log.read_text()
+        wait_for_log(log, 'It needs acl = "write"')
 
 
 @pytest.mark.slow
@@ -128,10 +128,10 @@ def test_a_snapshot_agent_that_has_saved_outlasts_a_time_in_which_its_token_is_r
         token = new_token(agent, "backups", f'{rules} acl = "write"')
         policy = call_api(agent, "GET", "/v1/acl/policy/name/backups")
         flags = f"-http-addr={agent.http_url}", f"-local-path={backups}", "-interval=2s", f"-token={token}"
-        with running([*PYCONSUL, "snapshot", "agent", *flags], log := tmp_path / "log") as process:
+        with running([*PYCONSUL, "snapshot", "agent", *flags], log := tmp_path / "log"):
             wait_for("two snapshots", lambda: len(list(backups.glob("*.snap"))) > 1)
             call_api(agent, "PUT", f"/v1/acl/policy/{policy['ID']}", {**policy, "Rules": rules})
-            wait_for("many refusals", lambda: log.read_text().count("ERROR") > 8 or process.poll() is not None, 120)
+            wait_for_log(log, "ERROR", count=9, deadline_s=120)
             saved = set(backups.glob("*.snap"))
             call_api(agent, "PUT", f"/v1/acl/policy/{policy['ID']}", policy)
             wait_for("another snapshot", lambda: set(backups.glob("*.snap")) - saved)

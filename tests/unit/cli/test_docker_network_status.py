@@ -8,6 +8,7 @@ import pytest
 
 from pyconsul import Client
 from pyconsul.docker_network import diagnosis, installation, report
+from pyconsul.docker_network.overlay.interfaces import EngineUnreachableError
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS
@@ -93,6 +94,14 @@ def test_compose_network_copy_used_only_here_gets_a_note_to_run_compose_down_fir
         "Note: On this host, docker compose up does not apply new settings, such as encrypted, to copy. To apply them, "
         "run docker compose down first."
     )
+
+
+def test_a_stopped_docker_gets_a_note_and_status_exits_with_0(status, monkeypatch):
+    async def diagnose_containers(socket, view):
+        raise EngineUnreachableError("Docker is stopped")
+
+    monkeypatch.setattr(diagnosis, "diagnose_containers", diagnose_containers)
+    assert status([]) == (0, ["Note: This host's containers were not examined: Docker is stopped.", "All is well"])
 
 
 def test_the_services_of_containers_are_listed_with_their_ids_and_the_reason_of_a_failure(status):

@@ -57,14 +57,18 @@ def parse_labels(labels: Mapping[str, str]) -> tuple[list[DeclaredService], list
     restrict its route. The container's other services are not affected.
     """
     by_name: dict[str, dict[str, str]] = {}
-    problems, invalid = [], set()
+    mistakes: list[tuple[str, str]] = []
     for key, value in sorted(labels.items()):
         name, _, setting = key.removeprefix(SERVICE_PREFIX).partition(".")
         if mistake := _mistake(key, name, setting, value):
-            problems.append(f"{key!r} {mistake}")
-            invalid.add(name)
+            mistakes.append((name, f"{key!r} {mistake}"))
         else:
             by_name.setdefault(name, {})[setting] = value
+    invalid = {name for name, _ in mistakes}
+    problems = [
+        f"{text}. Until then, the service {name} is not registered" if name in by_name else text
+        for name, text in mistakes
+    ]
     services = []
     for name, settings in by_name.items():
         if name in invalid:

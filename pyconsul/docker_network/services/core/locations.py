@@ -106,10 +106,11 @@ class HostNetworks:
             is_local = address.is_loopback or any(address in subnet for subnet in self._bridge_subnets)
             if address.version == 4 and not is_local and published.host_port.isdecimal():
                 return "" if address.is_unspecified else str(address), int(published.host_port)
+        other_way = f"remove the label {network_label(service)} to use" if service.network else "use"
         raise Refused(
             wrong_port_remedy(service, container)
             or f"other hosts cannot reach its port {service.port}: publish it on an IPv4 address that they reach, or "
-            "use a shared network"
+            f"{other_way} a shared network"
         )
 
 

@@ -45,6 +45,13 @@ def test_a_service_has_its_address_in_the_shared_network_or_else_its_published_p
         (WEB, ["bridge"], {"ports": {"80/tcp": "172.17.0.1:8080"}}, "other hosts cannot reach"),
         (WEB, ["bridge"], {"ports": {"80/tcp": "0.0.0.0:"}}, "other hosts cannot reach"),
         (WEB, ["bridge"], {"ports": {"81/tcp": "0.0.0.0:80"}}, "80 is the port on the host: set the label"),
+        (
+            in_network("host"),
+            ["prod"],
+            {},
+            "other hosts cannot reach its port 80/tcp: publish it on an IPv4 address that they reach, or remove the "
+            "label pyconsul.service.web.network to use a shared network",
+        ),
         (WEB, [], {"mode": "container:other"}, "it uses the network of another container"),
         (in_network("default"), ["prod", "shop_default"], {}, "on other hosts, its address in shop_default leads"),
         (in_network("back"), ["prod"], {}, "it has no address in the network 'back': set the label"),

@@ -76,3 +76,8 @@ def test_labels_cause_a_problem_unless_each_of_them_has_an_effect(labels):
     services, problems = parse_labels(labels)
     networks = [key for key in labels if key.endswith(".network") and key.count(".") == 3]
     assert problems or len(labels) == sum(1 + len(service.tags) for service in services) + len(networks)
+
+
+def test_the_problem_of_an_invalid_tag_says_that_it_keeps_the_whole_service_out():
+    services, (problem,) = parse_labels({"pyconsul.service.web": "80", "pyconsul.service.web.tags": "a,b"})
+    assert not services and problem.endswith("Until then, the service web is not registered")
