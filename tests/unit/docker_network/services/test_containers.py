@@ -49,8 +49,10 @@ def test_a_service_has_its_address_in_the_shared_network_or_else_its_published_p
             in_network("host"),
             ["prod"],
             {},
-            "other hosts cannot reach its port 80/tcp: publish it on an IPv4 address that they reach, or remove the "
-            "label pyconsul.service.web.network to use a shared network",
+            (
+                "other hosts cannot reach its port 80/tcp: publish it on an IPv4 address that they reach, or remove "
+                "the label pyconsul.service.web.network to use a shared network"
+            ),
         ),
         (WEB, [], {"mode": "container:other"}, "it uses the network of another container"),
         (in_network("default"), ["prod", "shop_default"], {}, "on other hosts, its address in shop_default leads"),
