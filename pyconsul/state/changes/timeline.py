@@ -22,6 +22,12 @@ All servers must write the same snapshot during a recovery, so they cannot choos
 same ID, so no subscriber may resume with it.
 """
 
+BUMP_MIN = 10**6
+"""How many indexes a recovery skips, and by default a restore of a snapshot that was saved just now.
+
+For a restore, it also covers small differences between clocks.
+"""
+
 ORIGIN_DIGITS = 8
 VERSION_DIGIT, KEPT_ORIGIN = 14, "8"
 """The position of a UUID's version digit, and its value in a timeline ID that kept the previous ID's first digits.

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from pyconsul.client.http.client import Client
-from pyconsul.state.archive.bump import BUMP_MIN, default_bump
+from pyconsul.state.archive.bump import default_bump
+from pyconsul.state.changes.timeline import BUMP_MIN
 from pyconsul.testing.local_thread import running_in_thread
 from pyconsul_cli.main import main
 from tests.support.paths import ROOT
