@@ -10,7 +10,7 @@ import asyncio
 import itertools
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
-from contextlib import aclosing, asynccontextmanager, nullcontext, suppress
+from contextlib import aclosing, asynccontextmanager, nullcontext
 from functools import partial
 
 from pyconsul.agent.auto_join.lookup import lookups
@@ -21,7 +21,7 @@ from pyconsul.gossip.join_remedy import join_remedy
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
-from pyconsul.system.tasks import NamedWork
+from pyconsul.system.tasks import NamedWork, is_set_within
 
 REJOIN_RETRY = RetryPolicy(2.0, 30.0)
 LOOKUP_SECONDS = 60.0
@@ -224,10 +224,7 @@ async def _pause(seconds: float, until: asyncio.Event | None) -> bool:
     if until is None:
         await asyncio.sleep(seconds)
         return False
-    with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            await until.wait()
-    return until.is_set()
+    return await is_set_within(until, seconds)
 
 
 def joins(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from pyconsul.errors import InvariantError, PyconsulError
@@ -28,6 +28,14 @@ async def poll_until(condition: Callable[[], bool], seconds_max: float, clock: C
             return False
         await asyncio.sleep(pause_seconds)
     return True
+
+
+async def is_set_within(event: asyncio.Event, seconds_max: float) -> bool:
+    """Waits until the event is set. Returns False if it is not within ``seconds_max``."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds_max):
+            await event.wait()
+    return event.is_set()
 
 
 @contextmanager

@@ -36,8 +36,8 @@ Fully random IDs have version 4.
 """
 
 
-def after_recovery(random_id: str) -> str:
-    """Returns a timeline ID with a new origin, marked so that the raised index is not taken for an old restore's."""
+def with_origin_mark(random_id: str) -> str:
+    """Returns the ID with ``KEPT_ORIGIN``, so that a raised index is not taken for that of a restore before 0.6.0."""
     return random_id[:VERSION_DIGIT] + KEPT_ORIGIN + random_id[VERSION_DIGIT + 1 :]
 
 
@@ -77,7 +77,7 @@ class Timeline:
         """
         if not self.is_set:
             return random_id
-        return self.origin + random_id[ORIGIN_DIGITS:VERSION_DIGIT] + KEPT_ORIGIN + random_id[VERSION_DIGIT + 1 :]
+        return self.origin + with_origin_mark(random_id)[ORIGIN_DIGITS:]
 
     def set(self, id_: str, inherits_up_to: int = 0) -> None:
         self.id, self.inherits_up_to = id_, inherits_up_to

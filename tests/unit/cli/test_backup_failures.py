@@ -107,7 +107,7 @@ def run_agent(run: Run, folder: FaultyFolder, monkeypatch: pytest.MonkeyPatch) -
 
         log.clear()
         folder.faults = set()
-        monkeypatch.setattr("pyconsul_cli.backups.snapshot_agent._is_set_within", pause)
+        monkeypatch.setattr("pyconsul_cli.backups.snapshot_agent.is_set_within", pause)
         with pytest.raises(KilledError):
             run("snapshot", "agent", f"-http-addr={consul.url}", "-interval=1h", "-retain=3")
         return "\n".join(log)
