@@ -38,6 +38,7 @@ def collect(packages: Path, root: Path, target: Path) -> None:
         for package, folder in LINKED.items():
             shutil.copytree(fetched / package / "info/licenses", target / folder)
     shutil.copytree(target / "openssl", target / "cryptography/openssl")
+    shutil.copy(packages / "isal/isa-l/LICENSE", target / "isal/ISA-L.txt")
     _check_crates(target / "cryptography")
     (target / "pyconsul").mkdir()
     shutil.copy(root / "LICENSE", target / "pyconsul")

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import gzip
+from isal import isal_zlib
 
 from pyconsul.codec import json
 from pyconsul.net.http.date import DateLine
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.net.http.response_info import NO_INFO
-from pyconsul.net.http.streaming import GZIP_LEVEL, PIECE_BYTES, compressed, in_pieces, join_json
+from pyconsul.net.http.streaming import GZIP_LEVEL, GZIP_WINDOW, PIECE_BYTES, compressed, in_pieces, join_json
 from pyconsul.system.clock import Clock
 
 GZIP_BODY_MIN = 1400
@@ -43,7 +43,7 @@ class ResponseEncoder:
         body = _rendered_body(request, response)
         headers = response.render_head()
         if len(body) >= GZIP_BODY_MIN and _may_compress(request, response):
-            body = gzip.compress(body, GZIP_LEVEL, mtime=0)
+            body = isal_zlib.compress(body, GZIP_LEVEL, GZIP_WINDOW)
             headers += GZIPPED
         head = self._head(request, status, headers, keep_alive, http_1_0)
         # In a 304 response, Content-Length would have to be the size of the client's cached copy (RFC 9110, 8.6).

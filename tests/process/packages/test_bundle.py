@@ -287,6 +287,7 @@ def test_the_executable_contains_the_licences_of_linked_libraries(installed: Bar
         "gcc-libs/RUNTIME.LIBRARY.EXCEPTION": "GCC RUNTIME LIBRARY EXCEPTION",
         "google_re2/LICENSE": "The RE2 Authors",
         "google_re2/abseil/LICENSE": "Apache License",
+        "isal/ISA-L.txt": "Intel Corporation",
         "pyconsul/web-ui.txt": "preact",
         "uvloop/libuv/LICENSE": "libuv project contributors",
     }.items():
