@@ -219,6 +219,18 @@ async def test_deleting_a_token_gives_its_queries_403_while_other_tokens_keep_st
     assert (await other).headers[BACKEND] == "streaming"
 
 
+async def test_writing_a_token_wakes_no_subscription_of_another(pair, monkeypatch):
+    query = await blocked(pair, token=(await pair.server.create_token(EVERYTHING))["SecretID"])
+    served, serve = [], ViewSubscription.serve
+    monkeypatch.setattr(ViewSubscription, "serve", lambda view: served.append(view) or serve(view))
+    other = await pair.server.ask("PUT", "/v1/acl/token", {})
+    await pair.server.ask("DELETE", f"/v1/acl/token/{other['AccessorID']}")
+    await settle()
+    assert not served
+    register(pair, "n2")
+    assert nodes(await query) == ["n1", "n2"] and served
+
+
 @pytest.mark.access_control
 async def test_an_instance_that_the_token_may_not_read_is_reported_as_filtered(pair):
     secret = (await pair.server.create_token(EVERYTHING + ' node "n2" { policy = "deny" }'))["SecretID"]
