@@ -4,8 +4,8 @@ A version identifies the state that a value was derived from, for example the in
 everything that the value contains. Include ``Store.epoch``: after a restore, the same index may mean another state.
 
 An outdated entry stays until it is replaced or evicted, so it must not keep anything alive that its size omits. Values
-that depend on ACLs are therefore keyed by a weak reference to the token's authorizer (``Store.viewer_key``), which is
-resolved before each use.
+that depend on ACLs are therefore keyed by ``Store.catalog_scope``, or by a weak reference to the token's authorizer
+(``Store.viewer_key``).
 
 No local version changes with responses from remote datacenters: api/cache/agent_cache.py is for those.
 """

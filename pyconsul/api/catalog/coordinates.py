@@ -50,7 +50,7 @@ class CoordinatesQuery(SharedQuery):
         return store.watches.table("coordinates", wake)
 
     def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
-        return authorizer.reads_catalog
+        return authorizer.reads_nodes
 
     def evaluate(self, store: Store) -> tuple[int, Response]:
         def rows(store: Store) -> list[Coordinate]:

@@ -1,6 +1,6 @@
 """Long lists of the catalog, cached as encoded items and updated after a change (state/derived.py).
 
-All tokens that may read the whole catalog share a list. Every other token has its own, until its permissions change.
+Tokens share a list if their rules for the catalog are the same, or if they may read all of the list's service.
 """
 
 from __future__ import annotations
@@ -37,22 +37,16 @@ def _size_of(items: Collection[Sized]) -> int:
     return sum(map(len, items)) + ITEM_BYTES * len(items)
 
 
-def _limits_of(store: Store) -> AclFilter | None:
-    """Returns the store's ACL filter, or None if it hides nothing of the catalog."""
-    if isinstance(store, FilteredStore) and not store.acl_filter.access.authorizer.reads_catalog:
-        return store.acl_filter
-    return None
-
-
 def _sources(store: Store) -> tuple[Store, Store, AclFilter | None]:
     """Returns the unfiltered store, the store as the token sees it, and a new ACL filter that belongs to the latter.
 
     The filter is new so that it tells what was hidden from one piece of work.
     """
-    whole, limits = store.unfiltered if isinstance(store, FilteredStore) else store, _limits_of(store)
-    if limits is None:
+    if not isinstance(store, FilteredStore):
+        return store, store, None
+    whole, acl_filter = store.unfiltered, AclFilter(store.acl_filter.access)
+    if store.catalog_scope() is True:
         return whole, whole, None
-    acl_filter = AclFilter(limits.access)
     return whole, FilteredStore(whole, acl_filter), acl_filter
 
 
@@ -116,6 +110,17 @@ class RecordList(msgspec.Struct, eq=False):
         yield from in_batches(rows, add)
         return found
 
+    def cached(
+        self, cache_key: Hashable, version: Callable[[Store], Hashable], service: str | None
+    ) -> Steps[DerivedList[Any]]:
+        """Returns the ``cached_list``. Give ``service`` if the list has only that service's instances or checks."""
+
+        def read(store: Store) -> Steps[DerivedList[Any]]:
+            derivation = self if store is self.store else msgspec.structs.replace(self, store=store)
+            return cached_list(self.api, store, cache_key, version, derivation)
+
+        return read(self.store) if service is None else self.store.read_service(service, read)
+
     def chunks(self, found: DerivedList[Any], order: Iterable[int] | None, whole_bytes: int = 0) -> Chunks:
         """Encodes the items of a list that ``order`` names, or all, as a response body.
 
@@ -175,7 +180,7 @@ def cached_list(
     ``cache_key`` stands for the derivation, and ``version`` returns a value that changes whenever the list would.
     """
     epoch = store.epoch  # A snapshot may replace the store's contents between two steps.
-    key = (DerivedList, cache_key, None if _limits_of(store) is None else store.viewer_key)
+    key = (DerivedList, cache_key, store.catalog_scope())
 
     def refresh(now: Hashable) -> Steps[DerivedList[Any]]:
         old = api.lists.find(key, epoch)

@@ -18,7 +18,7 @@ from pyconsul.api.body_format import JSON
 from pyconsul.api.cache.cached import FILLS_CACHE, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
-from pyconsul.api.catalog.encoded_lists import RecordList, cached_list
+from pyconsul.api.catalog.encoded_lists import RecordList
 from pyconsul.api.catalog.selectors import HEALTH_FILTERS
 from pyconsul.api.chunked_json import (
     Chunks,
@@ -339,7 +339,7 @@ class ExecuteQuery(ExplainQuery):
             serialize=_serialize,
             body_format=JSON,
         )
-        found = await self._matching(visible, wanted, instances)
+        found = await self._matching(wanted, instances)
         limit = self._limit if self._limit > 0 else None
         order = order_of_instances(visible.catalog, wanted, asker, api.random.random, found.groups)
         chunks = instances.chunks(found, order[:limit])
@@ -362,14 +362,14 @@ class ExecuteQuery(ExplainQuery):
         }
         return chunked_object_response(json.encode(result), b"Nodes", chunks, acl_filter.report(info)), remote
 
-    async def _matching(self, store: Store, query: ServiceQuery, instances: RecordList) -> DerivedList[Any]:
+    async def _matching(self, query: ServiceQuery, instances: RecordList) -> DerivedList[Any]:
         """Returns the instances that pass the filters of the prepared query and of the request."""
 
         def version(store: Store) -> Hashable:
             return store.catalog.version if query.connect else store.catalog.service_index(query.service)
 
         key = selection_of(query), self._call.filter if self._call.record_filter else ""
-        steps = cached_list(self._api, store, key, version, instances)
+        steps = instances.cached(key, version, None if query.connect else query.service)
         while True:
             try:
                 next(steps)

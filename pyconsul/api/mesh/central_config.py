@@ -44,6 +44,7 @@ def instances_query(
     find: Find,
     forms: Forms,
     rows_on: RowsOn | None,
+    service: str | None,
 ) -> CatalogQuery:
     """Builds a ``records_query`` for service instances that supports ``?merge-central-config``.
 
@@ -60,6 +61,7 @@ def instances_query(
             forms=forms,
             rows_on=rows_on,
             caches_body=rows_on is not None,
+            service=service,
         )
 
     def found(store: Store, some: Sequence[Any]) -> Iterable[Any]:
@@ -69,7 +71,7 @@ def instances_query(
         )
 
     index, watch = with_entries(index, watch)
-    return records_query(call, index=index, watch=watch, rows=rows, find=found, forms=forms)
+    return records_query(call, index=index, watch=watch, rows=rows, find=found, forms=forms, service=service)
 
 
 def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:

@@ -11,13 +11,15 @@ from typing import Any
 
 import pytest
 
-from pyconsul.api.acl_filter import acl_filtered
+from pyconsul.api.acl_filter import FilteredStore, acl_filtered
 from pyconsul.api.catalog import encoded_lists
+from pyconsul.api.catalog.queries import NodesQuery, SharedCatalogQuery
 from pyconsul.dns import search
 from pyconsul.dns.names import CONNECT, SERVICE, ParsedName
 from pyconsul.dns.search import InstanceCache
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.state import service_names
 from pyconsul.state.cache import Cache
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.changes import changed_rows
@@ -118,12 +120,16 @@ class Site:
         return (await found() if callable(found) else found).items
 
     async def read_afresh(self, what: Any, token: str) -> Any:
+        """Reads without any cache, and through the token's own ACL filter."""
         api = self.agent.api
         caches = api.cache, api.lists, api.list_work, self.dns
         api.cache, api.lists, api.list_work, self.dns = Cache(0), Cache(0), SharedWork(), InstanceCache()
         try:
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(encoded_lists, "SHORT_ROWS_MAX", 10**9)
+                patch.setattr(FilteredStore, "for_service", lambda store, name: store)
+                for kind in (SharedCatalogQuery, NodesQuery):
+                    patch.setattr(kind, "is_unfiltered_for", lambda query, authorizer: False)
                 return await self.read(what, token)
         finally:
             api.cache, api.lists, api.list_work, self.dns = caches
@@ -177,7 +183,53 @@ async def test_an_updated_list_equals_a_fresh_one(seed: int, monkeypatch: pytest
             assert not getattr(result, "error", "")
 
 
+def random_rules(random: Random) -> str:
+    """Returns the rules of a token that usually may read all nodes, and some spellings of some services."""
+    nodes = [
+        'node_prefix "" { policy = "read" }',
+        *random.sample(['node "n3" { policy = "deny" }'], random.random() < 0.2),
+    ]
+    if random.random() < 0.1:
+        nodes = ['node_prefix "n1" { policy = "read" }']
+    names = ['service "web"', 'service "Web"', 'service "db"', 'service_prefix "w"', 'service_prefix ""', 'key "k"']
+    chosen = [f'{name} {{ policy = "{random.choice(["read", "write", "write", "deny"])}" }}' for name in names]
+    return " ".join(nodes + random.sample(chosen, random.randrange(1, 4)))
+
+
+@pytest.mark.access_control
+@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(seed, marks=pytest.mark.gate) for seed in range(3, 9))])
+async def test_a_shared_list_equals_the_one_that_the_acl_filter_of_a_random_token_gives(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A second spelling of the service, and checks that keep the former name of their instance, come and go."""
+    random, site = Random(seed), Site()
+    for module in (encoded_lists, search, service_names):
+        monkeypatch.setattr(module, "ROWS_PER_UPDATE", 1)
+    for module in (encoded_lists, search):
+        monkeypatch.setattr(module, "SHORT_ROWS_MAX", seed % 2 * 100)
+    for number in range(8):
+        site.register(number)
+    reads = [each for each in READS if "web" in str(each).lower() or "/nodes" in str(each) or "/query/" in str(each)]
+    tokens = [f"token-{number}" for number in range(5)]
+    for round_ in range(30):
+        for token in tokens if round_ % 6 == 0 else ():
+            site.tokens.give(token, random_rules(random))
+        node = f"n{random.choice([2, 3, 9])}"
+        place = {"Node": node, "Address": "10.0.0.1"}
+        service = {"ID": "a", "Service": random.choice(["web", "web", "web", "Web", "db"])}
+        check = {"CheckID": "c", "Name": "c", "ServiceID": "a", "Status": random.choice([PASSING, CRITICAL])}
+        await site.agent.ask("PUT", *random.choice([
+            ("/v1/catalog/register", place | {"Service": service}),
+            ("/v1/catalog/register", place | {"Service": service, "Check": check}),
+            ("/v1/catalog/deregister", {"Node": node}),
+        ]))  # fmt: skip
+        for what in random.sample(reads, 8):
+            for token in tokens:
+                assert await site.read(what, token) == await site.read_afresh(what, token), (round_, what, token)
+
+
 INSTANCES = 600
+NAMES_WEB = 'node_prefix "" { policy = "read" } service "web" { policy = "read" }'
 LONG = (
     "/v1/health/service/web",
     "/v1/health/service/web?near=n2",
@@ -222,6 +274,51 @@ async def test_equal_reads_share_one_scan_and_a_change_costs_only_its_node(
     looked_up.clear()
     await asyncio.gather(*(large.read(what, "all") for _ in range(10)))
     assert looked_up == ["n7"]
+
+
+@long_reads
+async def test_tokens_that_name_the_service_share_the_list_of_those_that_read_all(
+    large: Site, looked_up: list[str], what: Any
+) -> None:
+    await large.read(what, "all")
+    large.register(7, CRITICAL)
+    looked_up.clear()
+    for number in range(10):
+        large.tokens.give(f"app-{number}", f'{NAMES_WEB} service "app-{number}" {{ policy = "write" }}')
+        await large.read(what, f"app-{number}")
+    assert looked_up == ["n7"]
+
+
+@long_reads
+async def test_tokens_with_the_same_rules_for_the_catalog_share_one_scan(
+    large: Site, looked_up: list[str], what: Any
+) -> None:
+    for number in range(10):
+        large.tokens.give(
+            f"app-{number}", f'{NAMES_WEB} node "n3" {{ policy = "deny" }} key "{number}" {{ policy = "write" }}'
+        )
+        await large.read(what, f"app-{number}")
+    assert len(looked_up) == INSTANCES - 1
+
+
+@pytest.mark.access_control
+@long_reads
+async def test_an_instance_that_is_registered_during_a_shared_scan_stays_hidden(
+    large: Site, looked_up: list[str], what: Any
+) -> None:
+    """The token may read ``web``, but not ``Web``. It waits for a scan that is outdated, and then updates that."""
+    large.tokens.give("named", NAMES_WEB)
+    earlier = asyncio.ensure_future(large.read(what, "all"))
+    while not looked_up:
+        await asyncio.sleep(0)
+    large.register(0, CRITICAL)
+    reading = asyncio.ensure_future(large.read(what, "named"))
+    await asyncio.sleep(0)
+    assert not reading.done()
+    large.agent.apply(Register(Node("", "other", "10.0.0.1", "dc1"), Service("", "a", "Web", port=4321)))
+    assert "4321" not in str(await reading)
+    await earlier
+    assert "4321" in str(await large.read(what, "all"))
 
 
 @long_reads
