@@ -1,12 +1,12 @@
 """Token resolution on a server, from its copy of the state.
 
-Every request resolves a token, so results are cached until any ACL record changes. Authorizers are cached longer:
-tokens with the same policies share one, and most changes concern other policies.
+Every request resolves a token, so results are cached until that token, or any policy or role, changes. Authorizers are
+cached longer: tokens with the same policies share one, and most changes concern other policies.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from itertools import chain
 
 from pyconsul.acl.authorizer import MANAGE_ALL, Authorizer
@@ -86,6 +86,9 @@ class TokenResolver:
         self._default = default
         self._seen: Store | None = None
         self._epoch: object = None
+        self._rules_version: Hashable = None
+        self._position = 0
+        """The position of ``AclTables.changed_tokens`` up to which the cache is current."""
         self._cache: dict[str, ResolvedToken] = {}
         self._authorizers: dict[tuple[tuple[str, int], ...], Authorizer] = {}
 
@@ -108,13 +111,20 @@ class TokenResolver:
                 self._times.add(began)
 
     def _watch(self) -> None:
-        """Clears the cache of tokens, and watches for the next change of an ACL record."""
-        self._cache.clear()
-        self._seen = self._store()
-        if self._epoch is not self._seen.epoch:  # In a restored state, the same policy index may stand for other rules.
-            self._epoch = self._seen.epoch
+        """Drops the cached tokens that may have changed, and watches for the next change of an ACL record."""
+        store = self._seen = self._store()
+        changed = None
+        if self._rules_version == store.rules_version:
+            changed = store.acl.changed_tokens.since(self._position, len(self._cache))
+        if changed is None or ANONYMOUS_SECRET in changed:
+            self._cache.clear()
+        for secret in changed or ():
+            self._cache.pop(secret, None)
+        self._rules_version, self._position = store.rules_version, store.acl.changed_tokens.position
+        if self._epoch is not store.epoch:  # In a restored state, the same policy index may stand for other rules.
+            self._epoch = store.epoch
             self._authorizers.clear()
-        self._seen.watches.table(ACL, self._changed)
+        store.watches.table(ACL, self._changed)
 
     def _changed(self) -> None:
         self._seen = None

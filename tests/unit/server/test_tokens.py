@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from pyconsul.acl.resolver import ANONYMOUS_ID, LocalTokenError, UnknownTokenError
@@ -144,3 +146,37 @@ def test_a_request_costs_the_same_however_many_tokens_and_policies_there_are(ser
         server.apply(AclSet(Policy(f"p{number}", f"p{number}", "", "", parse_rules('key "b" { policy = "read" }'))))
         server.apply(AclSet(Token(f"t{number}", f"s{number}", policies=[f"p{number}"])))
     assert server.may("secret", "key:write") and cost() <= before + 10
+
+
+def test_writing_a_token_leaves_the_others_cached(server: AclState) -> None:
+    resolved = server.resolver.resolve("secret")
+    server.apply(AclSet(Token("u", "other")))
+    assert server.resolver.resolve("secret") is resolved
+
+
+@pytest.mark.access_control
+@pytest.mark.parametrize("seed", range(5))
+def test_cached_tokens_equal_fresh_ones_after_random_changes(server: AclState, seed: int) -> None:
+    random, secrets = Random(seed), ["secret", "a", "b", "anonymous"]
+
+    def seen(resolver: TokenResolver, secret: str) -> object:
+        try:
+            found = resolver.resolve(secret)
+        except UnknownTokenError:
+            return None
+        return found.accessor_id, found.name, found.authorizer.rules
+
+    server.apply(AclDelete(TOKENS, ["secret"]))
+    for _ in range(200):
+        for _ in range(random.choice([1, 1, 2, 8])):
+            secret, links = random.choice(secrets), random.sample(["p"], random.randrange(2))
+            text = f'key "a" {{ policy = "{random.choice(["read", "write"])}" }}'
+            server.apply(random.choice([
+                *[AclSet(Token(secret, secret, str(random.random()), policies=links, roles=["r"]))] * 6,
+                *[AclDelete(TOKENS, [secret])] * 3,
+                AclSet(Policy("p", "p", "", text, parse_rules(text))),
+                AclSet(Role("r", "r", policies=links)),
+            ]))  # fmt: skip
+        fresh = TokenResolver(lambda: server.machine.store, server.clock, "dc1", default=False)
+        for secret in random.sample([*secrets, ""], 3):
+            assert seen(server.resolver, secret) == seen(fresh, secret)
