@@ -18,6 +18,7 @@ from compat.bench.results import Results, machine
 
 PROGRAM = "python -m compat.bench"
 BENCHMARKS = {
+    "day": ("day.run", "CPU time and memory during an ordinary day of a fleet, beside Consul or another build"),
     "deployed": ("deployed", "requests through a client agent, with TLS and ACLs, beside Consul or another build"),
     "requests": ("requests", "throughput, latency and CPU time, beside etcd, Consul or another build"),
     "survey": ("survey.run", "CPU time of a hundred operations on much data, beside Consul or another build"),

@@ -1,4 +1,4 @@
-"""Three servers and a client agent as deployed: with mutual TLS, gossip encryption, ACLs and a limited token."""
+"""Servers and a client agent as deployed: with mutual TLS, gossip encryption, ACLs and a limited token."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ import re
 import subprocess
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from compat.bench.peers import Guarded, PeerProcess, Pyconsul
+from compat.bench.peers import MANAGEMENT_TOKEN, PeerProcess, Pyconsul
 
 SERVERS = 3
 RPC_PORT = 8300
 PLACES = ("leader", "follower")
 """What the server is that the agent has chosen."""
-TOKEN = "21111111-2222-3333-4444-555555555555"
+LIMITED_TOKEN = "21111111-2222-3333-4444-555555555555"
 RULES = """
 key_prefix "bench/" { policy = "write" }
 key "watched" { policy = "write" }
@@ -46,12 +46,18 @@ class Position(NamedTuple):
 
 
 class Deployment:
-    """``agent`` sends the limited token with its requests, and the servers the management token."""
+    """``agent`` sends the limited token with its requests, and the servers the management token.
+
+    The limited token has ``rules``, and is also the agents' default token, which DNS uses. All agents get ``flags``.
+    """
 
     agent: PeerProcess
 
-    def __init__(self, peer: Pyconsul) -> None:
+    def __init__(self, peer: Pyconsul, servers: int = SERVERS, rules: str = RULES, flags: Sequence[str] = ()) -> None:
         self.peer = peer
+        self._servers = servers
+        self._rules = rules
+        self._flags = flags
 
     @contextmanager
     def running(self) -> Iterator[Deployment]:
@@ -60,13 +66,14 @@ class Deployment:
         for arguments in (["ca", "create"], ["cert", "create", "-server"], ["cert", "create", "-client"]):
             subprocess.run([*peer.program(), "tls", *arguments], cwd=peer.folder, check=True, stdout=subprocess.DEVNULL)
         key = base64.b64encode(os.urandom(32)).decode()
-        peer.token = Guarded.token
-        peer.flags = [self._configuration("server", key, initial_management=peer.token)]
-        with peer.running(SERVERS) as (server, *_):
-            server.call("PUT", "/v1/acl/policy", {"Name": "bench", "Rules": RULES})
-            server.call("PUT", "/v1/acl/token", {"SecretID": TOKEN, "Policies": [{"Name": "bench"}]})
-            peer.flags = [self._configuration("client", key, default=TOKEN)]  # DNS has no other token
-            with peer.client_agent(TOKEN) as self.agent:
+        peer.token = MANAGEMENT_TOKEN
+        peer.flags = [self._configuration("server", key, initial_management=peer.token), *self._flags]
+        with peer.running(self._servers) as (server, *_):
+            server.call("PUT", "/v1/acl/policy", {"Name": "bench", "Rules": self._rules})
+            server.call("PUT", "/v1/acl/token", {"SecretID": LIMITED_TOKEN, "Policies": [{"Name": "bench"}]})
+            peer.flags = [self._configuration("client", key), *self._flags]
+            with peer.client_agent(peer.token) as self.agent:
+                self.agent.headers = {"X-Consul-Token": LIMITED_TOKEN}
                 yield self
 
     def _configuration(self, kind: str, gossip_key: str, **tokens: str) -> str:
@@ -78,7 +85,8 @@ class Deployment:
             "key_file": f"{folder}/dc1-{kind}-consul-0-key.pem",
             **dict.fromkeys(("verify_incoming", "verify_outgoing", "verify_server_hostname"), True),
         }
-        acl = {"enabled": True, "default_policy": "deny", "tokens": {"agent": self.peer.token, **tokens}}
+        tokens |= {"agent": self.peer.token, "default": LIMITED_TOKEN}
+        acl = {"enabled": True, "default_policy": "deny", "tokens": tokens}
         settings = {"encrypt": gossip_key, "retry_interval": "1s", "tls": {"internal_rpc": tls}, "acl": acl}
         (file := folder / f"{kind}.json").write_text(json.dumps(settings))
         return f"-config-file={file}"

@@ -22,6 +22,7 @@ from compat.real_consul.consul_release import require_inlining
 
 START_SECONDS_MAX = 40.0
 HTTPS_PORT = 8501
+MANAGEMENT_TOKEN = "11111111-2222-3333-4444-555555555555"
 
 
 def require(**packages: str) -> None:
@@ -110,6 +111,8 @@ class Peer:
     """Sent with each request, if there is one."""
     first_address = ""
     """Of the servers; empty: any in 127.64.0.0/10."""
+    poll_seconds = 0.005
+    """The pause before ``wait_for_write`` tries again."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -166,7 +169,7 @@ class Peer:
                 status, _ = server.request("PUT", self.key_path("ready"), self.put_body(b"x"), 5.0)
                 if status in (200, 201):
                     return
-            time.sleep(0.005)
+            time.sleep(self.poll_seconds)
         raise RuntimeError(f"{self.name} at {server.address} took no write; log: {server.log}")
 
     def leader_and_follower(self) -> tuple[PeerProcess, PeerProcess]:
@@ -238,25 +241,6 @@ class Pyconsul(Peer):
     @property
     def http_port(self) -> int:
         return 8500
-
-
-class Guarded(Pyconsul):
-    """With access control: ``token`` may do everything, until ``use_plain_token``."""
-
-    token = "11111111-2222-3333-4444-555555555555"
-    rules = 'key_prefix "" { policy = "read" } key_prefix "bench/" { policy = "write" }'
-
-    def commands(self, count: int) -> list[list[str]]:
-        tokens = f'tokens {{ initial_management = "{self.token}" }}'
-        flag = f'-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}'
-        return [[*command, flag] for command in super().commands(count)]
-
-    def use_plain_token(self, server: PeerProcess) -> None:
-        """From now on, requests have a token whose rules have to be looked at."""
-        policy = json.dumps({"Name": "bench", "Rules": self.rules}).encode()
-        server.request("PUT", "/v1/acl/policy", policy)
-        _, answer = server.request("PUT", "/v1/acl/token", b'{"Policies": [{"Name": "bench"}]}')
-        server.headers = {"X-Consul-Token": json.loads(answer)["SecretID"]}
 
 
 class Installed(Pyconsul):

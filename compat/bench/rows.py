@@ -13,8 +13,8 @@ from compat.bench import load
 from compat.bench.fairness import FLOODS, fairness
 from compat.bench.frequent import frequent
 from compat.bench.overview import overview
-from compat.bench.peers import Guarded, Peer, Pyconsul
-from compat.bench.services import few_nodes, many_nodes
+from compat.bench.peers import Peer
+from compat.bench.services import many_nodes
 from compat.bench.settings import Settings, Values
 
 MANY_KEYS_START_SECONDS_MAX = 180.0
@@ -58,31 +58,6 @@ def three_servers(peer: Peer, settings: Settings) -> Values:
         for mode in peer.modes:
             values[f"3 GET {mode} ratio"] = values[f"3 GET {mode} follower"] / values[f"3 GET {mode} leader"]
         values["memory 3"] = statistics.mean(server.rss_bytes() for server in servers)
-    return values
-
-
-def access(peer: Peer, settings: Settings) -> Values:
-    """The same requests without and with access control."""
-    if type(peer) is not Pyconsul:
-        return {}
-    values: Values = {}
-    guarded = Guarded(peer.folder / "guarded")
-    with peer.running(1) as (plain,), guarded.running(1) as (server,):
-        for each in (plain, server):
-            each.request("PUT", peer.key_path("one"), b"v" * 100)
-        guarded.use_plain_token(server)
-        connections, seconds = settings.connections, settings.seconds
-        for kind in ("GET", "PUT"):
-            without, found = (
-                load.get_rate(peer, each, "one", "", connections, seconds)
-                if kind == "GET"
-                else load.put_rate(peer, each, connections, seconds)
-                for each in (plain, server)
-            )
-            if found.errors:
-                raise RuntimeError(f"{kind} with a token was refused; log: {server.log}")
-            values[f"access {kind}"] = found.per_second
-            values[f"access {kind} ratio"] = found.per_second / without.per_second
     return values
 
 
@@ -151,9 +126,7 @@ GROUPS: dict[str, Callable[[Peer, Settings], Values | Iterator[Values]]] = {
     "frequent": frequent,
     "one": one_server,
     "three": three_servers,
-    "access": access,
     "https": encrypted,
-    "services": few_nodes,
     "many-services": many_nodes,
     "fairness": fairness,
     "failover": failover,
@@ -191,10 +164,6 @@ ROWS = (
     Row("1 PUT 1 conn", "one server, PUT, one connection", "/s"),
     Row("1 PUT 1 conn p50", "… p50 latency", "ms"),
     Row("fdatasync", "… one fdatasync on this disk", "ms"),
-    Row("access GET", "one server with access control, GET with a token", "/s"),
-    Row("access GET ratio", "… throughput ÷ that without access control", ""),
-    Row("access PUT", "one server with access control, PUT with a token", "/s"),
-    Row("access PUT ratio", "… throughput ÷ that without access control", ""),
     Row("https GET", "one server, HTTPS, GET, 64 connections", "/s"),
     Row("https PUT", "one server, HTTPS, PUT, 64 connections", "/s"),
     Row("3 PUT leader", "three servers, PUT at the leader", "/s"),
@@ -214,11 +183,7 @@ ROWS = (
     Row("1 list", "list of 1,000 keys", "/s"),
     Row("wake", "one write wakes 1,000 blocking queries, latency of the last", "ms"),
     Row("catalog healthy", "health/service, 100 instances", "/s"),
-    Row("catalog services", "catalog/services, 5 services on 100 nodes", "/s"),
-    Row("catalog nodes", "catalog/nodes, 100 nodes", "/s"),
     Row("dns A", "DNS, A of a service with 100 instances", "/s"),
-    Row("dns SRV", "DNS, SRV of a service with 100 instances", "/s"),
-    Row("dns node", "DNS, A of a node", "/s"),
     Row("many healthy", "5,000 nodes, 20,000 instances, 50 changes/s: health/service of each", "/s"),
     Row("many dns A", "… DNS, A of each service", "/s"),
     Row("many dns SRV", "… DNS, SRV of each service", "/s"),

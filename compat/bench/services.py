@@ -1,4 +1,4 @@
-"""The services part: reads of the catalog over HTTP and DNS, at a small size and at one that people have."""
+"""A catalog of equally large services that benchmarks register, and the rows for one of 20,000 instances."""
 
 from __future__ import annotations
 
@@ -73,25 +73,6 @@ class Sizes:
             finally:
                 over.set()
             changes.result()
-
-
-def few_nodes(peer: Peer, settings: Settings) -> Values:
-    if peer.name == "etcd":
-        return {}
-    values: Values = {}
-    sizes, seconds = Sizes(nodes=10 if settings.tiny else 100, each=5, services=5), settings.seconds
-    with peer.running(1) as (server,):
-        sizes.register(server)
-        for name, path in (
-            ("healthy", "/v1/health/service/app1?passing"),
-            ("services", "/v1/catalog/services"),
-            ("nodes", "/v1/catalog/nodes"),
-        ):
-            values[f"catalog {name}"] = load.http_rate(server, path, CONNECTIONS, seconds).per_second
-        for name, question in (("A", "app1.service"), ("SRV", "app1.service"), ("node", "node1.node")):
-            kind = "A" if name == "node" else name
-            values[f"dns {name}"] = load.dns_rate(server, [f"{question}.consul {kind}"], seconds)
-    return values
 
 
 def many_nodes(peer: Peer, settings: Settings) -> Values:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import subprocess
 import sys
@@ -11,7 +12,10 @@ from pathlib import Path
 import pytest
 
 from compat.bench import deployed
-from compat.bench.__main__ import BENCHMARKS, main
+from compat.bench.__main__ import BENCHMARKS, main, parse_arguments
+from compat.bench.day import run as day
+from compat.bench.day.answers import Answers
+from compat.bench.day.play import Outcome
 from compat.bench.peers import peer_makers
 from compat.bench.requests import full_title
 from compat.bench.results import Cell, Results, Table
@@ -86,6 +90,56 @@ def test_survey_summarizes_the_ratios_of_rows_that_cost_both_programs_something(
     assert survey.summary_of(table, "ratio to consul") == summary
 
 
+def answered(*bodies):
+    answers = Answers()
+    for body in bodies:
+        answers.add_json("question", body)
+    return answers
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "are_equal"),
+    [
+        (b'[{"Key":"a","ModifyIndex":1},{"Key":"b"}]', b'[{"Key":"b"},{"ModifyIndex":2,"Key":"a"}]', True),
+        (b'[{"Key":"a","Value":"1"},{"Key":"b"}]', b'[{"Key":"a"},{"Key":"b","Value":"1"}]', False),
+        (b'[{"Checks":[{"Status":"passing"}]}]', b'[{"Checks":[{"Status":"critical"}]}]', False),
+        (b'{"app-1":["http"]}', b'{"app-2":["http"]}', False),
+        (b"", b"[]", False),
+    ],
+)  # fmt: skip
+def test_day_compares_the_content_of_answers_but_not_their_order_or_indexes(ours, theirs, are_equal):
+    assert answered(ours).differences(answered(theirs)) == ([] if are_equal else ["question"])
+
+
+def test_day_notices_an_answer_that_only_one_program_has_given():
+    once, twice = answered(b"[]"), answered(b"[]", b"[]")
+    assert once.differences(twice) == twice.differences(once) == ["question"]
+
+
+def test_day_alternates_the_programs_and_reports_the_means_of_the_seeds(monkeypatch, tmp_path):
+    played = []
+
+    def play(peer, fleet, hours):
+        played.append(peer.name)
+        seconds = len(played) ** 2 / 1000
+        phases = {"server": {"start": seconds, "DNS": 0.002}, "client agent": {"start": 0.002, "DNS": 0.0}}
+        return Outcome(phases, {"server": len(played) * 2**20, "client agent": 2**20})
+
+    monkeypatch.setattr(day, "play", play)
+    (program := tmp_path / "old").touch(0o755)
+    results, arguments = Results("", ""), parse_arguments(["day", f"--peer=old={program}", "--seeds", "7", "8", "9"])
+    day.run(arguments, results)
+    assert played == ["pyconsul", "release", "release", "pyconsul", "pyconsul", "release"]
+    (table,) = results.tables.values()
+    columns = ("server: pyconsul", "server: old", "server: ratio", "both: ratio")
+    rows = {row: [cells[column].median for column in columns] for row, cells in table.rows.items()}
+    assert rows["start"] == pytest.approx([42 / 3, 49 / 3, 49 / 42, 55 / 48])
+    assert rows["the whole day"] == pytest.approx([48 / 3, 55 / 3, 55 / 48, 61 / 54])
+    assert rows["… with seed 8"] == pytest.approx([18, 11, 11 / 18, 13 / 20])
+    assert "client agent: ratio" not in table.rows["DNS"]
+    assert rows["peak memory"] == pytest.approx([10 / 3, 11 / 3, 11 / 10, 14 / 13])
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BENCHMARKS)
 def test_each_benchmark_loads_and_has_help(name, capsys):
@@ -98,14 +152,14 @@ def test_each_benchmark_loads_and_has_help(name, capsys):
 @pytest.mark.skipif(not (shutil.which("wrk") and shutil.which("dnsperf")), reason="wrk or dnsperf is not installed")
 @pytest.mark.timeout(900)
 def test_requests_benchmark_measures_all_groups_except_failover_and_draws_a_chart(bench, tmp_path):
-    groups = "overview,frequent,one,access,https,three,services,many-services,fairness,growth"
+    groups = "overview,frequent,one,https,three,many-services,fairness,growth"
     rows = bench("requests", "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}")
     for title in (
         "renewal of a session",
         "one server, GET",
         "three servers, PUT at a follower",
         "wakes 1,000 blocking queries",
-        "A of a node",
+        "A of each node",
         "while `top` measures",
         "start with 1,000,000 keys",
     ):
@@ -120,6 +174,40 @@ def test_deployed_benchmark_reports_results_for_the_leader_and_a_follower(bench)
     rows = bench("deployed", "--tiny", "--rounds=1", "--seconds=1")
     assert rows["GET, 1 at a time"]["leader: pyconsul"] > 0 and rows["GET, 32 at a time"]["follower: pyconsul"] > 0
     assert set(deployed.ROWS) < set(rows)
+
+
+def twin(folder, *agent_flags):
+    """Returns the option for a peer that is this checkout's pyconsul, whose agents get further flags."""
+    (program := folder / "twin").write_text(
+        f'#!/bin/sh\n[ "$1" = agent ] && set -- "$@" {shlex.join(agent_flags)}\n'
+        f'exec {shlex.quote(sys.executable)} -m pyconsul_cli "$@"\n'
+    )
+    program.chmod(0o755)
+    return f"--peer=twin={program}"
+
+
+@pytest.mark.slow
+def test_day_reports_each_phase_for_both_agents_of_programs_that_agree(bench, tmp_path):
+    rows = bench("day", "--scale=0.05", "--hours=3", "--seeds=1", twin(tmp_path))
+    assert list(rows)[:3] == ["start", "fill", "blocking queries begin"]
+    assert list(rows)[-3:] == ["monitoring", "the whole day", "peak memory"]
+    assert len(rows) == 15 and all(row["server: pyconsul"] > 0 and row["server: twin"] > 0 for row in rows.values())
+    assert rows["registrations at the client agent"]["client agent: ratio"] > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("flag", "question"),
+    [
+        ("-hcl=dns_config { a_record_limit = 1 }", "DNS A app-0.service.consul"),
+        ('-hcl=services = [{ name = "extra" }]', "catalog/services"),
+    ],
+)
+def test_day_fails_and_names_the_question_if_a_peer_answers_differently(flag, question, tmp_path):
+    results = Results("", "")
+    day.run(parse_arguments(["day", "--scale=0.01", "--hours=1", "--seeds=1", twin(tmp_path, flag)]), results)
+    (failure,) = results.failures
+    assert "twin and pyconsul differ" in failure and question in failure
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ import msgspec
 
 from compat.bench import load
 from compat.bench.fleet.plan import RPC_PORT, Plan, node_name
-from compat.bench.peers import Consul, Guarded, PeerProcess, Pyconsul
+from compat.bench.peers import MANAGEMENT_TOKEN, Consul, PeerProcess, Pyconsul
 
 COUNT = 3
 ESTABLISHED = "01"
@@ -30,7 +30,7 @@ class Servers(Pyconsul):
     def __init__(self, folder: Path, path: str = "", secure: bool = False, flags: Sequence[str] = ()) -> None:
         super().__init__(folder)
         self.name = path or self.name
-        self.token = Guarded.token if secure else ""
+        self.token = MANAGEMENT_TOKEN if secure else ""
         self._path = path
         self._flags = flags
         self._connections_seen: set[tuple[str, str]] = set()

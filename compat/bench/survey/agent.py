@@ -10,7 +10,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from compat.bench.survey.subject import Done, Row, Subject, filtered, wait_until
+from compat.bench.survey.subject import Done, Row, Subject, filtered
+from compat.bench.waiting import wait_until
 
 SERVICES, PROBES = 500, 200
 PROBE_INTERVAL_SECONDS = 1

@@ -5,7 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from compat.bench.survey.subject import Row, Subject, wait_until
+from compat.bench.survey.subject import Row, Subject
+from compat.bench.waiting import wait_until
 
 SOURCES = 10
 INTENTIONS, LEAF = "/v1/connect/intentions", "/v1/agent/connect/ca/leaf"

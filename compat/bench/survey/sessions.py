@@ -6,7 +6,8 @@ import json
 import time
 from typing import Any
 
-from compat.bench.survey.subject import Done, Row, Subject, after, wait_until
+from compat.bench.survey.subject import Done, Row, Subject, after
+from compat.bench.waiting import wait_until
 
 LOCKS = 96
 ENDING_AT_ONCE = 500

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from compat.bench.survey.keys import FOLDERS
 from compat.bench.survey.registered import catalog_operations
-from compat.bench.survey.subject import Row, Subject, after, wait_until
+from compat.bench.survey.subject import Row, Subject, after
+from compat.bench.waiting import wait_until
 
 
 class Start(Subject):

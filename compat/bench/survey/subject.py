@@ -15,14 +15,13 @@ from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from compat.bench.peers import Guarded, PeerProcess, Pyconsul
+from compat.bench.peers import MANAGEMENT_TOKEN, PeerProcess, Pyconsul
 from compat.bench.survey.connection import Connection
 
 CONNECTIONS = 16
 TXN_OPERATIONS_MAX = 64
 BLOCKED_AFTER_SECONDS = 0.05
 """The time that an agent gets to take the blocking queries, before the change that wakes them."""
-WAIT_SECONDS_MAX = 180.0
 VALUE = base64.b64encode(b"v" * 100).decode()
 
 Action = Callable[[], object]
@@ -57,19 +56,6 @@ def after(preparation: Action) -> Callable[[], AbstractContextManager[object]]:
 
 def filtered(path: str, expression: str) -> str:
     return f"{path}?filter={quote(expression)}"
-
-
-def wait_until(holds: Action, what: str) -> None:
-    """Raises RuntimeError after ``WAIT_SECONDS_MAX``. Until then, a failed request counts as "not yet"."""
-    deadline, reason = time.monotonic() + WAIT_SECONDS_MAX, ""
-    while time.monotonic() < deadline:
-        try:
-            if holds():
-                return
-        except (OSError, RuntimeError) as error:
-            reason = f": {error}"
-        time.sleep(0.25)
-    raise RuntimeError(f"{what} did not happen{reason}")
 
 
 class Subject:
@@ -112,7 +98,7 @@ class Subject:
         peer = self.peer
         settings = {"performance": {"raft_multiplier": 1}, "retry_interval": "1s", **self.settings()}
         if self.has_acls:
-            peer.token = Guarded.token
+            peer.token = MANAGEMENT_TOKEN
             tokens = {"initial_management": peer.token, "agent": peer.token}
             settings["acl"] = {"enabled": True, "default_policy": "deny", "tokens": tokens}
         peer.folder.mkdir(parents=True)

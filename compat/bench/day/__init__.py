@@ -1,0 +1,1 @@
+"""An ordinary day of a fleet: `python -m compat.bench day`."""
