@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import struct
 from collections import Counter
 
-import dns.message
+import dns.rcode
 import msgspec
 
 COMPARED_FIELDS = frozenset(
@@ -28,9 +29,10 @@ class Answers:
         """The body of a response with status 404 is empty."""
         self._digests[question, hash(_canonical(msgspec.json.decode(body or b"null")))] += 1
 
-    def add_dns(self, question: str, response: dns.message.Message) -> None:
-        records = sum(map(len, response.answer))
-        self._digests[question, hash((response.rcode(), min(records, DNS_RECORDS_MAX)))] += 1
+    def add_dns(self, question: str, datagram: bytes) -> None:
+        """Reads only the header, since parsing the records would take longer than an agent takes to answer."""
+        _, flags, _, records = struct.unpack_from("!4H", datagram)
+        self._digests[question, hash((dns.rcode.from_flags(flags, 0), min(records, DNS_RECORDS_MAX)))] += 1
 
     def differences(self, other: Answers) -> list[str]:
         """Returns the questions that the two have answered differently, or not equally often."""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Iterable
 from typing import Any, NamedTuple
 
 import aiohttp
-import dns.asyncquery
 import dns.message
 import msgspec
 
@@ -81,12 +81,18 @@ class AgentClient:
         """Adds the response to the answers that are compared."""
         self._answers.add_json(path, await self.call("GET", path, token))
 
-    async def resolve(self, name: str, kind: str, has_edns: bool) -> None:
-        """Asks from a new UDP port, and adds the response to the answers that are compared."""
+    def resolve(self, name: str, kind: str, has_edns: bool) -> Awaitable[None]:
+        """Encodes the question at once, which is slow. It is sent when the result is awaited."""
         query = dns.message.make_query(name, kind)
         query.use_edns(has_edns, payload=EDNS_PAYLOAD_BYTES)
-        response = await dns.asyncquery.udp(query, self._address, ANSWER_SECONDS_MAX, DNS_PORT)
-        self._answers.add_dns(f"DNS {kind} {name}", response)
+        return self._ask_dns(f"DNS {kind} {name}", query.to_wire())
+
+    async def _ask_dns(self, question: str, datagram: bytes) -> None:
+        """Asks from a new UDP port, as resolvers do, and adds the response to the answers that are compared."""
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as udp:
+            udp.sendto(datagram, (self._address, DNS_PORT))
+            async with asyncio.timeout(ANSWER_SECONDS_MAX):
+                self._answers.add_dns(question, await asyncio.get_running_loop().sock_recv(udp, EDNS_PAYLOAD_BYTES))
 
 
 class StandingQuery:

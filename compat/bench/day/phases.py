@@ -181,14 +181,14 @@ class Day:
         """One check changes before every 200 questions, half of which have EDNS."""
         fleet, random = self._fleet, self._fleet.random
 
-        async def resolve(application: Application) -> None:
+        def resolve(application: Application) -> Awaitable[None]:
             ((form, kind),) = random.choices(list(DNS_QUESTIONS), list(DNS_QUESTIONS.values()))
             name = form.format(application=application.name, host=inventory.host_name(random.choice(fleet.hosts)))
-            await random.choice((self._server, self._client)).resolve(name, kind, has_edns=random.random() < 0.5)
+            return random.choice((self._server, self._client)).resolve(name, kind, has_edns=random.random() < 0.5)
 
         for _ in range(fleet.scaled(4)):
             await self._flap(1)
-            await concurrently(map(resolve, fleet.popular(200)))
+            await concurrently([resolve(application) for application in fleet.popular(200)])
 
     async def _use_locks(self) -> None:
         """Forty locks are acquired, all sessions are renewed twice, and the thirty oldest locks are released."""
