@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import defaultdict
 from dataclasses import dataclass, field
 
@@ -67,6 +68,7 @@ async def _measure(agents: dict[str, PeerProcess], fleet: Inventory, hours: int)
         server, client = (AgentClient(agents[role], session, outcome.answers) for role in ROLES)
         day = Day(fleet, server, client, tasks)
         for title, phase in day.phases(hours):
+            print(f"  {title}", file=sys.stderr, flush=True)
             await phase()
             await charge(title)
         outcome.peak_bytes = {role: agent.rss_bytes(peak=True) for role, agent in agents.items()}
