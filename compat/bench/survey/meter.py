@@ -48,10 +48,8 @@ class Meter:
 
 def meters_of(subjects: Sequence[Subject], tiny: bool) -> list[Meter]:
     """Takes the second lowest of several samples as the idle share, since work from the filling may still go on."""
-    clocks, seconds = (
-        [each.processor_seconds for each in subjects],
-        REST_SAMPLE_SECONDS if tiny else IDLE_SAMPLE_SECONDS,
-    )
+    clocks = [subject.processor_seconds for subject in subjects]
+    seconds = REST_SAMPLE_SECONDS if tiny else IDLE_SAMPLE_SECONDS
     samples = [shares_of_a_core(clocks, seconds) for _ in range(IDLE_SAMPLES)]
     by_subject = zip(subjects, zip(*samples, strict=True), strict=True)
     return [Meter(subject, sorted(shares)[1]) for subject, shares in by_subject]
