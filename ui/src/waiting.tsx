@@ -2,11 +2,13 @@
 import type { ComponentChildren, JSX } from "preact";
 import { HttpError, ServersSilentError, errorText, unreachableSince } from "./api";
 import { isOutdated, leaderlessSince, noLeader } from "./cluster";
+import type { Coverage } from "./coverage";
 import { access } from "./permissions";
 import { loginOpen, token } from "./settings";
 import { Button, Link, Notice } from "./ui";
 
-export function Empty({ title, children }: { title: string; children?: ComponentChildren }): JSX.Element {
+/** In place of a page or list, where the text says nothing about what the cluster has. `None` says that it lacks something. */
+export function Placeholder({ title, children }: { title: string; children?: ComponentChildren }): JSX.Element {
   return (
     <div class="empty">
       <p class="empty-title">{title}</p>
@@ -15,30 +17,40 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
+export const Empty = Placeholder;
+
 interface NoneProps {
-  /** What is true if the answer is complete, as "No service is registered". */
+  /** What is true if the data is complete, as "No service is registered". */
   title: string;
   /** What the list would hold, as "services". */
   what: string;
-  /** The answer was `partial`. */
-  hidden: boolean;
+  coverage?: Coverage;
+  hidden?: boolean;
   /** Shown only with `title`. */
   children?: ComponentChildren;
 }
 
-/** In place of an empty list. It claims that there is nothing only if the token sees all, and says if that may have changed. */
-export function None({ title, what, hidden, children }: NoneProps): JSX.Element {
+/** In place of an empty list. It claims that there is nothing only if the data is complete, and says if that may have changed. */
+export function None({ title, what, hidden, coverage = hidden ? "hidden" : "complete", children }: NoneProps): JSX.Element {
+  if (coverage === "unchecked") return <Loading what={what} />;
   return (
-    <Empty title={hidden ? `There are no ${what} that you may see` : title}>
+    <Placeholder title={{ complete: title, hidden: `There are no ${what} that you may see`, lost: `No ${what} are listed, but some may be lost with a server` }[coverage]}>
       {isOutdated.value && <p>This is the last known state. It may have changed since.</p>}
-      {!hidden && children}
-    </Empty>
+      {coverage === "complete" && children}
+    </Placeholder>
   );
 }
 
-/** In place of one thing that the answer lacks. `hidden`: the answer was `partial`. */
-export function Missing({ what, hidden }: { what: string; hidden: boolean }): JSX.Element {
-  return <Notice level="warn" title={`There is no such ${what} (any more)${hidden ? ", or you may not see it" : ""}.`} />;
+/** In place of one thing that the data lacks. */
+export function Missing({ what, hidden, coverage = hidden ? "hidden" : "complete" }: { what: string; coverage?: Coverage; hidden?: boolean }): JSX.Element {
+  if (coverage === "unchecked") return <Loading what={`this ${what}`} />;
+  const doubt = { complete: "", hidden: ", or you may not see it", lost: ", or it was lost with a server" }[coverage];
+  return <Notice level="warn" title={`There is no such ${what} (any more)${doubt}.`} />;
+}
+
+/** In place of one value that the data lacks, as in a cell. `text`: what is true if the data is complete. */
+export function Absent({ text, coverage }: { text: string; coverage: Coverage }): JSX.Element {
+  return <span class="hint">{{ complete: text, hidden: "none that you may see", lost: "lost with a server", unchecked: "not checked yet" }[coverage]}</span>;
 }
 
 export function Loading({ what }: { what: string }): JSX.Element {
