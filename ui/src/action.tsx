@@ -6,9 +6,15 @@ import { failureText, writeFailureText } from "./failures";
 import { toast } from "./toasts";
 import { Button, type ButtonProps, Notice, isPermitted } from "./ui";
 
+/**
+ * Why an action needs no check of its own. "by-the-write": the write is a check-and-set against what was shown.
+ * "nothing-shown": it depends on nothing that somebody else could have changed.
+ */
+export type NoCheck = "by-the-write" | "nothing-shown";
+
 export interface Steps {
   /** Reads again what the user was shown, and throws if that is not current any more. It must not write. */
-  check?: () => unknown;
+  check: (() => Promise<unknown>) | NoCheck;
   /** Does the work, and throws if it fails. */
   run: () => unknown;
   writes?: ButtonProps["writes"];
@@ -16,36 +22,46 @@ export interface Steps {
 }
 
 export interface ActionState {
+  /** An attempt can be cancelled while it is "checking", but not once it is "writing". */
+  phase: "idle" | "checking" | "writing";
   busy: boolean;
   /** Of the last attempt; "" if there is none. */
   failure: string;
   /** Does nothing while another attempt runs. */
   start: (steps: Steps) => void;
+  /** Drops an attempt that has not begun to write. Returns false if it is too late for that. */
+  cancel: () => boolean;
   /** How many `Failure` components show it. Without one, a failure becomes a toast. */
   outlets: { current: number };
 }
 
 /** For controls that share one action, such as two buttons and a shortcut that all save. */
 export function useAction(): ActionState {
-  const [state, setState] = useState({ busy: false, failure: "" });
+  const [state, setState] = useState<Pick<ActionState, "phase" | "failure">>({ phase: "idle", failure: "" });
   // State changes only with the next drawing, and a second event can come before that.
-  const running = useRef(false);
+  const running = useRef<{ writing: boolean } | null>(null);
   const outlets = useRef(0);
+  const end = (failure = "") => {
+    running.current = null;
+    setState({ phase: "idle", failure });
+  };
   const attempt = async ({ check, run }: Steps) => {
-    running.current = true;
-    setState({ busy: true, failure: "" });
-    let describe = failureText;
+    const own = { writing: false };
+    running.current = own;
+    setState({ phase: "checking", failure: "" });
     let failure = "";
     try {
-      if (check) await check();
-      describe = writeFailureText;
+      if (typeof check === "function") await check();
+      if (running.current !== own) return;
+      own.writing = true;
+      setState({ phase: "writing", failure: "" });
       await run();
     } catch (problem) {
-      failure = describe(problem);
+      if (running.current !== own) return;
+      failure = (own.writing ? writeFailureText : failureText)(problem);
       if (outlets.current === 0) toast(failure, "bad");
     }
-    running.current = false;
-    setState({ busy: false, failure });
+    end(failure);
     // The control may have gone with what it did.
     requestAnimationFrame(() => document.activeElement === document.body && document.querySelector("main")?.focus({ preventScroll: true }));
   };
@@ -53,7 +69,12 @@ export function useAction(): ActionState {
     const refused = steps.writes && (!isPermitted(steps.writes) || readOnlyReason.peek() !== "");
     if (!running.current && !steps.disabled && !refused) void attempt(steps);
   };
-  return { ...state, start, outlets };
+  const cancel = () => {
+    if (running.current?.writing) return false;
+    end();
+    return true;
+  };
+  return { ...state, busy: state.phase !== "idle", start, cancel, outlets };
 }
 
 export function Failure({ of: { failure, outlets } }: { of: ActionState }): JSX.Element {
@@ -98,13 +119,13 @@ export interface ActionFormProps extends ActionProps {
   danger?: boolean;
   /** Other buttons. They stand behind the one that submits, or in a dialog before it. */
   buttons?: ComponentChildren;
-  /** It fills a `Dialog`. */
-  inDialog?: boolean;
+  /** For `FormDialog` alone, which also sees to it that Cancel cancels. */
+  fillsDialog?: boolean;
   class?: string;
 }
 
 /** Fields, the failure, and a row of buttons. Enter in a field submits. */
-export function ActionForm({ action, children, submit, danger, buttons, inDialog, class: className, ...steps }: ActionFormProps): JSX.Element {
+export function ActionForm({ action, children, submit, danger, buttons, fillsDialog, class: className, ...steps }: ActionFormProps): JSX.Element {
   const own = useAction();
   const shared = action ?? own;
   const submitted = (event: Event) => {
@@ -120,7 +141,7 @@ export function ActionForm({ action, children, submit, danger, buttons, inDialog
   const button = submit && <ActionButton {...steps} action={shared} kind={danger ? "danger" : "primary"}>{submit}</ActionButton>;
   return (
     <form class={className} onSubmit={submitted} onKeyDown={pressed}>
-      {inDialog
+      {fillsDialog
         ? <><div class="dialog-body">{body}</div><div class="dialog-actions">{buttons}{button}</div></>
         : <>{body}<div class="actions">{button}{buttons}</div></>}
       {/* Enter submits a form with several fields only if it has such a button. */}

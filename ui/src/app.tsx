@@ -12,8 +12,8 @@ import { type Route, folderPath, paths, placeIn } from "./paths";
 import { datacenter, go, href, isElsewhere, leaving, location_, ownDatacenter, source } from "./router";
 import { loginOpen, theme, token } from "./settings";
 import { helpOpen } from "./shortcuts";
-import { Confirm, Dialog } from "./dialog";
-import { Toasts } from "./toasts";
+import { Dialog, FormDialog } from "./dialog";
+import { Toasts } from "./toast-list";
 import { Button, Command, Link, PageHead, Popup } from "./ui";
 import { Empty, Loading } from "./waiting";
 import { AclPage } from "./pages/acl";
@@ -113,22 +113,22 @@ export function App(): JSX.Element {
       </main>
       <Jobs />
       <Toasts />
-      {leaving.value && (
-        <Confirm
-          title={leaving.value.title ?? "Leave this page?"}
-          confirm={leaving.value.confirm ?? "Leave"}
-          cancel="Stay"
-          danger
-          onClose={() => { leaving.value = null; }}
-          onConfirm={() => leaving.value?.go()}
-        >
-          <p>{leaving.value.question}</p>
-        </Confirm>
-      )}
+      <Leaving />
       {helpOpen.value && <Help />}
       {loginOpen.value && <LoginDialog onClose={() => { loginOpen.value = false; }} />}
     </>
   );
+}
+
+function Leaving(): JSX.Element | null {
+  if (!leaving.value) return null;
+  const { title = "Leave this page?", confirm = "Leave", question, go: proceed } = leaving.value;
+  const close = () => { leaving.value = null; };
+  const run = () => {
+    close();
+    proceed();
+  };
+  return <FormDialog title={title} submit={confirm} cancel="Stay" danger check="nothing-shown" run={run} onClose={close}><p>{question}</p></FormDialog>;
 }
 
 /** Each is a link, so that it can be opened beside this one. */

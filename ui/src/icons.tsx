@@ -39,6 +39,9 @@ const PATHS = {
   link: "M10 14a4 4 0 0 0 6 0l3-3a4 4 0 0 0-6-6l-1 1M14 10a4 4 0 0 0-6 0l-3 3a4 4 0 0 0 6 6l1-1",
 } as const;
 
+/** How well something is. Each level has an icon of its name. */
+export type Level = "ok" | "warn" | "bad" | "none";
+
 export type IconName = keyof typeof PATHS;
 
 export function Icon({ name, className = "" }: { name: IconName; className?: string }): JSX.Element {

@@ -4,7 +4,7 @@ import type { AnchorHTMLAttributes, ComponentChildren, JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { withoutControls } from "./bidi";
 import { readOnlyReason } from "./cluster";
-import { Icon, type IconName } from "./icons";
+import { Icon, type IconName, type Level } from "./icons";
 import { type Permission, may, mayWrite } from "./permissions";
 import { href } from "./router";
 import { toast } from "./toasts";
@@ -94,7 +94,7 @@ export function Segmented<T extends string>({ label, choices, current, onChoose 
 
 // Status in colour, drawing and word
 
-export type Level = "ok" | "warn" | "bad" | "none";
+export type { Level };
 
 const LEVEL_OF: Record<string, Level> = { passing: "ok", warning: "warn", critical: "bad", alive: "ok", failed: "bad", left: "none", leaving: "warn" };
 

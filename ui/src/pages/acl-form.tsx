@@ -1,12 +1,12 @@
 // What the forms of tokens, policies and roles share: saving, deleting, and asking before something is lost.
 import type { ComponentChildren, JSX } from "preact";
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useLayoutEffect } from "preact/hooks";
 import { linkNames, readAgain, remove, save } from "../acl";
 import { ActionForm } from "../action";
 import { type AclKind, NEW, paths } from "../paths";
 import { mayWrite } from "../permissions";
 import { go, setGuard } from "../router";
-import { Confirm } from "../dialog";
+import { Confirm, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
 import { Button, Notice } from "../ui";
@@ -45,7 +45,7 @@ const idOf = (record: object): string => ("AccessorID" in record ? record.Access
 
 export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, name, removable, fields, children }: Props<T>): JSX.Element {
   const [edit, setEdit] = useEdit<T>();
-  const [deleting, setDeleting] = useState(false);
+  const [deleting, askToDelete] = useSubject<T>();
   const changed = edit !== null;
   useLayoutEffect(() => {
     setGuard(changed ? () => "The changes are not saved." : null);
@@ -74,7 +74,7 @@ export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, na
     <>
       <ActionForm
         class="panel acl-form" writes submit={gone ? "" : id === NEW ? "Create" : "Save"} disabled={!changed} check={check} run={store}
-        buttons={id !== NEW && removable && !gone && <Button kind="danger" icon="trash" writes onClick={() => setDeleting(true)}>Delete</Button>}
+        buttons={id !== NEW && removable && !gone && <Button kind="danger" icon="trash" writes onClick={() => askToDelete(record)}>Delete</Button>}
       >
         <fieldset disabled={mayWrite.value !== true}>
           {children({ ...record, ...edit?.changes }, (more) => setEdit({ base: record, ...edit, changes: { ...edit?.changes, ...more } }))}
@@ -87,7 +87,7 @@ export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, na
       </ActionForm>
       {deleting && (
         <Confirm
-          title={`Delete ${name}?`} confirm="Delete" danger writes onClose={() => setDeleting(false)} check={() => readAgain(kind, id)}
+          subject={deleting} title={`Delete ${name}?`} confirm="Delete" danger writes check={() => readAgain(kind, id)}
           onConfirm={async () => {
             await remove(kind, id);
             setGuard(null);

@@ -11,20 +11,14 @@ import { type Member, isServer, statusWord } from "../members";
 import { paths } from "../paths";
 import { type Permission, access, may } from "../permissions";
 import { datacenter, go, isElsewhere } from "../router";
-import { Confirm, Dialog } from "../dialog";
+import { Confirm, Dialog, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { Button, Command, Notice } from "../ui";
-
-interface DialogProps<T extends Target = Target> {
-  /** As it was when the dialog was opened: that is what the user confirms. */
-  target: T;
-  onClose: () => void;
-}
 
 type Instance = Target & { service: ServiceRow };
 
 export function InstanceActions(target: Instance): JSX.Element | null {
-  const [asked, setAsked] = useState<Instance | null>(null);
+  const [asked, ask] = useSubject<Instance>();
   const { node, service } = target;
   if (service.ID === SERVERS) return null;
   const onService: Permission = ["service:write", service.Service];
@@ -34,33 +28,33 @@ export function InstanceActions(target: Instance): JSX.Element | null {
   return (
     <>
       <MaintenanceButton target={target} permission={onService} />
-      {lifeOf(target) !== "alive" && <Button icon="trash" kind="danger" writes={removing} onClick={() => setAsked(target)}>Deregister</Button>}
-      {asked && <DeregisterDialog target={asked} permission={removing} onClose={() => setAsked(null)} />}
+      {lifeOf(target) !== "alive" && <Button icon="trash" kind="danger" writes={removing} onClick={() => ask(target)}>Deregister</Button>}
+      {asked && <DeregisterDialog subject={asked} permission={removing} />}
     </>
   );
 }
 
 export function NodeActions({ member, ...target }: Target & { member?: Member }): JSX.Element {
-  const [asked, setAsked] = useState<Member | null>(null);
+  const [asked, ask] = useSubject<Member>();
   const status = member && statusWord(member);
   return (
     <>
       {status !== "left" && <MaintenanceButton target={target} permission={["node:write", target.node]} />}
       {member && (status === "failed" || status === "left") && (
-        <Button icon="trash" kind="danger" writes={["operator:write"]} onClick={() => setAsked(member)}>{status === "failed" ? "Force leave" : "Remove from members"}</Button>
+        <Button icon="trash" kind="danger" writes={["operator:write"]} onClick={() => ask(member)}>{status === "failed" ? "Force leave" : "Remove from members"}</Button>
       )}
-      {asked && <ForceLeaveDialog member={asked} onClose={() => setAsked(null)} />}
+      {asked && <ForceLeaveDialog subject={asked} />}
     </>
   );
 }
 
 function MaintenanceButton({ target, permission }: { target: Target; permission: Permission }): JSX.Element {
-  const [asked, setAsked] = useState<Target | null>(null);
+  const [asked, ask] = useSubject<Target>();
   const on = hasMaintenance(target);
   return (
     <>
-      <Button icon={on ? "play" : "pause"} writes={permission} onClick={() => setAsked(target)}>{on ? "End maintenance" : "Start maintenance"}</Button>
-      {asked && <MaintenanceDialog target={asked} onClose={() => setAsked(null)} />}
+      <Button icon={on ? "play" : "pause"} writes={permission} onClick={() => ask(target)}>{on ? "End maintenance" : "Start maintenance"}</Button>
+      {asked && <MaintenanceDialog subject={asked} />}
     </>
   );
 }
@@ -127,7 +121,8 @@ function RunOnNode({ target, ...rest }: RunThereProps & { target: Target }): JSX
   );
 }
 
-function MaintenanceDialog({ target, onClose }: DialogProps): JSX.Element {
+function MaintenanceDialog({ subject }: { subject: Subject<Target> }): JSX.Element {
+  const { shown: target, close: onClose } = subject;
   const [reason, setReason] = useState("");
   const { node, service, checks } = target;
   const name = service?.ID ?? node;
@@ -164,10 +159,11 @@ function MaintenanceDialog({ target, onClose }: DialogProps): JSX.Element {
     await setMaintenance(target, enable, reason.trim());
     toast(`${enable ? "Started" : "Ended"} maintenance of ${name}`);
   };
-  return <Confirm title={title} confirm={verb} writes={service ? ["service:write", service.Service] : ["node:write", node]} check={check} onConfirm={run} onClose={onClose}>{body}</Confirm>;
+  return <Confirm subject={subject} title={title} confirm={verb} writes={service ? ["service:write", service.Service] : ["node:write", node]} check={check} onConfirm={run}>{body}</Confirm>;
 }
 
-function DeregisterDialog({ target, permission, onClose }: DialogProps<Instance> & { permission: Permission }): JSX.Element {
+function DeregisterDialog({ subject, permission }: { subject: Subject<Instance>; permission: Permission }): JSX.Element {
+  const { shown: target, close: onClose } = subject;
   const { node, service } = target;
   const title = `Deregister ${service.ID}`;
   const agent = agentOf(target);
@@ -191,10 +187,11 @@ function DeregisterDialog({ target, permission, onClose }: DialogProps<Instance>
     toast(`Deregistered ${service.ID} from ${node}`);
     go(paths.service(datacenter, service.Service));
   };
-  return <Confirm title={title} confirm="Deregister" danger writes={permission} check={check} onConfirm={run} onClose={onClose}>{body}</Confirm>;
+  return <Confirm subject={subject} title={title} confirm="Deregister" danger writes={permission} check={check} onConfirm={run}>{body}</Confirm>;
 }
 
-function ForceLeaveDialog({ member, onClose }: { member: Member; onClose: () => void }): JSX.Element {
+function ForceLeaveDialog({ subject }: { subject: Subject<Member> }): JSX.Element {
+  const { shown: member, close: onClose } = subject;
   const node = member.Name;
   const left = statusWord(member) === "left";
   const [prune, setPrune] = useState(left);
@@ -232,5 +229,5 @@ function ForceLeaveDialog({ member, onClose }: { member: Member; onClose: () => 
     toast(prune ? `Removed ${node} from the members` : `Forced ${node} to leave`);
     go(paths.nodes(datacenter));
   };
-  return <Confirm title={title} confirm={left ? "Remove" : "Force leave"} danger writes={["operator:write"]} check={check} onConfirm={run} onClose={onClose}>{body}</Confirm>;
+  return <Confirm subject={subject} title={title} confirm={left ? "Remove" : "Force leave"} danger writes={["operator:write"]} check={check} onConfirm={run}>{body}</Confirm>;
 }

@@ -7,7 +7,7 @@ import { feed } from "../feed";
 import { plural } from "../format";
 import { useLive } from "../live";
 import { type Column, DataTable } from "../table";
-import { Confirm, Dialog } from "../dialog";
+import { Dialog, FormDialog } from "../dialog";
 import { toast } from "../toasts";
 import { Button, CopyButton, PageHead } from "../ui";
 import { None, Waiting } from "../waiting";
@@ -69,12 +69,13 @@ function FireDialog({ onClose, onDone }: { onClose: () => void; onDone: () => vo
     await call("PUT", `event/fire/${encodeURIComponent(event)}`, { body: payload });
     toast(`Fired ${event}`);
     onDone();
+    onClose();
   };
   return (
-    <Confirm title="Fire an event" confirm="Fire" writes disabled={event === ""} onConfirm={fire} onClose={onClose}>
+    <FormDialog title="Fire an event" submit="Fire" writes disabled={event === ""} check="nothing-shown" run={fire} onClose={onClose}>
       <label class="field"><span>Name</span><input value={name} onInput={({ currentTarget }) => setName(currentTarget.value)} autocomplete="off" spellcheck={false} /></label>
       <label class="field"><span>Payload (some hundred bytes)</span><textarea rows={3} value={payload} onInput={({ currentTarget }) => setPayload(currentTarget.value)} spellcheck={false} /></label>
       <p class="hint">Every agent of the datacenter gets it, and may run what it was configured to run.</p>
-    </Confirm>
+    </FormDialog>
   );
 }

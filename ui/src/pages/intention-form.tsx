@@ -2,7 +2,7 @@
 //
 // In a secondary datacenter, that read comes from the replica, while the write goes to the primary.
 import type { ComponentChildren, JSX } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { ActionForm } from "../action";
 import { defaultPolicy } from "../api";
 import { datacenters } from "../cluster";
@@ -12,7 +12,7 @@ import { useSelf } from "../members";
 import { NEW, intentionId, parseIntentionId, paths } from "../paths";
 import { may, mayWrite } from "../permissions";
 import { go, isElsewhere, setGuard } from "../router";
-import { Confirm } from "../dialog";
+import { Confirm, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
 import { Button, Command, Facts, Link, Notice, PageHead } from "../ui";
@@ -103,7 +103,7 @@ function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Elemen
 function EditForm({ intention, gone, ...place }: Place & { intention: Intention; gone: boolean }): JSX.Element {
   /** `base`: the version that the person saw when the changes began, or was told of since. */
   const [edit, setEdit] = useTyped<{ base: Intention; changes: Changes } | undefined>("edit", undefined);
-  const [deleting, setDeleting] = useState(false);
+  const [deleting, askToDelete] = useSubject<Intention>();
   const { DestinationName: destination, Permissions: permissions, Meta = {}, JWT, ID } = intention;
   const editable = isEditable(intention) && !gone;
   let current = intention;
@@ -137,7 +137,7 @@ function EditForm({ intention, gone, ...place }: Place & { intention: Intention;
       <Form
         dc={place.dc} destination={destination} label={editable ? "Save" : ""} check={check} onSave={save} changed={edit !== undefined && !gone} ready={edit !== undefined}
         disabled={!editable || may("intention:write", destination) !== true}
-        actions={<Button kind="danger" icon="trash" writes={["intention:write", destination]} onClick={() => setDeleting(true)}>Delete</Button>}
+        actions={<Button kind="danger" icon="trash" writes={["intention:write", destination]} onClick={() => askToDelete(intention)}>Delete</Button>}
       >
         <Fields intention={{ ...intention, ...edit?.changes }} onChange={(more) => setEdit({ base: edit?.base ?? intention, changes: { ...edit?.changes, ...more } })} />
       </Form>
@@ -151,7 +151,7 @@ function EditForm({ intention, gone, ...place }: Place & { intention: Intention;
           <Command text={`pyconsul config read ${entry}`} />
         </Notice>
       )}
-      {deleting && <DeleteDialog {...place} intention={intention} onClose={() => setDeleting(false)} />}
+      {deleting && <DeleteDialog {...place} subject={deleting} />}
     </>
   );
 }
@@ -160,8 +160,8 @@ function changedMeanwhile({ Action, Description }: Intention): string {
   return `Somebody else has changed this intention meanwhile. It now ${Action ? `says ${Action}` : "has HTTP permissions"}${Description ? `, with the description “${Description}”` : ""}.`;
 }
 
-function DeleteDialog({ intention, onClose, ...place }: Place & { intention: Intention; onClose: () => void }): JSX.Element {
-  const [seen, setSeen] = useState(intention);
+function DeleteDialog({ subject, ...place }: Place & { subject: Subject<Intention> }): JSX.Element {
+  const seen = subject.shown;
   const others = (useIntentions().data.value ?? []).filter((each) => intentionId(each) !== intentionId(seen));
   const next = findDeciding(others, seen);
   const isLast = !others.some((each) => hasDestination(each, seen.DestinationName));
@@ -169,7 +169,7 @@ function DeleteDialog({ intention, onClose, ...place }: Place & { intention: Int
   const check = async () => {
     current = findExact(await readIntentions(), seen);
     if (current && !isSame(current, seen)) {
-      setSeen(current);
+      subject.show(current);
       throw new Error(`${changedMeanwhile(current)} Press Delete again to delete that.`);
     }
   };
@@ -178,7 +178,7 @@ function DeleteDialog({ intention, onClose, ...place }: Place & { intention: Int
     backToList(place, `Deleted ${endsLabel(seen)}`);
   };
   return (
-    <Confirm title={`Delete ${endsLabel(seen)}?`} confirm="Delete" danger writes={["intention:write", seen.DestinationName]} onClose={onClose} check={check} onConfirm={confirm}>
+    <Confirm subject={subject} title={`Delete ${endsLabel(seen)}?`} confirm="Delete" danger writes={["intention:write", seen.DestinationName]} check={check} onConfirm={confirm}>
       <p class="break">
         It says <ActionOf intention={seen} />. Without it, {next ? <>{endsLabel(next)} decides: <ActionOf intention={next} /></> : <>the default policy decides{defaultPolicy.value && <>: <ActionOf intention={{ Action: defaultPolicy.value }} /></>}</>}.
       </p>

@@ -2,14 +2,13 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { type Token, linkNames, tokenName, tryToken } from "../acl";
-import { ActionForm } from "../action";
 import { chooseAgain } from "../first-page";
 import { formatDate, codePoint } from "../format";
 import { useLive } from "../live";
 import { logOut } from "../logout";
 import { access, tokenUnknown } from "../permissions";
 import { isTokenKept, loginOpen, setToken, token } from "../settings";
-import { Dialog } from "../dialog";
+import { Dialog, FormDialog } from "../dialog";
 import { toast } from "../toasts";
 import { Button, Facts } from "../ui";
 import { Waiting } from "../waiting";
@@ -78,14 +77,12 @@ function LoginForm({ onClose }: { onClose: () => void }): JSX.Element {
     void chooseAgain();
   };
   return (
-    <Dialog title="Log in with a token" onClose={onClose}>
-      <ActionForm
-        inDialog submit="Log in" disabled={secret === ""} check={check} run={logIn}
-        buttons={<><Button onClick={onClose}>Cancel</Button>{tokenUnknown.value && <Button onClick={logOut}>Log out</Button>}</>}
-      >
-        <label class="field"><span>Secret ID</span><input type="password" value={secret} onInput={(event) => setSecret(event.currentTarget.value.trim())} autocomplete="off" /></label>
-        <label class="check"><input type="checkbox" checked={keep} onChange={(event) => setKeep(event.currentTarget.checked)} />Keep it in this browser after the tab is closed</label>
-      </ActionForm>
-    </Dialog>
+    <FormDialog
+      title="Log in with a token" submit="Log in" disabled={secret === ""} check={check} run={logIn} onClose={onClose}
+      buttons={tokenUnknown.value && <Button onClick={logOut}>Log out</Button>}
+    >
+      <label class="field"><span>Secret ID</span><input type="password" value={secret} onInput={(event) => setSecret(event.currentTarget.value.trim())} autocomplete="off" /></label>
+      <label class="check"><input type="checkbox" checked={keep} onChange={(event) => setKeep(event.currentTarget.checked)} />Keep it in this browser after the tab is closed</label>
+    </FormDialog>
   );
 }

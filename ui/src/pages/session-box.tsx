@@ -6,24 +6,31 @@ import { outdated } from "../failures";
 import { formatDuration, formatNanos, joinWords, plural } from "../format";
 import { folderPath, keyPath, paths } from "../paths";
 import { type Session, atLeast, readSession, sessionName, timeLeft, useSessions } from "../sessions";
-import { Confirm } from "../dialog";
+import { Confirm, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { Button, Facts, Link, Notice, PathText, Status } from "../ui";
 
 export function SessionBox({ dc, id, heldKey }: { dc: string; id: string; heldKey: string }): JSX.Element {
   const sessions = useSessions();
   const session = sessions.data.value?.find(({ ID }) => ID === id);
-  const [ending, setEnding] = useState(false);
-  if (!session) {
-    return <Notice level="none" title={`Locked by session ${id}`} />;
-  }
-  const left = timeLeft(session, sessions.at.value);
+  const [ending, askToEnd] = useSubject<Session>();
+  return (
+    <>
+      {session ? <Holder dc={dc} session={session} heldKey={heldKey} readAt={sessions.at.value} onEnd={() => askToEnd(session)} /> : <Notice level="none" title={`Locked by session ${id}`} />}
+      {ending && <EndSession subject={ending} onDone={sessions.refresh} />}
+    </>
+  );
+}
+
+function Holder({ dc, session, heldKey, readAt, onEnd }: { dc: string; session: Session; heldKey: string; readAt: number; onEnd: () => void }): JSX.Element {
+  const id = session.ID;
+  const left = timeLeft(session, readAt);
   const held = session.HeldKeys ?? [];
   return (
     <section class="panel lock-box" aria-label="Lock">
       <div class="panel-head">
         <h2>Locked</h2>
-        <Button kind="danger" writes={["session:write", session.Node]} onClick={() => setEnding(true)}>Invalidate session</Button>
+        <Button kind="danger" writes={["session:write", session.Node]} onClick={onEnd}>Invalidate session</Button>
       </div>
       <Facts
         facts={[
@@ -36,7 +43,6 @@ export function SessionBox({ dc, id, heldKey }: { dc: string; id: string; heldKe
           ...(held.some((key) => key !== heldKey) ? [["Also holds", <HeldKeys dc={dc} held={held} except={heldKey} shown={10} />] as [string, JSX.Element]] : []),
         ]}
       />
-      {ending && <EndSession session={session} onClose={() => setEnding(false)} onDone={sessions.refresh} />}
     </section>
   );
 }
@@ -55,18 +61,28 @@ function behaviorText(session: Session): string {
   return session.Behavior === "delete" ? "its keys are deleted" : "its keys are released";
 }
 
-export function EndSession({ session, onClose, onDone }: { session: Session; onClose: () => void; onDone: () => void }): JSX.Element {
-  /** What the user confirms does not change under the pointer. */
-  const [held, setHeld] = useState(session.HeldKeys);
+/** As in "acquired a/b and released 2 keys"; "" if the session holds the same keys. */
+function changeOfKeys({ HeldKeys: before = [] }: Session, { HeldKeys: after = [] }: Session): string {
+  const part = (verb: string, keys: string[]) => (keys.length === 0 ? [] : `${verb} ${keys.length === 1 ? keys[0] : plural(keys.length, "key")}`);
+  return [part("acquired", after.filter((key) => !before.includes(key))), part("released", before.filter((key) => !after.includes(key)))].flat().join(" and ");
+}
+
+export function EndSession({ subject, onDone }: { subject: Subject<Session>; onDone: () => void }): JSX.Element {
+  const session = subject.shown;
+  const held = session.HeldKeys;
+  /** Offered after a refusal: a session that takes one lock after another would never pass the check. */
+  const [regardless, setRegardless] = useState<boolean>();
   const name = sessionName(session);
   const fate = session.Behavior === "delete" ? "deleted" : "released";
   const check = async () => {
     const now = await readSession(session.ID);
     if (!now) throw outdated("the session ended");
-    const acquired = now.HeldKeys?.filter((key) => !held?.includes(key)) ?? [];
-    if (acquired.length === 0) return;
-    setHeld([...new Set([...acquired, ...(now.HeldKeys ?? [])])]);
-    throw outdated(`the session acquired ${acquired.length === 1 ? acquired[0] : plural(acquired.length, "key")}`);
+    const change = changeOfKeys(session, now);
+    if (!change || regardless) return;
+    // New keys come first, since only a few are named.
+    subject.show({ ...now, HeldKeys: now.HeldKeys && [...new Set([...now.HeldKeys.filter((key) => !held?.includes(key)), ...now.HeldKeys])] });
+    setRegardless(false);
+    throw outdated(`the session ${change}`);
   };
   const invalidate = async () => {
     await call("PUT", `session/destroy/${encodeURIComponent(session.ID)}`);
@@ -74,7 +90,7 @@ export function EndSession({ session, onClose, onDone }: { session: Session; onC
     onDone();
   };
   return (
-    <Confirm title={`Invalidate session ${name}`} confirm="Invalidate" danger writes={["session:write", session.Node]} check={check} onConfirm={invalidate} onClose={onClose}>
+    <Confirm subject={subject} title={`Invalidate session ${name}`} confirm="Invalidate" danger writes={["session:write", session.Node]} check={check} onConfirm={invalidate}>
       <p>
         {held === undefined ? `The keys that it holds will be ${fate}.`
           : held.length === 0 ? `It holds no key${partly.value ? " that you may read" : ""}.`
@@ -82,6 +98,9 @@ export function EndSession({ session, onClose, onDone }: { session: Session; onC
         {held && partly.value && ` Keys that are hidden from you will be ${fate} too.`}
       </p>
       <p class="hint">Whoever created it is told by its next renewal, and may create another.</p>
+      {regardless !== undefined && (
+        <label class="check"><input type="checkbox" checked={regardless} onChange={(event) => setRegardless(event.currentTarget.checked)} />Also if its keys change again</label>
+      )}
     </Confirm>
   );
 }

@@ -1,8 +1,8 @@
 // Sessions and locks: who holds what, for how long, and how to end it.
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import { partly } from "../api";
 import { useChanged } from "../changed";
+import { useSubject } from "../dialog";
 import { ListTools, NothingFound, searchText } from "../facets";
 import { matcher } from "../filter";
 import { formatDuration, formatNanos, plural } from "../format";
@@ -41,7 +41,7 @@ export function SessionsPage({ dc }: { dc: string }): JSX.Element {
 }
 
 export function SessionTable({ dc, sessions, readAt, refresh, changed }: { dc: string; sessions: Session[]; readAt: number; refresh: () => void; changed?: ReadonlySet<string> }): JSX.Element {
-  const [ending, setEnding] = useState<Session | null>(null);
+  const [ending, askToEnd] = useSubject<Session>();
   const columns: Column<Session>[] = [
     {
       id: "Name", title: "Session", main: true, width: "minmax(0, 2fr)", sort: (a, b) => compareText(sessionName(a), sessionName(b)),
@@ -67,12 +67,12 @@ export function SessionTable({ dc, sessions, readAt, refresh, changed }: { dc: s
     { id: "ttl", title: "TTL", width: "4.5rem", wideOnly: true, render: ({ TTL }) => formatDuration(TTL) || "none" },
     { id: "behavior", title: "At its end", width: "7.5rem", render: ({ Behavior }) => (Behavior === "delete" ? "keys deleted" : "keys released") },
     { id: "delay", title: "Lock delay", width: "6rem", numeric: true, wideOnly: true, render: ({ LockDelay }) => formatNanos(LockDelay) },
-    { id: "actions", title: "", width: "7rem", render: (session) => <Button kind="small" writes={["session:write", session.Node]} onClick={() => setEnding(session)}>Invalidate<span class="sr-only"> {sessionName(session)}</span></Button> },
+    { id: "actions", title: "", width: "7rem", render: (session) => <Button kind="small" writes={["session:write", session.Node]} onClick={() => askToEnd(session)}>Invalidate<span class="sr-only"> {sessionName(session)}</span></Button> },
   ];
   return (
     <>
       <DataTable label="Sessions" columns={columns} rows={sessions} rowKey={({ ID }) => ID} defaultSort="Node:asc" changed={changed} />
-      {ending && <EndSession session={ending} onClose={() => setEnding(null)} onDone={refresh} />}
+      {ending && <EndSession subject={ending} onDone={refresh} />}
     </>
   );
 }

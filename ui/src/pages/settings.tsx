@@ -2,7 +2,7 @@
 import type { Signal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { Confirm } from "../dialog";
+import { FormDialog } from "../dialog";
 import { setPaused } from "../live";
 import { logOut } from "../logout";
 import { access } from "../permissions";
@@ -41,9 +41,9 @@ export function SettingsPage(): JSX.Element {
       <h2>Reset</h2>
       <p class="actions"><Button onClick={() => { forgetPlaces(); toast("Bookmarks and recent keys are forgotten"); }}>Forget bookmarks and recent keys</Button> <Button onClick={() => setResetting(true)}>Reset all settings</Button></p>
       {resetting && (
-        <Confirm title="Reset all settings?" confirm="Reset" danger onConfirm={reset} onClose={() => setResetting(false)}>
+        <FormDialog title="Reset all settings?" submit="Reset" danger check="nothing-shown" run={() => { reset(); setResetting(false); }} onClose={() => setResetting(false)}>
           <p>This also forgets your bookmarks and recent keys, and cannot be undone.</p>
-        </Confirm>
+        </FormDialog>
       )}
     </>
   );

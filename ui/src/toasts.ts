@@ -1,10 +1,7 @@
 // Short messages about what was just done, some with an offer to undo it.
 import { signal } from "@preact/signals";
-import type { JSX } from "preact";
-import { ActionButton } from "./action";
 import { type Action, feed, tell, withdraw } from "./feed";
-import { Icon } from "./icons";
-import type { Level } from "./ui";
+import type { Level } from "./icons";
 
 export interface Toast {
   id: number;
@@ -13,7 +10,7 @@ export interface Toast {
   action?: Action;
 }
 
-const toasts = signal<Toast[]>([]);
+export const toasts = signal<Toast[]>([]);
 let toastId = 0;
 const TOAST_MS = 6000;
 const TOAST_ACTION_MS = 30_000;
@@ -27,7 +24,7 @@ export function toast(text: string, level: Level = "ok", action?: Action): void 
   if (level !== "bad") setTimeout(() => dismiss(id), action ? TOAST_ACTION_MS : TOAST_MS);
 }
 
-function dismiss(id: number): void {
+export function dismiss(id: number): void {
   toasts.value = toasts.value.filter((each) => each.id !== id);
 }
 
@@ -41,22 +38,4 @@ export function perform(action: Action): unknown {
 export function withdrawActions(concerns: (key: string) => boolean): void {
   toasts.value = toasts.value.filter(({ action }) => !action?.keys.some(concerns));
   for (const { action } of feed.peek()) if (action?.keys.some(concerns)) withdraw(action);
-}
-
-export function Toasts(): JSX.Element {
-  return (
-    <div class="toasts" role="status" aria-live="polite">
-      {toasts.value.map(({ id, text, level, action }) => (
-        <div key={id} class={`toast ${level}`}>
-          <Icon name={level} />
-          <span>{text}</span>
-          {action && <ActionButton kind="small" run={() => perform(action)}>{action.label}</ActionButton>}
-          <button type="button" class="button small icon-only" onClick={() => dismiss(id)}>
-            <Icon name="bad" />
-            <span class="sr-only">Dismiss</span>
-          </button>
-        </div>
-      ))}
-    </div>
-  );
 }
