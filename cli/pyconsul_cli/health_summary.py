@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul.model.healthy import is_healthy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,11 +47,19 @@ def summary_lines(summary: Fields, status: str, *, is_partial: bool, is_whole: b
     services = [each for each in summary.get("Services", ()) if not status or each[status.capitalize()]]
     lines = [_outage(each, is_partial) for each in services if not each["Passing"]]
     degraded = [_degraded(each) for each in services if each["Passing"]]
-    flapping = [each for each in summary.get("Checks", ()) if each["Flapping"] and status in ("", each["Status"])]
+    checks = summary.get("Checks", ())
+    flapping = [each for each in checks if each["Flapping"] and status in ("", known_status(each["Status"]))]
     for some, what in ((degraded, "services are degraded"), (sorted(map(_flapping, flapping)), "checks are flapping")):
         is_cut = not is_whole and len(some) > LINES_MAX + 1
         lines += [*some[:LINES_MAX], f"{len(some) - LINES_MAX:,} more {what}; -detailed lists them"] if is_cut else some
     return lines
+
+
+def known_status(status: str) -> str:
+    """Returns passing, warning or critical for a check's status, which may be any text, as discovery judges it."""
+    if is_healthy([status], only_passing=True):
+        return "passing"
+    return "warning" if is_healthy([status], only_passing=False) else "critical"
 
 
 def since(time: str | None) -> str:

@@ -10,7 +10,7 @@ from pyconsul.codec.quote import quote
 from pyconsul.model.sync import SYNC_REFUSED_TAG
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from pyconsul_cli.health_summary import read_summary, since, summary_lines
+from pyconsul_cli.health_summary import known_status, read_summary, since, summary_lines
 from pyconsul_cli.hint_tools import command_line, start_of
 from pyconsul_cli.hints import NAMES_MAX, hidden_results
 from pyconsul_cli.terminal import INDENT, one_line
@@ -155,10 +155,10 @@ def _require(is_found: bool, what: str, client: Client, response: Answer) -> Non
 
 
 def _state(check: Check) -> str:
-    """Classifies a failing check as maintenance, warning or critical. An unknown status counts as critical."""
+    """Classifies a failing check as maintenance, warning or critical. An unknown status counts as a warning."""
     if check["CheckID"] == NODE_CHECK or check["CheckID"].startswith(SERVICE_CHECK):
         return MAINTENANCE
-    return WARNING if check.get("Status") == WARNING else CRITICAL
+    return known_status(check.get("Status", ""))
 
 
 def _names(check: Check) -> tuple[str, str, str]:

@@ -15,7 +15,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pyconsul.api.acl_filter import AclFilter
-from pyconsul.model.catalog import NODE_MAINTENANCE, PASSING, SERVICE_MAINTENANCE, WARNING, Check, Service
+from pyconsul.model.catalog import NODE_MAINTENANCE, PASSING, SERVICE_MAINTENANCE, Check, Service
+from pyconsul.model.healthy import is_healthy
 from pyconsul.state.status_history import CHANGE, Key, StatusChange, changes_in, key_of
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import in_batches
@@ -170,7 +171,7 @@ class HealthSummary:
 
 
 def _state_of_failing(check: Check) -> int:
-    """Classifies a failing check as maintenance, warning or critical. An unknown status counts as critical."""
+    """Classifies a failing check as maintenance, warning or critical. An unknown status counts as a warning."""
     if check.check_id == NODE_MAINTENANCE or check.check_id.startswith(SERVICE_MAINTENANCE):
         return _MAINTENANCE
-    return _WARNING if check.status == WARNING else _CRITICAL
+    return _WARNING if is_healthy([check.status], only_passing=False) else _CRITICAL

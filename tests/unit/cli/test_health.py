@@ -78,6 +78,13 @@ def test_the_exit_code_follows_the_health_status(
     assert got == code and (stdout + stderr).endswith(f"{last}\n")
 
 
+def test_a_check_with_an_unknown_status_is_listed_as_a_warning(run: Run, agent: CannedAgent) -> None:
+    agent.says(ANY, [check("n1", "degraded", "api", Output="slow")])
+    code, stdout, _ = run("health", "-status=warning", environ=agent.environ)
+    assert (code, stdout.splitlines()[1:]) == (2, ["warning  api      n1    alive  slow"])
+    assert run("health", "-status=critical", environ=agent.environ)[:2] == (0, "No check has the status critical.\n")
+
+
 def test_health_of_a_service_includes_the_failing_checks_of_its_node(run: Run, agent: CannedAgent) -> None:
     down = check("n1", "critical", Output="Agent not live")
     on_n1 = {"Node": {"Node": "n1"}, "Checks": [down, check("n1", "passing", "web")]}

@@ -57,6 +57,13 @@ async def test_summary_lists_services_on_a_dead_node_and_services_with_all_insta
     assert [(each["CheckID"], each["Since"]) for each in checks] == [(SERF_CHECK_ID, at(4))]
 
 
+async def test_summary_counts_an_unknown_status_as_a_warning() -> None:
+    agent = TimedAgent()
+    agent.report(2, "a", "web", "degraded")
+    (web,) = (await agent.ask("GET", SUMMARY))["Services"]
+    assert (web["Passing"], web["Warning"], web["Critical"]) == (0, 1, 0)
+
+
 async def test_an_outage_dates_from_the_deregistration_of_the_last_passing_instance() -> None:
     agent = with_dead_node()
     agent.clock.now = 9 * 60
