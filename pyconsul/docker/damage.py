@@ -31,16 +31,22 @@ class RepairWrite(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Damage(msgspec.Struct, frozen=True, rename="pascal"):
-    """One inconsistency in Docker's network keys, with the transaction (``changes``) that repairs it.
+    """One inconsistency in Docker's network keys, with the transaction that repairs it.
 
     ``what`` briefly describes the problem, and ``harm`` its consequences. ``network`` is the affected network's ID, or
-    "".
+    "". ``absent`` has the keys of deleted networks, whose return would make the ``changes`` harmful.
     """
 
     what: str
     harm: str
     network: str
     changes: list[RepairWrite]
+    absent: list[str] = []
+
+    def operations(self) -> list[dict[str, Any]]:
+        """Returns the repair as the request body of ``/v1/txn``."""
+        guards = [{"KV": {"Verb": "check-not-exists", "Key": key}} for key in self.absent]
+        return guards + [change.operation() for change in self.changes]
 
 
 def deletion(entry: KVEntry) -> RepairWrite:

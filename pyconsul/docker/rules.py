@@ -9,8 +9,8 @@ cannot be read, nothing that may depend on it is considered unused.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
-from itertools import islice
+from collections.abc import Callable, Hashable, Iterable
+from itertools import batched, islice
 
 import msgspec
 
@@ -25,6 +25,9 @@ SCAN_INTERVAL_SECONDS = 5.0
 
 CHANGES_MAX = 64
 """The most operations in one transaction. The next scan finds what did not fit into a repair."""
+
+ABSENT_MAX = CHANGES_MAX // 2
+"""The most operations in one transaction that require a deleted network to be still absent."""
 
 FIRST_VXLAN_ID = 256
 VXLAN_IDS_MAX = 1000
@@ -104,12 +107,18 @@ def _differently_counted(scan: Scan) -> dict[str, Hashable]:
 
 def orphaned_keys(before: Scan, now: Scan) -> list[Damage]:
     """Finds the keys that deleted networks have left behind."""
-    entries = [entry for network in _persistent(_orphaned, before, now) for entry in now.keys_of(network)]
-    harm = "Engines neither need nor remove them."
-    return [
-        Damage(f"{_plural(len(some), 'key')} without a network", harm, "", list(map(deletion, some)))
-        for some in (entries[at : at + CHANGES_MAX] for at in range(0, len(entries), CHANGES_MAX))
-    ]
+    left = [(network, entry) for network in _persistent(_orphaned, before, now) for entry in now.keys_of(network)]
+    damages = []
+    for some in batched(left, CHANGES_MAX - ABSENT_MAX, strict=False):
+        what, harm = f"{_plural(len(some), 'key')} without a network", "Engines neither need nor remove them."
+        absent = _network_keys(now, {network for network, _ in some})
+        damages.append(Damage(what, harm, "", [deletion(entry) for _, entry in some], absent))
+    return damages
+
+
+def _network_keys(scan: Scan, networks: Iterable[str]) -> list[str]:
+    """Returns the keys that these networks had, as many as a repair can require to be absent."""
+    return [f"{scan.root}network/{network}/" for network in sorted(networks)[:ABSENT_MAX]]
 
 
 def _orphaned(scan: Scan) -> dict[str, Hashable]:
@@ -119,7 +128,8 @@ def _orphaned(scan: Scan) -> dict[str, Hashable]:
 
 def unused_pools(before: Scan, now: Scan) -> list[Damage]:
     """Finds the address pools that no network uses."""
-    unused = _persistent(_pools_without_network, before, now)[: CHANGES_MAX - 1]
+    absent = _network_keys(now, _orphaned(now))
+    unused = _persistent(_pools_without_network, before, now)[: CHANGES_MAX - 1 - len(absent)]
     if not unused:
         return []
     changes = [deletion(now.addresses[pool]) for pool in unused if pool in now.addresses]
@@ -129,9 +139,8 @@ def unused_pools(before: Scan, now: Scan) -> list[Damage]:
     what = (
         f"{_plural(len(unused), 'address pool')} without a network: {_few([pool.split('/', 1)[1] for pool in unused])}"
     )
-    return [
-        Damage(what, "Docker refuses these addresses to new networks: “Pool overlaps with other one”.", "", changes)
-    ]
+    harm = "Docker refuses these addresses to new networks: “Pool overlaps with other one”."
+    return [Damage(what, harm, "", changes, absent)]
 
 
 def _without(pools: Pools, unused: list[str]) -> Pools:
@@ -170,7 +179,8 @@ def unused_vxlan_ids(before: Scan, now: Scan) -> list[Damage]:
     value.sequence = NumberSet.decode(value.sequence).without(number - FIRST_VXLAN_ID for number in unused).encode()
     what = f"{_plural(len(unused), 'VXLAN id')} without a network: {_few(list(map(str, unused)))}"
     harm = "New networks cannot have them. There are 16 million, so this does no harm for long."
-    return [Damage(what, harm, "", [new_value(now.vxlan_ids, msgspec.json.encode(value))])]
+    change = new_value(now.vxlan_ids, msgspec.json.encode(value))
+    return [Damage(what, harm, "", [change], _network_keys(now, _orphaned(now)))]
 
 
 def _vxlan_ids_without_network(scan: Scan) -> dict[int, Hashable]:

@@ -85,7 +85,7 @@ def _repair(client: Client, root: str, damages: list[Damage]) -> int:
     for damage in damages:
         if damage not in still:
             continue
-        body = json.encode([change.operation() for change in damage.changes])
+        body = json.encode(damage.operations())
         with failing("Error writing to Consul agent"):
             response = client.request("PUT", "/v1/txn", body=body)
             if response.status != 409:

@@ -2,7 +2,7 @@
 
 Consul has no such endpoint. To repair a damage, a client sends one transaction with an operation for each of its
 ``Changes``, with the change's ``Key``, ``Index`` and ``Flags``: ``cas`` with ``After`` as the value, or ``delete-cas``
-if ``After`` is null.
+if ``After`` is null. The transaction also has a ``check-not-exists`` for each key in ``Absent``.
 """
 
 from __future__ import annotations

@@ -64,8 +64,11 @@ class Engines:
 
     def cure(self, damage: Damage) -> bool:
         """Whether the transaction was taken."""
-        fields = [change.operation()["KV"] for change in damage.changes]
-        ops = [KVOp(f["Verb"], f["Key"].encode(), f.get("Value", b""), f.get("Flags", 0), f["Index"]) for f in fields]
+        fields = [operation["KV"] for operation in damage.operations()]
+        ops = [
+            KVOp(f["Verb"], f["Key"].encode(), f.get("Value", b""), f.get("Flags", 0), f.get("Index", 0))
+            for f in fields
+        ]
         result = self._do(commands.Txn(list(ops)))
         assert isinstance(result, TxnResult)
         return not result.errors

@@ -148,8 +148,22 @@ def test_repair_of_many_orphaned_keys_is_split_into_several_transactions() -> No
     engines = busy_engines()
     for number in range(100):
         engines.write(f"endpoint/gone/{number}/", {})
-    assert list(damages_of(engines)) == [f"{count} keys without a network" for count in (64, 36)]
+        engines.write(f"endpoint_count/gone{number}/", {})
+    look = engines.look()
+    damages = find_damages(look, look)
+    assert sum(len(damage.changes) for damage in damages) == 200
+    assert max(len(damage.operations()) for damage in damages) == 64
     assert cure_all(engines) == 1
+
+
+def test_no_repair_writes_anything_if_the_deleted_network_has_returned_since_the_scan() -> None:
+    engines = busy_engines()
+    network = json.loads(engines.stored()["network/n/"])
+    engines.delete("network/n/")
+    look = engines.look()
+    damages = find_damages(look, look)
+    engines.write("network/n/", network)
+    assert [engines.cure(damage) for damage in damages] == [False] * 3  # its keys, its pool and its VXLAN ID
 
 
 def test_repair_writes_nothing_if_a_key_changed_since_the_scan() -> None:
