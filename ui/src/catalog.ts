@@ -1,93 +1,28 @@
-// The tab's copy of the catalog: read once, then kept up to date by the rows that change.
-import { signal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
-import { partly } from "./api";
-import { type Catalog, type CatalogNode, type CheckRow, type NodeRow, type ServiceRow, catalogOf, nodeOf } from "./health";
-import { useLive } from "./live";
+// The catalog as pages show it: with the instances of lost servers, and with the reason why it may lack others.
+import { useMemo } from "preact/hooks";
+import { useCatalogCopy } from "./catalog-copy";
+import { type Coverage, coverageOf } from "./coverage";
+import { type Catalog, catalogOf } from "./health";
+import { type LostServer, useLosses } from "./lost-servers";
+import { useMembers } from "./members";
 
-interface Row {
-  Node?: NodeRow;
-  /** `Tags` may be the number of a list that the response had before. */
-  Service?: Omit<ServiceRow, "Tags"> & { Node: string; Tags: string[] | number };
-  Check?: CheckRow;
-  Removed?: { Table: string; Node: string; ID: string };
+export interface LiveCatalog {
+  /** undefined until the members have been read too: without them, a catalog that has lost a server looks healthy. */
+  catalog: Catalog | undefined;
+  coverage: Coverage;
+  lost: LostServer[];
+  error: Error | null;
 }
 
-interface Changes {
-  Cursor: string;
-  Reset: boolean;
-  Partial: boolean;
-  Rows: Row[];
-}
-
-/** The rows of one node. Keys are in lower case, because names and IDs are case-insensitive. */
-interface NodeRows {
-  node?: NodeRow;
-  services: Map<string, ServiceRow>;
-  checks: Map<string, CheckRow>;
-  /** Derived from the rows; undefined after they changed. */
-  derived?: CatalogNode;
-}
-
-interface Copy {
-  cursor: string;
-  nodes: Map<string, NodeRows>;
-  catalog: Catalog;
-}
-
-/** Changes `old` in place. It is returned itself if no row changed, so that nothing is drawn again. */
-function applyChanges(old: Copy | undefined, { Cursor: cursor, Reset, Partial, Rows }: Changes): Copy {
-  if (old && !Reset && Rows.length === 0) return Object.assign(old, { cursor });
-  const nodes = old && !Reset ? old.nodes : new Map<string, NodeRows>();
-  const changing = (name: string) => {
-    const rows: NodeRows = nodes.get(name.toLowerCase()) ?? { services: new Map(), checks: new Map() };
-    nodes.set(name.toLowerCase(), rows);
-    rows.derived = undefined;
-    return rows;
-  };
-  const tagLists: string[][] = [];
-  for (const { Node: node, Service: service, Check: check, Removed: removed } of Rows) {
-    if (node) changing(node.Node).node = node;
-    if (check) changing(check.Node).checks.set(check.CheckID.toLowerCase(), check);
-    if (service) {
-      const number = typeof service.Tags === "number" ? service.Tags : tagLists.push(service.Tags) - 1;
-      changing(service.Node).services.set(service.ID.toLowerCase(), { ...service, Tags: tagLists[number] });
-    }
-    if (removed?.Table === "nodes") changing(removed.Node).node = undefined;
-    else if (removed) changing(removed.Node)[removed.Table as "services" | "checks"].delete(removed.ID.toLowerCase());
-  }
-  const derived: CatalogNode[] = [];
-  for (const [name, rows] of nodes) {
-    if (rows.node) derived.push((rows.derived ??= nodeOf(rows.node, [...rows.services.values()], [...rows.checks.values()])));
-    else nodes.delete(name);
-  }
-  derived.sort((a, b) => (a.Node < b.Node ? -1 : 1));
-  return { cursor, nodes, catalog: catalogOf(derived, Partial) };
-}
-
-type Dump = (NodeRow & { Services: ServiceRow[] | null; Checks: CheckRow[] | null })[];
-
-function fromDump(_: unknown, dump: Dump | null): { catalog: Catalog } {
-  const nodes = (dump ?? []).map(({ Services, Checks, ...node }) => nodeOf(node, Services ?? [], Checks ?? []));
-  return { catalog: catalogOf(nodes, partly.peek()) };
-}
-
-/** A dump of 5,000 nodes with 20,000 instances is read every 30 s. */
-const DUMP_REST_MS = 1.2;
-const restAfterDump = ({ catalog }: { catalog: Catalog }) => DUMP_REST_MS * catalog.nodes.reduce((sum, { instances }) => sum + 1 + instances.length, 0);
-
-/** Servers of Consul and of older releases do not tell changes: they are asked for the whole catalog each time. */
-const dumps = signal(false);
-
-export function useCatalog(): { catalog: Catalog | undefined; error: Error | null } {
-  const changes = useLive<Copy>(dumps.value ? null : "internal/ui/catalog-changes", { merge: applyChanges, cursorOf: ({ cursor }) => cursor });
-  const dump = useLive<{ catalog: Catalog }>(dumps.value ? "internal/ui/nodes" : null, { merge: fromDump, restMs: restAfterDump });
-  const unknown = [404, 501].includes(changes.status.value);
-  const { data, error } = dumps.value ? dump : changes;
-  const catalog = data.value?.catalog;
-  useEffect(() => {
-    if (unknown) dumps.value = true;
-    if (data.peek()?.catalog.partial) partly.value = true; // `catalog` may be that of the token before
-  });
-  return { catalog, error: unknown ? null : error.value };
+export function useCatalog(): LiveCatalog {
+  const { copy, error } = useCatalogCopy();
+  const members = useMembers();
+  const registered = members.at.value > 0 || members.error.value ? copy?.catalog : undefined;
+  const losses = useLosses(registered?.nodes, copy?.departed);
+  const lostNodes = losses.servers.flatMap(({ node }) => node ?? []);
+  const catalog = useMemo(
+    () => (registered && lostNodes.length > 0 ? catalogOf([...registered.nodes, ...lostNodes], registered.partial) : registered),
+    [registered, lostNodes.map(({ Node }) => Node).join()],
+  );
+  return { catalog, coverage: coverageOf(losses.coverage, !catalog ? "unchecked" : catalog.partial ? "hidden" : "complete"), lost: losses.servers, error };
 }

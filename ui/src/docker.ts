@@ -3,9 +3,10 @@
 //
 // An engine registers as HOST:PORT in a folder, usually docker/nodes/, and is alive while a session holds that key.
 import { computed, effect, signal } from "@preact/signals";
-import { useEffect, useMemo } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { call } from "./api";
 import { leader, now } from "./cluster";
+import { type Coverage, coverageOf } from "./coverage";
 import { asText, fromBase64 } from "./bytes";
 import { locateDocker } from "./docker-location";
 import { ENGINE_KEYS, NETWORK_KEYS, USUAL, chosenPrefix, enginesFolder, foundLocation, prefixInUse } from "./docker-prefix";
@@ -81,6 +82,10 @@ export interface Docker {
   empty: boolean;
   /** Also without a network, its other keys may be left, and be damaged. */
   hasKeys: boolean;
+  /** Of the keys. Unless they are complete, a missing one is no problem. */
+  coverage: Coverage;
+  /** Of `engines`, and so of `silentHosts`. If none is registered here, they may be in a folder that has not been found. */
+  engineCoverage: Coverage;
 }
 
 type Json = Record<string, unknown>;
@@ -118,7 +123,7 @@ function bitSet(sequence: string): { total: number; used: number } | null {
   }
 }
 
-export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = prefix + ENGINE_KEYS): Docker {
+export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = prefix + ENGINE_KEYS, coverage: Coverage = "complete"): Docker {
   const engines: Engine[] = [];
   const networks = new Map<string, Network>();
   const endpoints: Endpoint[] = [];
@@ -150,7 +155,7 @@ export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = pr
       endpoint.network = network.name;
     }
   }
-  for (const network of networks.values()) judge(network, overlays.get(network.id));
+  for (const network of networks.values()) judge(network, overlays.get(network.id), coverage);
   const byName = (a: { name: string }, b: { name: string }) => (a.name < b.name ? -1 : 1);
   return {
     prefix,
@@ -162,6 +167,8 @@ export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = pr
     pools,
     empty: engines.length === 0 && networks.size === 0,
     hasKeys: entries.length > 0,
+    coverage,
+    engineCoverage: coverage,
   };
 }
 
@@ -204,12 +211,14 @@ function overlayOf(value: unknown): { subnets: Subnet[]; secure: boolean } {
   return { subnets, secure: fields.secure === true };
 }
 
-function judge(network: Network, overlay: { subnets: Subnet[]; secure: boolean } | undefined): void {
+function judge(network: Network, overlay: { subnets: Subnet[]; secure: boolean } | undefined, coverage: Coverage): void {
   if (overlay && overlay.subnets.length > 0) network.subnets = overlay.subnets;
   network.encrypted = overlay?.secure ?? false;
   if (network.inRemoval) return;
-  if (network.subnets.length === 0) network.problems.push("there is no subnet data for it");
-  else if (network.driver === "overlay" && !overlay) network.problems.push("the overlay driver stored no VXLAN id for it");
+  if (coverage === "complete") {
+    if (network.subnets.length === 0) network.problems.push("there is no subnet data for it");
+    else if (network.driver === "overlay" && !overlay) network.problems.push("the overlay driver stored no VXLAN id for it");
+  }
   const seen = new Map<string, string>();
   for (const endpoint of network.endpoints) {
     const other = endpoint.address && seen.get(endpoint.address);
@@ -283,8 +292,12 @@ export function startLookingForDocker(): void {
   });
 }
 
-/** While no engine is registered where the page reads, looks for them elsewhere: at once, after so many ms, and then ever more rarely. */
-function useLocating(wanted: boolean, everyMs: number): void {
+/**
+ * While no engine is registered where the page reads, looks for them elsewhere: at once, after so many ms, and then ever more rarely.
+ * Returns the coverage of that search.
+ */
+function useLocating(wanted: boolean, everyMs: number): Coverage {
+  const [looked, setLooked] = useState(false);
   const chosen = chosenPrefix.value;
   useEffect(() => {
     if (!wanted) return;
@@ -294,13 +307,16 @@ function useLocating(wanted: boolean, everyMs: number): void {
         if (found && (found.hasEngines || !foundLocation.peek())) foundLocation.value = found;
       },
       () => undefined, // refused, or the agent is gone: the page's own reads meet that too, and say so
-    );
+    ).then(() => setLooked(true));
     void look();
     let round = 0;
     const isPowerOfTwo = (number: number) => Number.isInteger(Math.log2(number));
     const timer = setInterval(() => visible.peek() && !paused.peek() && isPowerOfTwo(++round) && look(), everyMs);
     return () => clearInterval(timer);
   }, [wanted, chosen, token.value]);
+  if (!wanted) return "complete";
+  const mayReadAll = may("key:read", "");
+  return !looked || mayReadAll === undefined ? "unchecked" : mayReadAll ? "complete" : "hidden";
 }
 
 export interface LiveDocker {
@@ -318,9 +334,11 @@ export function useDocker(locateEveryMs: number): LiveDocker {
   const isApart = !ofEngines.startsWith(prefix);
   const apart = useLive<RawEntry[]>(isApart ? keyUrl(ofEngines) : null, { query, every: LOOK_MS });
   const [entries, engines] = [live.data.value, apart.data.value];
-  const docker = useMemo(() => decodeDocker([...(entries ?? []), ...(engines ?? [])], prefix, ofEngines), [entries, engines, prefix, ofEngines]);
+  const coverage = live.partial.value || apart.partial.value ? "hidden" : "complete";
+  const decoded = useMemo(() => decodeDocker([...(entries ?? []), ...(engines ?? [])], prefix, ofEngines, coverage), [entries, engines, prefix, ofEngines, coverage]);
   const isRead = there !== null && (!there || live.at.value > 0) && (!isApart || apart.at.value > 0);
-  useLocating(isRead && docker.engines.length === 0, locateEveryMs);
+  const engineCoverage = coverageOf(coverage, useLocating(isRead && decoded.engines.length === 0, locateEveryMs));
+  const docker = useMemo(() => ({ ...decoded, engineCoverage }), [decoded, engineCoverage]);
   if (live.next.value) return { docker: null, error: new Error(`${prefix} has more than ${formatNumber(KEYS_MAX)} keys.`) };
   return isRead ? { docker, error: null } : { docker: null, error: live.error.value ?? apart.error.value ?? known.error };
 }

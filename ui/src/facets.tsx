@@ -1,11 +1,12 @@
 // The filters of lists under Consul's names, kept in the address: `status`, `kind`, `check`, `source`, `access` narrow
 // a list, `searchproperty` says what the search looks at. Values of one filter are alternatives, filters add up.
 import type { ComponentChildren, JSX } from "preact";
+import { wordFor } from "./health";
 import { Icon } from "./icons";
 import { location_, setQueries, setQuery } from "./router";
 import { FilterBox } from "./filter-box";
 import { Button, Popup } from "./ui";
-import { Empty } from "./waiting";
+import { Placeholder } from "./waiting";
 
 export interface Facet {
   /** Of the address. */
@@ -20,6 +21,9 @@ export interface Facet {
 const FEW = 3;
 
 const NARROWING = ["status", "kind", "check", "source", "access"];
+
+/** A value of the address as the rows show it. */
+const labelOf = (name: string, value: string) => (name === "status" ? wordFor(value) : value);
 
 /** The values that the address asks for; null: all. */
 export function chosenOf(name: string): string[] | null {
@@ -59,7 +63,7 @@ function Menu({ facet, all = false }: { facet: Omit<Facet, "present">; all?: boo
         {facet.values.map((value) => (
           <label class="check" key={value}>
             <input type="checkbox" checked={chosen ? chosen.includes(value) : all} onChange={() => toggle(facet, value, all)} />
-            {value}
+            {labelOf(facet.name, value)}
           </label>
         ))}
       </fieldset>
@@ -102,8 +106,8 @@ function Facets({ facets, properties = [] }: { facets: Facet[]; properties?: str
       {chips.length > 0 && (
         <span class="marks chips" role="group" aria-label="Active filters">
           {chips.map(({ facet, value }) => (
-            <button key={`${facet.name} ${value}`} type="button" class="badge tag chip" title={`Remove the filter ${facet.title}: ${value}`} onClick={() => removeChip(facet.name, value)}>
-              {facet.title}: {value} <Icon name="bad" /><span class="sr-only">(remove)</span>
+            <button key={`${facet.name} ${value}`} type="button" class="badge tag chip" title={`Remove the filter ${facet.title}: ${labelOf(facet.name, value)}`} onClick={() => removeChip(facet.name, value)}>
+              {facet.title}: {labelOf(facet.name, value)} <Icon name="bad" /><span class="sr-only">(remove)</span>
             </button>
           ))}
           {chips.length > 1 && <button type="button" class="badge tag chip" onClick={clearFacets}>Remove all</button>}
@@ -124,12 +128,12 @@ function clearFacets(): void {
 /** An empty list because of a filter: names it and offers to drop it. */
 export function NothingFound({ what }: { what: string }): JSX.Element {
   const search = location_.value.query.get("filter") ?? "";
-  const narrowed = NARROWING.filter((name) => chosenOf(name)).map((name) => `${name} ${chosenOf(name)?.join(" or ")}`);
+  const narrowed = NARROWING.filter((name) => chosenOf(name)).map((name) => `${name} ${chosenOf(name)?.map((value) => labelOf(name, value)).join(" or ")}`);
   const only = search ? chosenOf("searchproperty") : null;
   const why = [search && `“${search}”${only ? ` in ${only.join(", ")}` : ""}`, ...narrowed].filter(Boolean);
   return (
-    <Empty title={`No ${what} match ${why.join(" and ")}`}>
+    <Placeholder title={`No ${what} match ${why.join(" and ")}`}>
       <Button onClick={() => setQueries({ filter: "", searchproperty: "", ...Object.fromEntries(NARROWING.map((name) => [name, ""])) })}>Clear the filter</Button>
-    </Empty>
+    </Placeholder>
   );
 }

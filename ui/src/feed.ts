@@ -4,7 +4,7 @@ import { leader } from "./cluster";
 import { unreachableSince } from "./api";
 import type { Docker } from "./docker";
 import type { Member } from "./members";
-import { statusPhrase } from "./members";
+import { fatePhrase } from "./members";
 
 /** What a message offers to do, once. */
 export interface Action {
@@ -57,15 +57,18 @@ const networks = follow((name) => [`Network ${name} was created`, `Network ${nam
 const endpoints = follow((name) => [`Endpoint ${name} appeared`, `Endpoint ${name} is gone`]);
 const members = follow((name) => [`Member ${name}`, ""]);
 
+/** What the token may not see any more has not been removed. */
 export function followDocker(docker: Docker): void {
+  if (docker.coverage !== "complete") return;
   engines(docker.engines.map(({ address }) => address));
   networks(docker.networks.map(({ name }) => name));
   endpoints(docker.endpoints.map(({ name, network }) => `${name} in ${network}`));
 }
 
-export function followMembers(list: Member[]): void {
+export function followMembers(list: Member[], fateOf: (member: Member) => string): void {
+  if (!list.every(fateOf)) return;
   const seen = feed.peek().length;
-  members(list.map((member) => `${member.Name} ${statusPhrase(member)}`));
+  members(list.map((member) => `${member.Name} ${fatePhrase(fateOf(member))}`));
   if (feed.peek().length !== seen) feed.value = feed.peek().filter(({ text }) => text !== "");
 }
 

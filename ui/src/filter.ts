@@ -7,7 +7,7 @@ export interface Searchable {
   fields?: Record<string, string[]>;
 }
 
-interface Term {
+export interface Term {
   not: boolean;
   field: string;
   text: string;
@@ -17,13 +17,15 @@ interface Term {
 export const META = "meta.";
 const TERM = /(-?)(?:"([^"]*)"|([^\s:"]+):(?:"((?:\\.|[^"\\])*)"|(\S*))|\S+)/g;
 
-/** Tags and metadata are labels, of which "prod" and "non-prod" are different ones. Other fields match in part. */
-const isExact = (field: string) => field === "tag" || field.startsWith(META);
+/** Fields that match only whole values: "prod" is not "non-prod", and 10.0.0.1 is not 10.0.0.11. Others match in part. */
+const EXACT = ["tag", "node", "host", "address", "network", META];
 
-function terms(search: string, fields: string[]): Term[] {
+const kindOf = (field: string) => (field.startsWith(META) ? META : field);
+
+export function termsOf(search: string, fields: string[]): Term[] {
   return [...search.toLowerCase().matchAll(TERM)].flatMap(([whole, minus, phrase, field = "", quoted, bare]) => {
     const not = minus === "-";
-    if (fields.includes(field.startsWith(META) ? META : field)) return { not, field, text: quoted?.replace(/\\(.)/g, "$1") ?? bare };
+    if (fields.includes(kindOf(field))) return { not, field, text: quoted?.replace(/\\(.)/g, "$1") ?? bare };
     const text = phrase ?? whole.slice(minus.length);
     return text ? { not, field: "", text } : [];
   });
@@ -34,26 +36,29 @@ export function termFor(field: string, value: string): string {
   return `${field}:${/[\s"]/.test(value) ? `"${value.replace(/["\\]/g, "\\$&")}"` : value}`;
 }
 
-/** The fields of a row for its metadata. */
-export function metaFields(meta: Record<string, string>): Record<string, string[]> {
+/** The fields of a row for its metadata, and for that of its node. */
+export function metaFields(...metas: (Record<string, string> | null | undefined)[]): Record<string, string[]> {
   const fields: Record<string, string[]> = {};
-  for (const [key, value] of Object.entries(meta)) (fields[META + key.toLowerCase()] ??= []).push(value);
+  for (const [key, value] of metas.flatMap((meta) => Object.entries(meta ?? {}))) (fields[META + key.toLowerCase()] ??= []).push(value);
   return fields;
 }
 
 /** Whether a search has a term for this field. */
-export const usesField = (search: string, field: string): boolean => terms(search, [field]).some((term) => term.field);
+export const usesField = (search: string, field: string): boolean => termsOf(search, [field]).some((term) => term.field);
 
 /** The words and values of `fields` that a search wants to find, or those that it has `excluded`, in small letters. */
 export function wordsOf(search: string, excluded = false, fields: string[] = []): string[] {
-  return terms(search, fields).filter(({ not }) => not === excluded).map(({ text }) => text);
+  return termsOf(search, fields).filter(({ not }) => not === excluded).map(({ text }) => text);
+}
+
+/** Whether one of a field's values has the term, be that excluded or not. `status:` takes alternatives, as its menu does. */
+export function fits(values: string[], { field, text }: Term): boolean {
+  const texts = field === "status" ? (text.match(/[^,]+/g) ?? [""]) : [text];
+  const isExact = text !== "" && EXACT.includes(kindOf(field));
+  return values.some((value) => texts.some((each) => (isExact ? value.toLowerCase() === each : value.toLowerCase().includes(each))));
 }
 
 export function matcher(search: string, fields: string[] = []): (row: Searchable) => boolean {
-  const wanted = terms(search, fields);
-  return (row) =>
-    wanted.every(({ not, field, text }) => {
-      const values = field ? (row.fields?.[field] ?? []) : [row.text];
-      return values.some((value) => (text && isExact(field) ? value.toLowerCase() === text : value.toLowerCase().includes(text))) !== not;
-    });
+  const terms = termsOf(search, fields);
+  return (row) => terms.every((term) => fits(term.field ? (row.fields?.[term.field] ?? []) : [row.text], term) !== term.not);
 }

@@ -11,6 +11,8 @@ export interface NodeRow {
   ID: string;
   Address: string;
   Meta: Record<string, string> | null;
+  /** It is a dead server that only this tab remembers (lost-servers.ts). */
+  lost?: boolean;
 }
 
 export interface ServiceRow {
@@ -39,11 +41,19 @@ export interface CheckRow {
 export const STATES = ["passing", "warning", "critical", "maintenance", "empty"] as const;
 export type State = (typeof STATES)[number];
 
+/** The word that pages show for a state. */
+export const wordFor = (state: string): string => (state === "empty" ? "none" : state);
+
+/** What `status:` finds these states by: Consul's words, and those that pages show. */
+export const wordsFor = (states: State[]): string[] => [...states, ...states.map(wordFor)];
+
+export const isFailing = (state: State): boolean => state === "critical" || state === "warning";
+
 const RANK: Record<State, number> = { critical: 0, warning: 1, maintenance: 2, passing: 3, empty: 4 };
 
 /** The worst first. */
 export const compareStates = (a: State, b: State): number => RANK[a] - RANK[b];
-export const worse = (a: State, b: State): State => (compareStates(a, b) <= 0 ? a : b);
+const worse = (a: State, b: State): State => (compareStates(a, b) <= 0 ? a : b);
 
 /** Consul marks maintenance by a critical check with the reason in its notes. */
 export const isMaintenance = ({ CheckID }: CheckRow): boolean => CheckID === "_node_maintenance" || CheckID.startsWith("_service_maintenance:");
@@ -51,28 +61,38 @@ export const isMaintenance = ({ CheckID }: CheckRow): boolean => CheckID === "_n
 /** Whether gossip says that the node of these checks has failed. */
 export const isUnreachable = (checks: CheckRow[]): boolean => checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
 
+/** The catalog stores any text as a status. As in DNS, an unknown one counts as a warning. */
 export function stateOfCheck(check: CheckRow): State {
   if (check.Status === "passing") return "passing";
   if (isMaintenance(check)) return "maintenance";
   return check.Status === "critical" ? "critical" : "warning";
 }
 
-export const stateOfChecks = (checks: CheckRow[]): State => checks.map(stateOfCheck).reduce(worse, "empty");
+/** Filters and counts use `states`. A row that has room for one shows `state`, the worst of them. */
+export interface Health {
+  state: State;
+  states: State[];
+}
 
-export interface CatalogNode extends NodeRow {
+/** The one rule: a node or instance has the state of each of its checks, but is passing only if all of them pass. */
+export function healthOf(checks: CheckRow[]): Health {
+  const states: State[] = [...new Set(checks.map(stateOfCheck))].filter((state) => state !== "passing").sort(compareStates);
+  if (states.length === 0) states.push(checks.length > 0 ? "passing" : "empty");
+  return { state: states[0], states };
+}
+
+export interface CatalogNode extends NodeRow, Health {
   /** Its own checks, without those of its services. */
   checks: CheckRow[];
-  state: State;
   instances: CatalogInstance[];
 }
 
-export interface CatalogInstance {
+/** Its health is that of its own checks and those of its node, as discovery judges it. */
+export interface CatalogInstance extends Health {
   node: CatalogNode;
   service: ServiceRow;
   /** Its own checks, without those of its node. */
   checks: CheckRow[];
-  /** By its own checks and those of its node, as discovery judges it. */
-  state: State;
 }
 
 export interface CatalogService {
@@ -92,10 +112,10 @@ export interface Catalog {
 export function nodeOf(row: NodeRow, services: ServiceRow[], checks: CheckRow[]): CatalogNode {
   const byInstance = groupBy(checks, ({ ServiceID }) => ServiceID.toLowerCase());
   const own = byInstance.get("") ?? [];
-  const node: CatalogNode = { ...row, checks: own, state: stateOfChecks(own), instances: [] };
+  const node: CatalogNode = { ...row, checks: own, ...healthOf(own), instances: [] };
   node.instances = services.map((service) => {
     const its = byInstance.get(service.ID.toLowerCase()) ?? [];
-    return { node, service, checks: its, state: worse(node.state, stateOfChecks(its)) };
+    return { node, service, checks: its, ...healthOf([...own, ...its]) };
   });
   return node;
 }
@@ -122,25 +142,26 @@ export const isProxy = ({ instances }: CatalogService): boolean => instances[0]?
 /** What registered the instance, such as Nomad; "" if its metadata does not say. */
 export const sourceOf = ({ Meta }: ServiceRow): string => Meta?.["external-source"] ?? "";
 
-export type Tally = Record<State, number>;
+/** How many things have each state. One may have several, so the counts can add up to more than `total`. */
+export type Tally = Record<State | "total", number>;
 
-export function tally(things: { state: State }[]): Tally {
-  const counts = { critical: 0, warning: 0, maintenance: 0, passing: 0, empty: 0 };
-  for (const { state } of things) counts[state]++;
+export function tally(things: Pick<Health, "states">[]): Tally {
+  const counts = { critical: 0, warning: 0, maintenance: 0, passing: 0, empty: 0, total: things.length };
+  for (const { states } of things) for (const state of states) counts[state]++;
   return counts;
 }
-
-export const totalOf = (counts: Tally): number => Object.values(counts).reduce((sum, count) => sum + count);
 
 /** The state of several instances: maintenance only if none of them is left to serve. */
 export function stateOfTally({ critical, warning, maintenance, passing, empty }: Tally): State {
   return critical ? "critical" : warning ? "warning" : passing ? "passing" : maintenance && !empty ? "maintenance" : "empty";
 }
 
-/** A service fails with its proxies, too. */
-export function stateOfService({ instances, proxies }: CatalogService): State {
-  const [own, ofProxies] = [instances, proxies].map((each) => stateOfTally(tally(each)));
-  return ofProxies === "maintenance" && own !== "empty" ? own : worse(own, ofProxies);
+/** A service has the states of its instances and of its proxies, but is passing only if none of them fails. */
+export function healthOfService({ instances, proxies }: CatalogService): Health {
+  const counts = [instances, proxies].map(tally);
+  const [own, ofProxies] = counts.map(stateOfTally);
+  const state = ofProxies === "maintenance" && own !== "empty" ? own : worse(own, ofProxies);
+  return { state, states: STATES.filter((each) => counts.some((of) => of[each] > 0) && !(each === "passing" && isFailing(state))) };
 }
 
 export function groupBy<T>(things: T[], keyOf: (thing: T) => string): Map<string, T[]> {

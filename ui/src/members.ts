@@ -1,7 +1,7 @@
 // Members, Raft servers and this agent, as the agent tells them.
 import { signal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
-import { useCatalog } from "./catalog";
+import { useCatalogCopy } from "./catalog-copy";
 import { leader, leaderlessSince } from "./cluster";
 import { type CheckRow, type NodeRow, SERVERS, type ServiceRow, isUnreachable } from "./health";
 import { type Live, useLive } from "./live";
@@ -44,9 +44,6 @@ const LEFT = WORDS.indexOf("left");
 export const FAILED = WORDS.indexOf("failed");
 
 export const statusWord = (member: Member): string => WORDS[member.Status] ?? "unknown";
-
-/** As "is alive" or "has left". */
-export const statusPhrase = (member: Member): string => `${[LEFT, FAILED].includes(member.Status) ? "has" : "is"} ${statusWord(member)}`;
 
 /** Those of the agent's own pool; of another datacenter only the servers are known. */
 export function useMembers(): Live<Member[]> {
@@ -92,7 +89,7 @@ export function useServers(): Servers {
   const members = useMembers();
   const refused = raft.status.value === 403;
   const listed = refused ? [] : (raft.data.value?.Servers ?? []);
-  const { catalog } = useCatalog();
+  const catalog = useCatalogCopy().copy?.catalog;
   const nameOf = ({ ID, Address }: RaftServer) =>
     members.data.value?.find(({ Tags }) => Tags.id === ID)?.Name ?? catalog?.nodes.find((node) => node.ID === ID)?.Node ?? Address;
   const known = listed.map((server) => (server.Node === UNNAMED ? { ...server, Node: nameOf(server) } : server));
@@ -137,13 +134,17 @@ export function quorumOf(servers: RaftServer[], members: Member[]): Quorum {
 }
 
 export const REMOVED = "failed, removed";
-const LEFT_OR_REMOVED = "left or removed";
+export const LEFT_OR_REMOVED = "left or removed";
+const PHRASES: Record<string, string> = { left: "has left", failed: "has failed", [REMOVED]: "has failed, and was removed", [LEFT_OR_REMOVED]: "has left, or was removed after a failure" };
+
+/** A result of `useFates` as "is alive" or "has left". */
+export const fatePhrase = (fate: string): string => PHRASES[fate] ?? `is ${fate}`;
 
 /**
  * Like `statusWord`, but it does not say of a dead server that it has left.
  *
  * Autopilot marks a dead server as left in the LAN pool only, so the WAN pool tells it from one that has left on purpose.
- * An agent outside that pool cannot tell.
+ * An agent outside that pool cannot tell. The fate is "" until that pool has been read.
  */
 export function useFates(members: Member[]): (member: Member) => string {
   const hasLeft = (member: Member) => isServer(member) && member.Status === LEFT;
@@ -157,17 +158,20 @@ export function useFates(members: Member[]): (member: Member) => string {
   };
 }
 
-/** A sentence for each dead server that Raft has lost, unless the living are an odd number, and at least a known `bootstrap_expect`. */
-export function useRemovedServers(servers: RaftServer[], members: Member[]): string[] {
-  const all = members.filter(isServer);
-  const alive = all.filter(({ Status }) => Status === ALIVE);
+/** True unless the living servers are an odd number, and at least a known `bootstrap_expect`. */
+export function lacksServers(members: Member[]): boolean {
+  const alive = members.filter((member) => isServer(member) && member.Status === ALIVE);
   const expected = Math.max(0, ...alive.map(({ Tags }) => Number(Tags.expect) || 0));
-  const isShort = expected < 2 || alive.length < expected || alive.length % 2 === 0;
-  const gone = all.filter(({ Name }) => isShort && !servers.some(({ Node }) => Node === Name));
+  return expected < 2 || alive.length < expected || alive.length % 2 === 0;
+}
+
+/** A sentence for each dead server that Raft has lost, until another has replaced it. */
+export function useRemovedServers(servers: RaftServer[], members: Member[]): string[] {
+  const gone = lacksServers(members) ? members.filter((member) => isServer(member) && !servers.some(({ Node }) => Node === member.Name)) : [];
   const fateOf = useFates(gone);
   return gone.flatMap((member) => {
-    if (fateOf(member) === LEFT_OR_REMOVED) return `${member.Name} has left, or was removed after a failure.`;
-    return member.Status === FAILED || fateOf(member) === REMOVED ? `${member.Name} has failed, and was removed.` : [];
+    const fate = member.Status === FAILED ? REMOVED : fateOf(member);
+    return [REMOVED, LEFT_OR_REMOVED].includes(fate) ? `${member.Name} ${fatePhrase(fate)}.` : [];
   });
 }
 

@@ -1,11 +1,13 @@
 // Networks that Docker engines share by pyconsul's plugin, as it stores them (docs/design/docker.md).
 import { asText, fromBase64 } from "./bytes";
+import { type Coverage, coverageOf } from "./coverage";
 import { SHARED, useThere } from "./docker";
 import { joinWords, shellWord } from "./format";
 import { type RawEntry, keyUrl } from "./kv";
 import { useLive } from "./live";
 
 const POLL_MS = 3000;
+const HOSTS = `${SHARED}hosts/`;
 const MTU_OPTION = "com.docker.network.driver.mtu";
 
 export interface SharedNetwork {
@@ -33,8 +35,8 @@ export interface SharedEndpoint {
 export interface SharedHost {
   name: string;
   address: string;
-  /** It has a session, or a host with one reaches it. */
-  alive: boolean;
+  /** It has a session, or a host with one reaches it. undefined if such a host's record may be hidden or damaged. */
+  alive: boolean | undefined;
   hasSession: boolean;
   reaches: string[];
   /** The addresses that answer its pings, but not its large or encrypted probes. */
@@ -46,56 +48,86 @@ export interface Shared {
   endpoints: SharedEndpoint[];
   hosts: SharedHost[];
   problems: string[];
+  coverage: Coverage;
+  /** Some keys hold something else than they should, and were skipped. */
+  damaged: boolean;
 }
 
-interface Stored {
-  networks?: (Pick<SharedNetwork, "vni" | "subnet" | "subnet6" | "gateway"> & { name?: string; internal?: boolean; options?: Record<string, string> })[];
-  by_address?: Record<string, { host: string; container?: string; names?: string[] }>;
-  address?: string;
-  reaches?: string[];
-  broken_paths?: { address: string }[];
-}
-
-/** null while there are none. */
-export function useSharedNetworks(): Shared | null {
-  const { there } = useThere(SHARED);
+/** null while there are none, and undefined until that is known. */
+export function useSharedNetworks(): Shared | null | undefined {
+  const { there, error } = useThere(SHARED);
   const live = useLive<RawEntry[]>(there ? keyUrl(SHARED) : null, { every: POLL_MS, query: { recurse: "" } });
-  return live.data.value ? decodeShared(live.data.value) : null;
+  if (live.data.value) return decodeShared(live.data.value, coverageOf(live));
+  return there === false || live.at.value > 0 || error || live.error.value ? null : undefined;
 }
 
-function decodeShared(entries: RawEntry[]): Shared {
-  const problems: string[] = [];
-  const values = new Map(entries.map(({ Key, Value }): [string, Stored] => {
-    try {
-      return [Key, JSON.parse(asText(fromBase64(Value)) ?? "") as Stored];
-    } catch {
-      problems.push(`The key ${Key} holds something else than it should`);
-      return [Key, {}];
-    }
-  }));
-  const endpoints: SharedEndpoint[] = [];
-  const networks = (values.get(`${SHARED}networks`)?.networks ?? []).map((network): SharedNetwork => {
-    const own = Object.entries(values.get(`${SHARED}endpoints/${network.vni}`)?.by_address ?? {});
-    const name = network.name || `network ${network.vni}`;
-    endpoints.push(...own.map(([address, { host, container = "", names = [] }]) => ({ address, network: name, host, container, names })));
-    const containers = own.filter(([address]) => !address.includes(":")).length; // some have an IPv6 address, too
-    const { encrypted = "false", [MTU_OPTION]: mtu = "0" } = network.options ?? {}; // `-o encrypted` has an empty value
-    return { ...network, name, internal: network.internal ?? false, encrypted: encrypted.toLowerCase() !== "false", mtu: Number(mtu), endpoints: containers };
+type Fields = Record<string, unknown>;
+const OBJECT: Fields = {};
+const LIST: unknown[] = [];
+
+/** Returns a stored value, or `fallback` if there is none. Throws if it has another type than `fallback`. */
+function typed<T>(value: unknown, fallback: T): T {
+  const given = value ?? fallback;
+  if (typeof given !== typeof fallback || Array.isArray(given) !== Array.isArray(fallback)) throw new TypeError();
+  return given as T;
+}
+
+const text = (value: unknown): string => typed(value, "");
+
+function networkOf(value: unknown): Omit<SharedNetwork, "endpoints"> {
+  const { vni, name, subnet, subnet6, gateway, internal, options } = typed(value, OBJECT);
+  const { encrypted, [MTU_OPTION]: mtu } = typed(options, OBJECT);
+  return {
+    vni: typed(vni, 0), name: text(name) || `network ${vni}`, subnet: text(subnet), subnet6: text(subnet6), gateway: text(gateway), internal: typed(internal, false),
+    encrypted: typed(encrypted, "false").toLowerCase() !== "false", // `-o encrypted` has an empty value
+    mtu: Number(mtu ?? 0),
+  };
+}
+
+function endpointsOf({ by_address }: Fields, network: string): SharedEndpoint[] {
+  return Object.entries(typed(by_address, OBJECT)).map(([address, value]) => {
+    const { host, container, names } = typed(value, OBJECT);
+    return { address, network, host: text(host), container: text(container), names: typed(names, LIST).map(text) };
   });
-  const records = entries
-    .filter(({ Key }) => Key.startsWith(`${SHARED}hosts/`))
-    .map(({ Key, Session }) => {
-      const { address = "", reaches = [], broken_paths: broken = [] } = values.get(Key) ?? {};
-      return { name: Key.slice(`${SHARED}hosts/`.length), address, hasSession: Boolean(Session), reaches, brokenPaths: broken.map((path) => path.address) };
-    });
+}
+
+function hostOf({ address, reaches, broken_paths }: Fields): Pick<SharedHost, "address" | "reaches" | "brokenPaths"> {
+  return { address: text(address), reaches: typed(reaches, LIST).map(text), brokenPaths: typed(broken_paths, LIST).map((path) => text(typed(path, OBJECT).address)) };
+}
+
+function decodeShared(entries: RawEntry[], coverage: Coverage): Shared {
+  const byKey = new Map(entries.map((entry) => [entry.Key, entry]));
+  const skipped: string[] = [];
+  const read = <T>(key: string, decode: (fields: Fields) => T): T | undefined => {
+    const entry = byKey.get(key);
+    try {
+      return entry && decode(typed(JSON.parse(asText(fromBase64(entry.Value)) ?? "") ?? "", OBJECT));
+    } catch {
+      skipped.push(`The key ${key} holds something else than it should`);
+      return undefined;
+    }
+  };
+  const endpoints: SharedEndpoint[] = [];
+  const networks = (read(`${SHARED}networks`, (fields) => typed(fields.networks, LIST).map(networkOf)) ?? []).map((network) => {
+    const own = read(`${SHARED}endpoints/${network.vni}`, (fields) => endpointsOf(fields, network.name)) ?? [];
+    endpoints.push(...own);
+    return { ...network, endpoints: own.filter(({ address }) => !address.includes(":")).length }; // some containers have an IPv6 address, too
+  });
+  const records = entries.filter(({ Key }) => Key.startsWith(HOSTS)).flatMap(({ Key, Session }) => {
+    const host = read(Key, hostOf);
+    return host ? { ...host, name: Key.slice(HOSTS.length), hasSession: Boolean(Session) } : [];
+  });
   const registered = records.filter(({ hasSession }) => hasSession);
   const isReached = (name: string, address: string): boolean => registered.some(({ reaches }) => reaches.includes(name)) && !registered.some((other) => other.address === address);
-  const hosts = records.map((host): SharedHost => ({ ...host, alive: host.hasSession || isReached(host.name, host.address) }));
-  return { networks, endpoints, hosts, problems: [...problems, ...problemsBetween(hosts)] };
+  const damaged = skipped.length > 0;
+  const otherwise = coverage === "complete" && !damaged ? false : undefined;
+  const hosts = records.map((host): SharedHost => ({ ...host, alive: host.hasSession || isReached(host.name, host.address) || otherwise }));
+  return { networks, endpoints, hosts, problems: [...skipped, ...problemsBetween(hosts)], coverage, damaged };
 }
 
 function problemsBetween(hosts: SharedHost[]): string[] {
   return hosts.flatMap(({ name, alive, hasSession, reaches, brokenPaths }) => {
+    if (alive === undefined) return [`The plugin on ${name} has no contact with the servers. Whether its containers still run is not known`];
     if (!alive) return [`${name} is not there. Its containers are not found by name, and their addresses stay in use. If it never comes back: pyconsul docker-network forget ${shellWord(name)}`];
     if (!hasSession) return [`The plugin on ${name} has no contact with the servers. Its containers run on and keep their names, but no other can start in a shared network. Start the agent on ${name}`];
     const others = hosts.filter((other) => other.name !== name && other.hasSession);

@@ -1,14 +1,18 @@
-// What the pages of nodes and services have in common: states, tags and sources.
+// What the pages of nodes and services have in common: states, tags, sources and lost servers.
 import type { JSX } from "preact";
 import { isOutdated } from "../cluster";
+import type { Coverage } from "../coverage";
 import { termFor } from "../filter";
-import { formatNumber, plural } from "../format";
-import { type State, type Tally, stateOfTally, totalOf } from "../health";
+import { formatNumber, joinWords, plural } from "../format";
+import { type State, type Tally, stateOfTally, wordFor } from "../health";
+import type { LostServer } from "../lost-servers";
+import { paths } from "../paths";
 import { setQuery } from "../router";
-import { Badge, Link, Status, StatusOf } from "../ui";
+import { Badge, Link, Notice, Status, StatusOf } from "../ui";
+import { Absent } from "../waiting";
 
 export function StateOf({ state }: { state: State }): JSX.Element {
-  return state === "empty" ? <span class="hint">none</span> : state === "passing" ? <Passing /> : <StatusOf word={state} />;
+  return state === "empty" ? <span class="hint">{wordFor(state)}</span> : state === "passing" ? <Passing /> : <StatusOf word={state} />;
 }
 
 /** Only a leader records that a check fails. So without one, or without the agent, nothing is known to pass. */
@@ -17,24 +21,39 @@ function Passing({ count }: { count?: number }): JSX.Element {
   return <Status level={isOutdated.value ? "none" : "ok"}>{count ? `${formatNumber(count)} ${word}` : word}</Status>;
 }
 
-/** What `status:` finds these states by: Consul's words, and what the lists show for having no checks. */
-export const statusField = (states: string[]): string[] => (states.includes("empty") ? [...states, "none"] : states);
-
 /** As "2 critical, 1 in maintenance"; "" if all is well. */
-export function exceptions({ critical, warning, maintenance }: Omit<Tally, "passing" | "empty">): string {
+export function exceptions({ critical, warning, maintenance }: Pick<Tally, "critical" | "warning" | "maintenance">): string {
   const counts: [number, string][] = [[critical, "critical"], [warning, "warning"], [maintenance, "in maintenance"]];
   return counts.filter(([count]) => count > 0).map(([count, word]) => `${formatNumber(count)} ${word}`).join(", ");
 }
 
 /** How many instances there are, and how many of them are in the worst state. */
-export function InstanceCounts({ counts }: { counts: Tally }): JSX.Element {
-  const total = totalOf(counts);
+export function InstanceCounts({ counts, coverage }: { counts: Tally; coverage: Coverage }): JSX.Element {
+  const { total } = counts;
   const state = stateOfTally(counts);
-  if (total === 0) return <span class="hint">none</span>;
+  if (total === 0) return <Absent text="none" coverage={coverage} />;
   if (state === "critical" || state === "warning")
     return <Status level={state === "critical" ? "bad" : "warn"}>{formatNumber(counts[state])} of {formatNumber(total)} {state}</Status>;
   if (counts.maintenance > 0) return <Status level="none">{formatNumber(counts.maintenance)} of {formatNumber(total)} in maintenance</Status>;
   return state === "passing" ? <Passing count={total} /> : <Status level="none">{formatNumber(total)} without checks</Status>;
+}
+
+const LOST_NAMED_MAX = 5;
+
+export function LostServers({ dc, servers }: { dc: string; servers: LostServer[] }): JSX.Element {
+  const notices = servers.map(({ name, phrase, node }) => {
+    const services = [...new Set(node?.instances.map(({ service }) => service.Service))].sort();
+    return (
+      <Notice key={name} level={node ? "bad" : "warn"} title={`The server ${name} ${phrase}.`}>
+        <p>
+          {node ? `Its instances of ${services.length > LOST_NAMED_MAX ? plural(services.length, "service") : joinWords(services)} are lost. Only this tab still lists them.`
+            : "Its services are no longer listed, so some may be down although no check fails."}
+          {" "}If it will not return, remove <Link to={paths.node(dc, name)}>this server</Link> from the members.
+        </p>
+      </Notice>
+    );
+  });
+  return <>{notices}</>;
 }
 
 export function Sources({ sources }: { sources: string[] }): JSX.Element {

@@ -3,12 +3,12 @@ import type { JSX } from "preact";
 import type { Shared, SharedEndpoint, SharedHost, SharedNetwork } from "../shared-networks";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Status } from "../ui";
-import { Empty } from "../waiting";
+import { None } from "../waiting";
 
 const HOSTS: Column<SharedHost>[] = [
   { id: "name", title: "Host", main: true, sort: (a, b) => compareText(a.name, b.name), render: ({ name }) => name },
   { id: "address", title: "Address", address: true, render: ({ address }) => <Address text={address} /> },
-  { id: "alive", title: "Status", width: "8rem", render: ({ alive }) => <Status level={alive ? "ok" : "bad"}>{alive ? "alive" : "not there"}</Status> },
+  { id: "alive", title: "Status", width: "8rem", render: ({ alive }) => (alive === undefined ? <Status level="warn">unknown</Status> : <Status level={alive ? "ok" : "bad"}>{alive ? "alive" : "not there"}</Status>) },
   { id: "reaches", title: "Reaches", width: "minmax(0, 2fr)", render: ({ reaches }) => reaches.join(", ") || <span class="hint">nobody</span> },
 ];
 
@@ -29,13 +29,13 @@ const ENDPOINTS: Column<SharedEndpoint>[] = [
 ];
 
 export function SharedNetworks({ shared }: { shared: Shared }): JSX.Element {
-  const { hosts, networks, endpoints, problems } = shared;
+  const { hosts, networks, endpoints, problems, coverage, damaged } = shared;
   return (
     <section aria-label="Networks by the plugin">
       <h2>Networks by the plugin <span class="count">{networks.length}</span></h2>
       {problems.length > 0 && <div class="notice warn"><ul class="plain-list">{problems.map((text) => <li key={text}>{text}</li>)}</ul></div>}
       {networks.length === 0
-        ? <Empty title="No network yet"><p>Make one on any of the hosts: <code>docker network create -d pyconsul --ipam-driver pyconsul my_net</code></p></Empty>
+        ? !damaged && <None title="No network yet" what="networks" coverage={coverage}><p>Make one on any of the hosts: <code>docker network create -d pyconsul --ipam-driver pyconsul my_net</code></p></None>
         : <DataTable label="Networks by the plugin" columns={NETWORKS} rows={networks} rowKey={({ vni }) => String(vni)} sortParameter="shared" defaultSort="name:asc" />}
       <h3>Hosts</h3>
       <DataTable label="Hosts of the plugin" columns={HOSTS} rows={hosts} rowKey={({ name }) => name} sortParameter="hosts" defaultSort="name:asc" />

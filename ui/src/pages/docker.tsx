@@ -1,23 +1,25 @@
 // The Docker hosts and their overlay networks, read from the keys that the engines keep here.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { leader } from "../cluster";
-import { type Damage, useDamages } from "../damages";
+import { isOutdated, leader } from "../cluster";
+import { type Coverage, coverageOf } from "../coverage";
+import { type Damage, uncheckedText, useDamages } from "../damages";
 import { type Docker, type Endpoint, type Engine, type Network, hostOf, useDocker } from "../docker";
+import { chosenPrefix } from "../docker-prefix";
 import { useChanged } from "../changed";
 import { followDocker } from "../feed";
 import { ListTools, NothingFound } from "../facets";
 import { matcher } from "../filter";
-import { formatDuration, formatNumber, plural, shorten } from "../format";
+import { formatDuration, formatNumber, plural, shellWord, shorten } from "../format";
 import type { Live } from "../live";
-import { ALIVE, type Member, statusPhrase, useMembers } from "../members";
+import { ALIVE, type Member, fatePhrase, useFates, useMembers } from "../members";
 import { folderPath, keyPath, paths } from "../paths";
 import { may } from "../permissions";
 import { type Session, timeLeft, useSessions } from "../sessions";
 import { useSharedNetworks } from "../shared-networks";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Button, Command, CopyButton, Facts, Link, Notice, PageHead, Status } from "../ui";
-import { Empty, Loading, Missing, Refused, Waiting } from "../waiting";
+import { Absent, Loading, Missing, None, Refused, Waiting } from "../waiting";
 import { location_ } from "../router";
 import { Damages } from "./docker-damages";
 import { SharedNetworks } from "./docker-shared";
@@ -34,6 +36,8 @@ interface Context {
   sessions: Session[];
   readAt: number;
   members: Member[];
+  memberCoverage: Coverage;
+  fateOf: (member: Member) => string;
   damages: Live<Damage[]>;
 }
 
@@ -41,6 +45,7 @@ export function DockerPage({ dc, network, engine }: { dc: string; network?: stri
   const { docker, error } = useDocker(LOCATE_MS);
   const sessions = useSessions();
   const members = useMembers();
+  const fateOf = useFates(members.data.value ?? []);
   const damages = useDamages();
   useEffect(() => {
     if (docker) followDocker(docker);
@@ -53,7 +58,7 @@ export function DockerPage({ dc, network, engine }: { dc: string; network?: stri
       </>
     );
   }
-  const context: Context = { dc, docker, sessions: sessions.data.value ?? [], readAt: sessions.at.value, members: members.data.value ?? [], damages };
+  const context: Context = { dc, docker, sessions: sessions.data.value ?? [], readAt: sessions.at.value, members: members.data.value ?? [], memberCoverage: coverageOf(members), fateOf, damages };
   if (network !== undefined) return <NetworkPage {...context} wanted={network} />;
   if (engine !== undefined) return <EnginePage {...context} wanted={engine} />;
   return <DockerOverview {...context} />;
@@ -71,13 +76,16 @@ function onHost(docker: Docker, host: string): Endpoint[] {
   return docker.endpoints.filter((endpoint) => hostOf(endpoint.host) === host);
 }
 
+/** The hosts that are known to have containers, but no registered engine. */
+const silentHostsOf = (docker: Docker) => (docker.engineCoverage === "complete" ? docker.silentHosts : []);
+
 function DockerOverview(context: Context): JSX.Element {
-  const { docker, readAt, members } = context;
+  const { docker, readAt, members, damages } = context;
   const shared = useSharedNetworks();
   const filter = location_.value.query.get("filter") ?? "";
   const match = matcher(filter, ["network", "host", "address"]);
   const endpoints = docker.endpoints.filter((each) =>
-    match({ text: [each.name, each.address, each.mac, each.network, each.host, each.id, ...each.aliases].join(" "), fields: { network: [each.network], host: [each.host], address: [each.address] } }),
+    match({ text: [each.name, each.address, each.mac, each.network, each.host, each.id, ...each.aliases].join(" "), fields: { network: [each.network], host: [each.host], address: [each.address, each.address.split("/")[0]] } }),
   );
   const newEngines = useChanged(docker.engines, ({ address }) => address, ({ entry }) => entry.Session || "none");
   const newNetworks = useChanged(docker.networks, ({ id }) => id, ({ raw, endpoints: own }) => `${raw} ${own.length}`);
@@ -87,7 +95,7 @@ function DockerOverview(context: Context): JSX.Element {
       <>
         <PageHead title="Docker" count={shared ? plural(shared.hosts.length, "host") : undefined} />
         {docker.hasKeys && <Damages live={context.damages} />}
-        {shared ? <SharedNetworks shared={shared} /> : <NoDocker prefix={docker.prefix} members={members} />}
+        {shared ? <SharedNetworks shared={shared} /> : <NoDocker prefix={docker.prefix} members={members} coverage={coverageOf(docker.engineCoverage, shared === undefined ? "unchecked" : damages.status.value === 403 ? "hidden" : "complete")} />}
       </>
     );
   }
@@ -106,15 +114,15 @@ function DockerOverview(context: Context): JSX.Element {
       )}
       <h2>Engines</h2>
       {docker.engines.length === 0
-        ? <Empty title="No engine is registered at the moment"><p>The networks below were made by engines that are gone.</p></Empty>
+        ? <None title="No engine is registered at the moment" what="engines" coverage={docker.engineCoverage}><p>The networks below were made by engines that are gone.</p></None>
         : <DataTable label="Engines" columns={engineColumns(context)} rows={docker.engines} rowKey={({ address }) => address} sortParameter="engines" defaultSort="address:asc" changed={newEngines} />}
       <h2>Networks <span class="count">{docker.networks.length}</span></h2>
       {docker.networks.length === 0
-        ? <Empty title="No overlay network yet"><p>Make one on any engine: <code>docker network create -d overlay my_net</code></p></Empty>
+        ? <None title="No overlay network yet" what="networks" coverage={docker.coverage}><p>Make one on any engine: <code>docker network create -d overlay my_net</code></p></None>
         : <DataTable label="Networks" columns={networkColumns(context)} rows={docker.networks} rowKey={({ id }) => id} sortParameter="networks" defaultSort="name:asc" changed={newNetworks} />}
       <h2>Endpoints <span class="count">{docker.endpoints.length}</span></h2>
       {docker.endpoints.length === 0 ? (
-        <Empty title="No container is connected to an overlay network"><p>Connect one: <code>docker run --network my_net …</code></p></Empty>
+        <None title="No container is connected to an overlay network" what="endpoints" coverage={docker.coverage}><p>Connect one: <code>docker run --network my_net …</code></p></None>
       ) : (
         <>
           <ListTools label="Filter endpoints" shown={endpoints.length} total={docker.endpoints.length} />
@@ -127,14 +135,14 @@ function DockerOverview(context: Context): JSX.Element {
   );
 }
 
-function problemsOf({ docker, sessions, readAt, members }: Context): string[] {
+function problemsOf({ docker, sessions, readAt, members, fateOf }: Context): string[] {
   const problems: string[] = [];
   const expected = expectedCount(docker);
-  if (docker.engines.length + docker.silentHosts.length < expected) problems.push(`${docker.engines.length} of ${plural(expected, "engine")} registered`);
-  for (const host of docker.silentHosts) {
+  if (docker.engineCoverage === "complete" && docker.engines.length + docker.silentHosts.length < expected) problems.push(`${docker.engines.length} of ${plural(expected, "engine")} registered`);
+  for (const host of silentHostsOf(docker)) {
     const member = memberOf(host, members);
     const name = member ? `${member.Name} (${host})` : host;
-    const why = member && member.Status !== ALIVE ? `, for its agent ${statusPhrase(member)}` : "";
+    const why = member && member.Status !== ALIVE && fateOf(member) ? `, for its agent ${fatePhrase(fateOf(member))}` : "";
     problems.push(`The engine on ${name} is not registered${why}. ${plural(onHost(docker, host).length, "container")} there may still run`);
   }
   for (const engine of docker.engines) {
@@ -152,7 +160,7 @@ function Problems({ problems }: { problems: string[] }): JSX.Element | null {
   return problems.length > 0 ? <Status level="warn">{problems.join("; ")}</Status> : null;
 }
 
-function engineColumns({ dc, docker, sessions, readAt, members }: Context): Column<Engine>[] {
+function engineColumns({ dc, docker, sessions, readAt, members, memberCoverage }: Context): Column<Engine>[] {
   return [
     {
       id: "address", title: "Engine", main: true, width: "minmax(0, 2fr)", address: true, sort: (a, b) => compareText(a.address, b.address),
@@ -162,7 +170,7 @@ function engineColumns({ dc, docker, sessions, readAt, members }: Context): Colu
       id: "node", title: "Node",
       render: ({ host }) => {
         const member = memberOf(host, members);
-        return member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : <span class="hint">no member</span>;
+        return member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : <Absent text="no member" coverage={memberCoverage} />;
       },
     },
     {
@@ -195,13 +203,13 @@ function networkColumns({ dc, docker, damages }: Context): Column<Network>[] {
         <span class="stack">
           <Link class="row-link" data-row to={paths.network(dc, network.id)}>{network.name}</Link>
           <Problems problems={[...(damages.data.value ?? []).filter(({ Network: id }) => id === network.id).map(() => "damaged, see above"), ...network.problems]} />
-          {damages.error.value && <span class="hint">not checked for damage</span>}
+          {uncheckedText(damages) && <span class="hint">{uncheckedText(damages)}</span>}
         </span>
       ),
     },
-    { id: "subnet", title: "Subnet", width: "minmax(0, 1.3fr)", address: true, render: ({ subnets }) => <Lines lines={subnets.map(({ subnet }) => subnet)} none="none stored" /> },
+    { id: "subnet", title: "Subnet", width: "minmax(0, 1.3fr)", address: true, render: ({ subnets }) => <Lines lines={subnets.map(({ subnet }) => subnet)} none={<Absent text="none stored" coverage={docker.coverage} />} /> },
     { id: "gateway", title: "Gateway", width: "minmax(0, 1.3fr)", address: true, wideOnly: true, render: ({ subnets }) => <Lines lines={subnets.map(({ gateway }) => gateway)} none="–" /> },
-    { id: "vni", title: "VXLAN id", width: "5.5rem", numeric: true, render: ({ subnets }) => <Lines lines={subnets.map(({ vni }) => (vni ? String(vni) : "not yet"))} none="–" /> },
+    { id: "vni", title: "VXLAN id", width: "5.5rem", numeric: true, render: ({ subnets }) => <Lines lines={subnets.map(({ vni }) => (vni ? String(vni) : docker.coverage === "complete" ? "not yet" : "–"))} none="–" /> },
     {
       id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true, sort: (a, b) => a.endpoints.length - b.endpoints.length,
       render: ({ endpoints }) => String(endpoints.length),
@@ -216,7 +224,7 @@ function used(docker: Docker, network: Network): string {
   return pools.map((pool) => `${formatNumber(pool.used)} of ${formatNumber(pool.total)}`).join(", ");
 }
 
-function Lines({ lines, none }: { lines: string[]; none: string }): JSX.Element {
+function Lines({ lines, none }: { lines: string[]; none: ComponentChildren }): JSX.Element {
   if (lines.length === 0) return <span class="hint">{none}</span>;
   return <span>{lines.map((line) => <span class="line" key={line}><Address text={line} /></span>)}</span>;
 }
@@ -229,7 +237,7 @@ function endpointColumns({ dc, docker, members }: Context, withNetwork: boolean)
         <span class="stack">
           <Link class="row-link" data-row to={keyPath(dc, endpoint.key)} title={endpoint.id}>{endpoint.name}</Link>
           {endpoint.aliases.length > 0 && <span class="hint ellipsis">{endpoint.aliases.join(", ")}</span>}
-          {docker.silentHosts.includes(hostOf(endpoint.host)) && <span class="hint">its engine is not registered</span>}
+          {silentHostsOf(docker).includes(hostOf(endpoint.host)) && <span class="hint">its engine is not registered</span>}
           <Problems problems={endpoint.problems} />
         </span>
       ),
@@ -264,7 +272,7 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
       <>
         <PageHead title={shorten(wanted)} above={above} />
         <Damages live={context.damages} network={wanted} />
-        <Missing what="network in the store" hidden={may("key:read", docker.prefix) === false} />
+        <Missing what="network in the store" coverage={may("key:read", docker.prefix) === false ? "hidden" : docker.coverage} />
         {strays.length > 0 && <DataTable label="Endpoints left behind" columns={endpointColumns(context, false)} rows={strays} rowKey={({ key }) => key} />}
       </>
     );
@@ -282,16 +290,16 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
         facts={[
           ["ID", <><code class="break">{network.id}</code> <CopyButton text={network.id} what="the network's id" /></>],
           ["Driver", network.driver || "–"],
-          ...network.subnets.map((subnet): [string, ComponentChildren] => [`Subnet ${subnet.subnet}`, `gateway ${subnet.gateway || "–"}, VXLAN id ${subnet.vni || "given with the first container"}`]),
+          ...network.subnets.map((subnet): [string, ComponentChildren] => [`Subnet ${subnet.subnet}`, `gateway ${subnet.gateway || "–"}, VXLAN id ${subnet.vni || (docker.coverage === "complete" ? "given with the first container" : "unknown")}`]),
           ["Addresses used", used(docker, network) || "–"],
           ["Created", network.created ? new Date(network.created).toLocaleString("en-GB") : "–"],
           ["Internal", network.internal ? "yes" : "no"],
-          ["Encrypted", network.encrypted ? "yes" : "no"],
+          ["Encrypted", network.encrypted ? "yes" : docker.coverage === "complete" || network.subnets.some(({ vni }) => vni) ? "no" : "unknown"],
         ]}
       />
       {json && <ValueView bytes={fromText(pretty(network.raw))} view="JSON" />}
       <h2>Endpoints <span class="count">{network.endpoints.length}</span></h2>
-      {network.endpoints.length === 0 && <Empty title="No container is connected" />}
+      {network.endpoints.length === 0 && <None title="No container is connected" what="endpoints" coverage={docker.coverage} />}
       {hosts.map((host) => {
         const own = network.endpoints.filter((endpoint) => endpoint.host === host);
         const member = memberOf(host, context.members);
@@ -302,12 +310,12 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
           </section>
         );
       })}
-      <Silent network={network} hosts={docker.silentHosts} />
+      {docker.engines.length > 0 && !isOutdated.value && <Silent network={network} hosts={silentHostsOf(docker)} />}
     </>
   );
 }
 
-/** Docker's own way to take containers of a lost host off a network. */
+/** Docker's own way to take containers of a lost host off a network. It cuts off running ones too, so `hosts` must be known for sure. */
 function Silent({ network, hosts }: { network: Network; hosts: string[] }): JSX.Element | null {
   const endpoints = network.endpoints.filter(({ host }) => hosts.includes(hostOf(host)));
   if (endpoints.length === 0) return null;
@@ -317,7 +325,7 @@ function Silent({ network, hosts }: { network: Network; hosts: string[] }): JSX.
       <p>They may still run: an engine is not registered either while its host, or the agent there, is down. When it starts again it tidies up by itself. Only if the host never comes back, take them off the network, on any other host:</p>
       <ul class="plain-list">
         {endpoints.map(({ key, name }) => {
-          const command = `docker network disconnect --force ${network.name} ${name}`;
+          const command = `docker network disconnect --force ${shellWord(network.name)} ${shellWord(name)}`;
           return <li key={key}><code class="break">{command}</code> <CopyButton text={command} what="the command" /></li>;
         })}
       </ul>
@@ -334,7 +342,7 @@ function pretty(raw: string): string {
 }
 
 function EnginePage({ wanted, ...context }: Context & { wanted: string }): JSX.Element {
-  const { dc, docker, sessions, readAt, members } = context;
+  const { dc, docker, sessions, readAt, members, memberCoverage } = context;
   const engine = docker.engines.find(({ address }) => address === wanted);
   const host = hostOf(wanted);
   const own = onHost(docker, host);
@@ -346,17 +354,18 @@ function EnginePage({ wanted, ...context }: Context & { wanted: string }): JSX.E
       <PageHead title={wanted} above={<DockerCrumbs dc={dc}>{wanted}</DockerCrumbs>}>
         {engine && <Link class="button plain" to={keyPath(dc, engine.entry.Key)}>Raw key</Link>}
       </PageHead>
-      {!engine && <Notice level="warn" title="This engine is not registered (any more)."><p>Its key vanishes when the engine stops renewing its session: it was stopped, it crashed, or it cannot reach this cluster.</p></Notice>}
+      {!engine && docker.engineCoverage !== "complete" && <Missing what="engine" coverage={docker.engineCoverage} />}
+      {!engine && docker.engineCoverage === "complete" && <Notice level="warn" title="This engine is not registered (any more)."><p>Its key vanishes when the engine stops renewing its session: it was stopped, it crashed, or it cannot reach this cluster.</p></Notice>}
       <Facts
         facts={[
-          ["Node", member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : "no member has this address"],
-          ["Registration", left ? <Status level={left.late ? "warn" : "ok"}>{left.late ? `not renewed in time, ${left.text}` : left.text}</Status> : engine ? "without a session" : "none"],
+          ["Node", member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : <Absent text="no member has this address" coverage={memberCoverage} />],
+          ["Registration", left ? <Status level={left.late ? "warn" : "ok"}>{left.late ? `not renewed in time, ${left.text}` : left.text}</Status> : !engine ? <Absent text="none" coverage={docker.engineCoverage} /> : engine.entry.Session ? `session ${engine.entry.Session}` : "without a session"],
           ...(session ? [["Session", <Link to={`${paths.sessions(dc)}?filter=${session.ID}`}>{session.ID}</Link>] as [string, ComponentChildren], ["TTL", formatDuration(session.TTL)] as [string, ComponentChildren]] : []),
           ...(engine ? [["Registered since index", engine.entry.CreateIndex] as [string, ComponentChildren]] : []),
         ]}
       />
       <h2>Endpoints <span class="count">{own.length}</span></h2>
-      {own.length === 0 ? <Empty title="No container of this engine is connected to an overlay network" /> : <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={own} rowKey={({ key }) => key} defaultSort="name:asc" />}
+      {own.length === 0 ? <None title="No container of this engine is connected to an overlay network" what="endpoints of this engine" coverage={docker.coverage} /> : <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={own} rowKey={({ key }) => key} defaultSort="name:asc" />}
     </>
   );
 }
@@ -372,18 +381,26 @@ function DockerCrumbs({ dc, children }: { dc: string; children: ComponentChildre
   );
 }
 
-function NoDocker({ prefix, members }: { prefix: string; members: Member[] }): JSX.Element {
+function NoDocker({ prefix, members, coverage }: { prefix: string; members: Member[]; coverage: Coverage }): JSX.Element {
   const mayRead = may("key:read", prefix);
   if (!mayRead) return mayRead === false ? <Refused what="Docker's keys" text={`This needs the permission key:read on ${prefix}`} /> : <Loading what="Docker's keys" />;
+  if (chosenPrefix.value) {
+    return (
+      <>
+        <None title={`No Docker engine has registered below ${prefix}`} what={`Docker engines below ${prefix}`} coverage={coverage} />
+        <p>This folder is set under <Link to={paths.settings()}>Settings</Link>. It must end with <code>docker/</code>. Clear the setting to have the folder looked for.</p>
+      </>
+    );
+  }
   const [address] = [...members.map(({ Addr }) => Addr), window.location.hostname];
   const options = `dockerd --cluster-store=consul://127.0.0.1:${window.location.port || "8500"} --cluster-advertise=eth0:2375`;
   return (
-    <Empty title="No Docker engine has registered here yet">
+    <None title="No Docker engine has registered here yet" what="Docker engines" coverage={coverage}>
       <p>This page fills by itself when an engine is started with these options (Docker 20.10 and older; the interface is the one that the hosts reach each other by):</p>
       <p><Command text={options} /></p>
       <p>If no agent listens at 127.0.0.1 on the engine's host, use an agent's address instead, such as {address}.</p>
       <p>Engines of any age share networks by a plugin, which each host gets with <code>pyconsul docker-network install</code>.</p>
       <p class="hint">Engines that were started with a path behind the address are found too. {leader.value === "" && "The cluster has no leader at the moment, so engines cannot register."}</p>
-    </Empty>
+    </None>
   );
 }

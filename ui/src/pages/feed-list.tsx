@@ -12,7 +12,7 @@ export function FeedList({ max = Infinity }: { max?: number }): JSX.Element {
     <ul class="feed">
       {feed.value.slice(0, max).map(({ id, at, text, action }) => (
         <li key={id}>
-          <time>{formatTime(at)}</time> {text} {action && <ActionButton kind="small" run={() => perform(action)}>{action.label}</ActionButton>}
+          <time>{formatTime(at)}</time> {text} {action && <ActionButton kind="small" check="by-the-write" run={() => perform(action)}>{action.label}</ActionButton>}
         </li>
       ))}
     </ul>

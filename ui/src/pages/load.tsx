@@ -12,7 +12,7 @@ import { datacenter as dc, location_, queryWith, setQuery } from "../router";
 import { Address, type Column, DataTable } from "../table";
 import { type Load, type LoadRow, type PrefixRow, type ServerLoad, type SizeRow, type TopReport, measured, useTop } from "../top";
 import { Badge, Link, Notice, PageHead, PathText, Segmented, Tabs } from "../ui";
-import { Empty, Waiting } from "../waiting";
+import { None, Waiting } from "../waiting";
 import { Crumbs } from "./kv-crumbs";
 
 const DURATIONS = ["2s", "10s", "30s"];
@@ -146,7 +146,7 @@ function Requests({ report }: { report: TopReport }): JSX.Element {
         <Segmented label="Group by" choices={GROUPINGS} current={by} onChoose={(each) => setQuery("by", each.toLowerCase())} />
       </div>
       <p class="hint">The heaviest are listed. Their CPU time excludes sockets, Raft and disk, so the servers use more. 100 % is one core.</p>
-      {rows.length === 0 ? <Empty title={report.By.All.length > 0 ? `No request had a ${by.toLowerCase()}` : "There were no requests"} /> : (
+      {rows.length === 0 ? <None what="requests" coverage="complete" title={report.By.All.length > 0 ? `No request had a ${by.toLowerCase()}` : "There were no requests"} /> : (
         <DataTable<LoadRow> label="Requests" columns={[...subjects, ...load]} rows={rows} rowKey={(row) => JSON.stringify(FIELDS.map((id) => row[id]))} defaultSort="cpu:desc" />
       )}
     </>
@@ -166,7 +166,7 @@ function Memory({ report }: { report: TopReport }): JSX.Element {
         <h2>Largest and fastest growing prefixes</h2>
         <Link to={keyOrFolder(parameter("prefix"))}>Open in Key/Value</Link>
       </div>
-      {report.Prefixes.length === 0 ? <Empty title="No keys were measured here" /> : (
+      {report.Prefixes.length === 0 ? <None what="keys" coverage="complete" title="No keys were measured here" /> : (
         <DataTable label="Prefixes" columns={prefixes} rows={report.Prefixes} rowKey={({ Name }) => Name} defaultSort="growth:desc" sortParameter="prefixes" />
       )}
       <h2>Buffers</h2>

@@ -1,13 +1,14 @@
 // Members of the cluster: what gossip says of them, what they run, and what they hold.
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
-import { useCatalog } from "../catalog";
+import { type LiveCatalog, useCatalog } from "../catalog";
 import { leader } from "../cluster";
 import { useChanged } from "../changed";
+import { type Coverage, coverageOf } from "../coverage";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { META, matcher, metaFields } from "../filter";
 import { formatNumber, plural } from "../format";
-import { type CatalogInstance, type CatalogNode, GOSSIP, STATES, type State, type Tally, compareStates, groupBy, isMaintenance, isUnreachable, sourceOf, stateOfTally, tally } from "../health";
+import { type CatalogInstance, type CatalogNode, GOSSIP, type Health, STATES, type Tally, compareStates, groupBy, healthOf, isUnreachable, sourceOf, stateOfTally, tally, wordsFor } from "../health";
 import { type Live, useLive } from "../live";
 import { ALIVE, FAILED, type Member, REMOVED, isServer, useFates, useMembers, useServers, versionOf } from "../members";
 import { paths } from "../paths";
@@ -15,9 +16,9 @@ import { isElsewhere, location_ } from "../router";
 import { type Session, useSessionList, useSessions } from "../sessions";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, CopyButton, Facts, Link, Notice, PageHead, Status, StatusOf, Tabs } from "../ui";
-import { Empty, Missing, None, Waiting } from "../waiting";
+import { Absent, Missing, None, Waiting } from "../waiting";
 import { NodeActions } from "./actions";
-import { InstanceCounts, RowTags, Sources, StateOf, statusField } from "./catalog-parts";
+import { InstanceCounts, LostServers, RowTags, Sources, StateOf } from "./catalog-parts";
 import { type Check, CheckList } from "./services";
 import { SessionTable } from "./sessions";
 
@@ -26,7 +27,8 @@ interface Coordinate {
   Coord: { Vec: number[]; Error: number; Adjustment: number; Height: number };
 }
 
-interface Row {
+/** Its health is that of its own checks, without those of its services. */
+interface Row extends Health {
   name: string;
   address: string;
   id: string;
@@ -36,9 +38,10 @@ interface Row {
   meta: Record<string, string>;
   leads: boolean;
   voter: boolean;
-  /** Of its own checks, without those of its services. */
-  state: State;
-  inMaintenance: boolean;
+  /** It is a dead server that the catalog has dropped. */
+  lost: boolean;
+  /** Of its instances. */
+  coverage: Coverage;
   instances: CatalogInstance[];
   counts: Tally;
   sessions: number;
@@ -60,9 +63,10 @@ const COORDINATE_REST_MS = 12;
 
 type Coordinates = Map<string, Coordinate["Coord"]>;
 
-function useCoordinates(): Coordinates {
-  const list = useLive<Coordinate[]>("coordinate/nodes", { every: POLL_MS, restMs: ({ length }) => length * COORDINATE_REST_MS }).data.value;
-  return useMemo(() => new Map((list ?? []).map(({ Node, Coord }) => [Node, Coord])), [list]);
+function useCoordinates(): [Coordinates, Coverage] {
+  const live = useLive<Coordinate[]>("coordinate/nodes", { every: POLL_MS, restMs: ({ length }) => length * COORDINATE_REST_MS });
+  const list = live.data.value;
+  return [useMemo(() => new Map((list ?? []).map(({ Node, Coord }) => [Node, Coord])), [list]), coverageOf(live)];
 }
 
 function between(coordinates: Coordinates, a: string, b: string): number | null {
@@ -76,16 +80,16 @@ function memberByCheck(node: CatalogNode | undefined): Member | undefined {
   return check && { Name: check.Node, Addr: "", Port: 0, Tags: {}, Status: check.Status === "passing" ? ALIVE : FAILED };
 }
 
-function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; partial: boolean; error: Error | null } {
+function useRows(): { rows: Row[]; loaded: boolean; complete: boolean } & Omit<LiveCatalog, "catalog"> {
   const members = useMembers();
   const known = useServers();
-  const { catalog, error } = useCatalog();
+  const { catalog, coverage, lost, error } = useCatalog();
   const fateOf = useFates(members.data.value ?? []);
   const sessions = useSessionList() ?? [];
-  const coordinates = useCoordinates();
+  const [coordinates] = useCoordinates();
   const self = members.data.value?.find(({ Addr }) => Addr === window.location.hostname)?.Name ?? "";
   // These are new lists after each poll, and mostly the same.
-  const polled = JSON.stringify([known.servers.map(({ ID, Node, Leader, Voter }) => [ID, Node, Leader, Voter]), sessions.map(({ Node }) => Node), members.data.value?.filter(isServer).map(fateOf)]);
+  const polled = JSON.stringify([known.servers.map(({ ID, Node, Leader, Voter }) => [ID, Node, Leader, Voter]), sessions.map(({ Node }) => Node), members.data.value?.filter(isServer).map(fateOf), lost.map(({ name }) => name)]);
   const rows = useMemo(() => {
     const nodes = new Map((catalog?.nodes ?? []).map((node) => [node.Node, node]));
     const memberOf = new Map((members.data.value ?? []).map((member) => [member.Name, member]));
@@ -95,7 +99,9 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; partial: 
       const member = memberOf.get(name) ?? memberByCheck(node);
       const server = known.servers.find(({ ID, Node }) => (member?.Tags.id ? ID === member.Tags.id : Node === name));
       const instances = node?.instances ?? [];
+      const isLost = lost.some((each) => each.name === name);
       return {
+        ...healthOf(node?.checks ?? []),
         name,
         address: node?.Address ?? member?.Addr ?? "",
         id: node?.ID ?? member?.Tags.id ?? "",
@@ -104,8 +110,8 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; partial: 
         meta: node?.Meta ?? {},
         leads: Boolean(leader.value) && Boolean(server?.Leader),
         voter: server?.Voter ?? false,
-        state: node?.state ?? "empty",
-        inMaintenance: node?.checks.some(isMaintenance) ?? false,
+        lost: isLost,
+        coverage: !catalog ? "unchecked" : isLost ? "lost" : catalog.partial ? "hidden" : "complete",
         instances,
         counts: tally(instances),
         sessions: sessionsOf.get(name)?.length ?? 0,
@@ -114,28 +120,31 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; partial: 
     });
   }, [catalog, members.data.value, polled, coordinates, leader.value, self]);
   const loaded = members.at.value > 0 && catalog !== undefined;
-  return { rows, loaded, complete: loaded && known.loaded && leader.value !== null, partial: catalog?.partial ?? false, error: error ?? members.error.value };
+  return { rows, loaded, complete: loaded && known.loaded && leader.value !== null, coverage, lost, error: error ?? members.error.value };
 }
 
-const statesOf = ({ state, inMaintenance }: Row): string[] => (inMaintenance ? [state, "maintenance"] : [state]);
 const compareServices = (a: Row, b: Row) => compareStates(stateOfTally(a.counts), stateOfTally(b.counts));
 
 function Fate({ word }: { word: string }): JSX.Element | null {
   return word === REMOVED ? <Status level="bad">{word}</Status> : word ? <StatusOf word={word} /> : null;
 }
 
+function NodeHealth({ row: { state, lost, coverage } }: { row: Row }): JSX.Element {
+  return state === "empty" && (lost || coverage === "unchecked") ? <Absent text="none" coverage={coverage} /> : <StateOf state={state} />;
+}
+
 export function NodesPage({ dc }: { dc: string }): JSX.Element {
-  const { rows, loaded, complete, partial, error } = useRows();
+  const { rows, loaded, complete, coverage, error } = useRows();
   const query = location_.value.query;
   const shown = useMemo(() => {
     const filter = query.get("filter") ?? "";
     const match = matcher(filter, ["node", "status", "address", META]);
     return rows.filter(
       (row) =>
-        passes("status", ...statesOf(row)) &&
+        passes("status", ...row.states) &&
         (!filter || match({
           text: searchText({ Node: [row.name], Address: [row.address], Meta: Object.entries(row.meta).flat() }),
-          fields: { node: [row.name], address: [row.address], status: [...statusField(statesOf(row)), row.fate], ...metaFields(row.meta) },
+          fields: { node: [row.name], address: [row.address], status: [...wordsFor(row.states), row.fate], ...metaFields(row.meta) },
         })),
     );
   }, [rows, query]);
@@ -150,8 +159,8 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
         </span>
       ),
     },
-    { id: "Status", title: "Node checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: ({ state }) => <StateOf state={state} /> },
-    { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: ({ counts }) => <InstanceCounts counts={counts} /> },
+    { id: "Status", title: "Node checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: (row) => <NodeHealth row={row} /> },
+    { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: (row) => <InstanceCounts counts={row.counts} coverage={row.coverage} /> },
     { id: "Member", title: "Member", width: "5.5rem", render: ({ member, fate }) => (member ? <Fate word={fate} /> : <span class="hint">external</span>) },
     { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", address: true, render: ({ address }) => <span class="with-copy"><Address text={address} /> <CopyButton text={address} what={`the address ${address}`} /></span> },
     { id: "version", title: "Version", width: "minmax(4rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
@@ -167,9 +176,9 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
       <PageHead title="Nodes" count={loaded ? plural(rows.length, "node") : undefined} />
       <ListTools
         label="Filter nodes" shown={shown.length} total={rows.length} properties={["Node", "Address", "Meta"]}
-        facets={[{ name: "status", title: "Status", values: STATES, present: rows.flatMap(statesOf) }]}
+        facets={[{ name: "status", title: "Status", values: STATES, present: rows.flatMap(({ states }) => states) }]}
       />
-      {!loaded ? <Waiting what="the nodes" error={error} /> : rows.length === 0 ? <None title="No node is registered" what="nodes" hidden={partial} /> : shown.length === 0 ? <NothingFound what="nodes" /> : (
+      {!loaded ? <Waiting what="the nodes" error={error} /> : rows.length === 0 ? <None title="No node is registered" what="nodes" coverage={coverage} /> : shown.length === 0 ? <NothingFound what="nodes" /> : (
         <DataTable label="Nodes" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
     </>
@@ -180,10 +189,10 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
 const countOf = (live: Live<unknown>, rows: unknown[]) => (live.at.value > 0 ? ` (${rows.length})` : "");
 
 export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: string }): JSX.Element {
-  const { rows, loaded, partial, error } = useRows();
+  const { rows, loaded, coverage, lost, error } = useRows();
   const sessions = useSessions();
   const checks = useLive<Check[]>(`health/node/${encodeURIComponent(name)}`);
-  const coordinates = useCoordinates();
+  const [coordinates, measured] = useCoordinates();
   const row = rows.find((each) => each.name === name);
   const own = checks.data.value ?? [];
   const held = (sessions.data.value ?? []).filter(({ Node }) => Node === name);
@@ -193,7 +202,7 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
     .sort((a, b) => a.ms - b.ms);
   const tabs = [
     { id: "health-checks", title: `Health checks${countOf(checks, own)}` },
-    { id: "service-instances", title: `Services (${formatNumber(row?.instances.length ?? 0)})` },
+    { id: "service-instances", title: row?.instances.length || (loaded && !row?.lost) ? `Services (${formatNumber(row?.instances.length ?? 0)})` : "Services" },
     ...(trips.length > 0 || tab === "round-trip-time" ? [{ id: "round-trip-time", title: "Round-trip times" }] : []),
     { id: "lock-sessions", title: `Sessions${countOf(sessions, held)}` },
     { id: "metadata", title: "Metadata" },
@@ -208,17 +217,18 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
         {row && checks.at.value > 0 && <NodeActions node={name} member={row.member} checks={own} />}
       </PageHead>
       {!loaded && !row ? <Waiting what="this node" error={error} /> : !row ? (
-        <Missing what="node" hidden={partial} />
+        <Missing what="node" coverage={coverage === "lost" ? "complete" : coverage} /> // a lost server has a row
       ) : (
         <>
-          {row.member?.Status === FAILED && checks.at.value > 0 && !isUnreachable(own) && (
+          <LostServers dc={dc} servers={lost.filter((each) => each.name === name)} />
+          {row.member?.Status === FAILED && !row.lost && checks.at.value > 0 && !isUnreachable(own) && (
             <Notice level="bad" title="This node has failed. Its checks are those from before, until a leader records the failure." />
           )}
           <Facts
             facts={[
               ["Address", <>{row.address} <CopyButton text={row.address} what="the address" /></>],
-              ["Node checks", <StateOf state={row.state} />],
-              ["Services", <InstanceCounts counts={row.counts} />],
+              ["Node checks", <NodeHealth row={row} />],
+              ["Services", <InstanceCounts counts={row.counts} coverage={row.coverage} />],
               ["Member", row.member ? <Fate word={row.fate} /> : "not a member"],
               ["Role", row.member && isServer(row.member) ? (row.voter ? "server, votes" : "server, does not vote") : row.member ? "client" : "external"],
               ["Version", row.member ? versionOf(row.member) : "–"],
@@ -226,9 +236,9 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
             ]}
           />
           <Tabs tabs={tabs} current={tab} />
-          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList node={name} checks={own} /> : <None title="This node has no checks" what="checks of this node" hidden={checks.partial.value} />)}
-          {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} partial={partial} />}
-          {tab === "round-trip-time" && <RoundTrips dc={dc} trips={trips} />}
+          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList node={name} checks={own} /> : <None title="This node has no checks" what="checks of this node" coverage={coverageOf(checks, row.lost ? "lost" : "complete")} />)}
+          {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} coverage={row.coverage} />}
+          {tab === "round-trip-time" && <RoundTrips dc={dc} trips={trips} coverage={measured} />}
           {tab === "lock-sessions" && <NodeSessions dc={dc} sessions={held} live={sessions} />}
           {tab === "metadata" && <Metadata row={row} />}
         </>
@@ -237,8 +247,8 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
   );
 }
 
-function NodeServices({ dc, name, instances, partial }: { dc: string; name: string; instances: CatalogInstance[]; partial: boolean }): JSX.Element {
-  if (instances.length === 0) return <None title="No service is registered on this node" what="services on this node" hidden={partial} />;
+function NodeServices({ dc, name, instances, coverage }: { dc: string; name: string; instances: CatalogInstance[]; coverage: Coverage }): JSX.Element {
+  if (instances.length === 0) return <None title="No service is registered on this node" what="services on this node" coverage={coverage} />;
   const pathOf = ({ service }: CatalogInstance, part?: string) => paths.instance(dc, service.Service, name, service.ID, part);
   const columns: Column<CatalogInstance>[] = [
     {
@@ -253,8 +263,8 @@ function NodeServices({ dc, name, instances, partial }: { dc: string; name: stri
   return <DataTable label={`Services on ${name}`} columns={columns} rows={instances} rowKey={({ service }) => service.ID} defaultSort="name:asc" />;
 }
 
-function RoundTrips({ dc, trips }: { dc: string; trips: { node: string; ms: number }[] }): JSX.Element {
-  if (trips.length === 0) return <Empty title="There are no coordinates of other nodes yet" />;
+function RoundTrips({ dc, trips, coverage }: { dc: string; trips: { node: string; ms: number }[]; coverage: Coverage }): JSX.Element {
+  if (trips.length === 0) return <None title="There are no coordinates of other nodes yet" what="coordinates of other nodes" coverage={coverage} />;
   const most = Math.max(...trips.map(({ ms }) => ms));
   const middle = trips[Math.floor(trips.length / 2)].ms;
   return (
@@ -277,12 +287,12 @@ function RoundTrips({ dc, trips }: { dc: string; trips: { node: string; ms: numb
 
 function NodeSessions({ dc, sessions, live }: { dc: string; sessions: Session[]; live: Live<Session[]> }): JSX.Element {
   if (live.at.value === 0) return <Waiting what="the sessions" error={live.error.value} />;
-  if (sessions.length === 0) return <None title="No session belongs to this node" what="sessions of this node" hidden={live.partial.value} />;
+  if (sessions.length === 0) return <None title="No session belongs to this node" what="sessions of this node" coverage={coverageOf(live)} />;
   return <SessionTable dc={dc} sessions={sessions} readAt={live.at.value} refresh={live.refresh} />;
 }
 
 function Metadata({ row }: { row: Row }): JSX.Element {
   const facts = [...Object.entries(row.meta), ...Object.entries(row.member?.Tags ?? {}).map(([name, value]) => [`tag ${name}`, value])].filter(([, value]) => value !== "");
-  return facts.length === 0 ? <Empty title="There is no metadata" /> : <Facts facts={facts as [string, string][]} />;
+  return facts.length === 0 ? <None title="There is no metadata" what="metadata" coverage={row.coverage === "hidden" ? "complete" : row.coverage} /> : <Facts facts={facts as [string, string][]} />;
 }
 

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { type Cause, type Place, causesOf, hasSeveralChecks } from "../causes";
 import { formatNumber, plural } from "../format";
-import { type Catalog, GOSSIP, groupBy, isMaintenance } from "../health";
+import { type Catalog, GOSSIP, groupBy } from "../health";
 import { paths } from "../paths";
 import { type Summary, since, timesFinder } from "../status-history";
 import { Link, StatusOf } from "../ui";
@@ -91,7 +91,7 @@ function extentOf({ service, places }: Cause, catalog: Catalog): string {
 }
 
 function inMaintenance(places: Place[]): string {
-  const count = places.filter(({ node, instance }) => node.checks.some(isMaintenance) || instance?.checks.some(isMaintenance)).length;
+  const count = places.filter(({ node, instance }) => (instance ?? node).states.includes("maintenance")).length;
   return count === 0 ? "" : places.length === 1 ? " (in maintenance)" : ` (${formatNumber(count)} in maintenance)`;
 }
 

@@ -51,7 +51,7 @@ export function LastVerification({ live }: { live: Live<Verification> }): JSX.El
   return (
     <p id="verification" class="below-cards">
       {result.Time ? `The servers compared their state ${formatSpan(now.value - Date.parse(result.Time))} ago.` : "The servers have not compared their state yet."}{" "}
-      <ActionButton kind="small" writes={["operator:write"]} run={verify}>Verify now</ActionButton>
+      <ActionButton kind="small" writes={["operator:write"]} check="nothing-shown" run={verify}>Verify now</ActionButton>
     </p>
   );
 }

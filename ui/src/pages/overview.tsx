@@ -4,14 +4,14 @@ import { useEffect, useMemo } from "preact/hooks";
 import { HttpError, errorText } from "../api";
 import { useCatalog } from "../catalog";
 import { datacenters, isOutdated, leader, leaderlessSince, noLeader, now } from "../cluster";
-import { type Damage, useDamages } from "../damages";
+import { type Damage, uncheckedText, useDamages } from "../damages";
 import { type Docker, useDocker } from "../docker";
 import { followDocker, followMembers } from "../feed";
 import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural } from "../format";
-import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } from "../health";
+import { type Catalog, type Tally, healthOfService, isProxy, tally } from "../health";
 import { Icon } from "../icons";
 import type { Live } from "../live";
-import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useRemovedServers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
+import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useFates, useHealth, useMembers, useRemovedServers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { may } from "../permissions";
 import { useSessionList } from "../sessions";
@@ -20,8 +20,8 @@ import { checklist, expectedEngines } from "../settings";
 import { type Summary, useSummary } from "../status-history";
 import { compareText } from "../table";
 import { Badge, Button, type Level, Link, Notice, PageHead, Status, StatusOf } from "../ui";
-import { Waiting } from "../waiting";
-import { exceptions } from "./catalog-parts";
+import { Absent, Waiting } from "../waiting";
+import { LostServers, exceptions } from "./catalog-parts";
 import { FeedList } from "./feed-list";
 import { CapacityWarnings } from "./overview-capacity";
 import { Causes } from "./overview-causes";
@@ -74,7 +74,7 @@ function verdict(facts: Facts): Verdict | null {
   const isDown = summary?.Services.some(({ Passing, Critical }) => !Passing && Critical);
   const troubles = [outages, degraded, flapping, critical, rest && failing(rest, "warning")];
   const engines = docker?.engines.length ?? 0;
-  if (docker && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
+  if (docker?.engineCoverage === "complete" && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
   if (damaged > 0) troubles.push(`Docker's networks have ${plural(damaged, "damage")}.`);
   const sentences = (...parts: (string | false | null | undefined)[]) => parts.filter(Boolean).join(" ");
   if (state?.level === "bad") return { ...state, text: sentences(state.text, ...troubles, unknown) };
@@ -103,7 +103,7 @@ type Counts = Record<"services" | "instances" | "nodes", Tally>;
 function countsOf(catalog: Catalog): Counts {
   const services = [...catalog.services.values()].filter((service) => !isProxy(service));
   return {
-    services: tally(services.map((service) => ({ state: stateOfService(service) }))),
+    services: tally(services.map(healthOfService)),
     instances: tally(services.flatMap(({ instances }) => instances)),
     nodes: tally(catalog.nodes),
   };
@@ -151,9 +151,9 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const members = useMembers();
   const known = useServers();
   const self = useSelf();
-  const { catalog, error } = useCatalog();
+  const { catalog, coverage, lost, error } = useCatalog();
   const counts = useMemo(() => catalog && countsOf(catalog), [catalog]);
-  const summarized = useSummary(counts ? totalOf(counts.instances) : 0);
+  const summarized = useSummary(counts?.instances.total ?? 0);
   const summary = summarized.error.value instanceof HttpError ? undefined : summarized.data.value;
   // This page is rendered every second, and the lists may be long.
   const lists = useMemo(
@@ -168,11 +168,12 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   useEffect(() => {
     if (docker) followDocker(docker);
   }, [docker]);
-  useEffect(() => {
-    if (members.data.value) followMembers(members.data.value);
-  }, [members.data.value]);
-
   const list = members.data.value ?? [];
+  const fateOf = useFates(list);
+  useEffect(() => {
+    if (members.data.value) followMembers(list, fateOf);
+  }, [members.data.value, list.filter(isServer).map(fateOf).join()]);
+
   const servers = [...known.servers].sort((a, b) => compareText(a.Node, b.Node));
   const removed = useRemovedServers(servers, list);
   const health = useHealth();
@@ -197,7 +198,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
   const serverMembers = list.filter(isServer);
   const leadingNode = leader.value ? (servers.find((server) => server.Leader) ?? servers.find(({ Address }) => Address === leader.value)) : undefined;
-  const noneFailing = isOutdated.value || error ? "as last known" : catalog?.partial ? "that you may see" : removed.length > 0 ? "not counting lost servers" : "none is failing";
+  const noneFailing = isOutdated.value || error ? "as last known" : catalog?.partial ? "that you may see" : removed.length > 0 || coverage === "lost" ? "not counting lost servers" : "none is failing";
   return (
     <>
       <PageHead title="Overview" />
@@ -212,6 +213,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       )}
 
       {known.warnings.map((text) => <Notice level="bad" title={`${text}.`} />)}
+      <LostServers dc={dc} servers={lost} />
       {warned.length > 0 && <CapacityWarnings dc={dc} servers={warned} />}
       {!catalog && !error && <Waiting what="the checks" error={null} />}
       {lists}
@@ -219,7 +221,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       {counts && (
         <dl class="figures">
           {([["Services", counts.services], ["Instances", counts.instances], ["Nodes", counts.nodes]] as const).map(([term, each]) => (
-            <Figure key={term} term={term} value={formatNumber(totalOf(each))} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={(term === "Services" && summary?.Services.length ? `${formatNumber(summary.Services.length)} affected` : exceptions(each)) || noneFailing} />
+            <Figure key={term} term={term} value={formatNumber(each.total)} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={(term === "Services" && summary?.Services.length && !lost.some(({ node }) => node) ? `${formatNumber(summary.Services.length)} affected` : exceptions(each)) || noneFailing} />
           ))}
         </dl>
       )}
@@ -378,7 +380,7 @@ function LastSnapshot({ dc, catalog, recorded }: { dc: string; catalog: Catalog 
   );
 }
 
-function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Docker | null; shared: Shared | null; expected: number }): JSX.Element {
+function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Docker | null; shared: Shared | null | undefined; expected: number }): JSX.Element {
   if (shared && docker?.empty !== false) {
     const [first] = shared.problems;
     return (
@@ -390,11 +392,15 @@ function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Doc
   }
   if (!docker) return <p class="hint">Loading …</p>;
   const count = docker.engines.length;
+  const addresses = joinWords(docker.engines.map(({ address }) => address));
+  const seen = docker.coverage === "complete" ? "" : " that you may see";
   const problems = [...docker.networks, ...docker.endpoints].filter((each) => each.problems.length > 0).length;
   return (
     <>
-      <p><Status level={count < expected ? "warn" : count === 0 || isOutdated.value ? "none" : "ok"}>{count > expected ? plural(count, "engine") : `${count} of ${plural(expected, "engine")}`}: {joinWords(docker.engines.map(({ address }) => address)) || "none"}</Status></p>
-      <p><Link to={paths.docker(dc)}>{plural(docker.networks.length, "network")}, {plural(docker.endpoints.length, "endpoint")}</Link></p>
+      {docker.engineCoverage === "complete"
+        ? <p><Status level={count < expected ? "warn" : count === 0 || isOutdated.value ? "none" : "ok"}>{count > expected ? plural(count, "engine") : `${count} of ${plural(expected, "engine")}`}: {addresses || "none"}</Status></p>
+        : <p>Engines: {addresses || <Absent text="none" coverage={docker.engineCoverage} />}</p>}
+      <p><Link to={paths.docker(dc)}>{plural(docker.networks.length, "network")}, {plural(docker.endpoints.length, "endpoint")}</Link>{seen}</p>
       {problems > 0 && <p><Status level="warn">{plural(problems, "problem")}</Status></p>}
     </>
   );
@@ -403,7 +409,8 @@ function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Doc
 function DamageCount({ dc, live }: { dc: string; live: Live<Damage[]> }): JSX.Element | null {
   const count = live.data.value?.length ?? 0;
   if (count > 0) return <p><Status level="bad">{plural(count, "damage")}: <Link to={paths.docker(dc)}>what it means, and the cure</Link></Status></p>;
-  return live.error.value && <p><Status level="none">not checked for damage</Status></p>;
+  const doubt = uncheckedText(live);
+  return doubt ? <p><Status level="none">{doubt}</Status></p> : null;
 }
 
 function Checklist({ servers, members, docker, expected }: { servers: RaftServer[]; members: Member[]; docker: Docker | null; expected: number }): JSX.Element | null {
@@ -416,7 +423,7 @@ function Checklist({ servers, members, docker, expected }: { servers: RaftServer
     ["First overlay network", (docker?.networks.length ?? 0) > 0],
     ["Containers on two engines", hosts.size > 1],
   ];
-  if (checklist.value === "off" || steps.every(([, done]) => done)) return null;
+  if (checklist.value === "off" || docker?.engineCoverage !== "complete" || steps.every(([, done]) => done)) return null;
   return (
     <section>
       <h2>On the way to overlay networks <Button kind="small" onClick={() => { checklist.value = "off"; }}>Hide these steps</Button></h2>

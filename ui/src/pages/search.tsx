@@ -3,16 +3,20 @@ import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Policy, type Role, type Token, tokenName } from "../acl";
 import { errorText } from "../api";
+import { coverageOf } from "../coverage";
 import { matcher, usesField, wordsOf } from "../filter";
 import { formatNumber, plural } from "../format";
+import type { NodeRow } from "../health";
 import { Icon, type IconName } from "../icons";
 import { type Live, useLive } from "../live";
+import { useLosses } from "../lost-servers";
 import { paths } from "../paths";
 import { access, may, tokenUnknown } from "../permissions";
 import { location_ } from "../router";
 import { useSessions } from "../sessions";
 import { compareText } from "../table";
 import { Button, Link, PageHead } from "../ui";
+import { LostServers } from "./catalog-parts";
 import { SearchPanel, TYPING_PAUSE_MS } from "./kv-search";
 
 const SHOWN_MAX = 5;
@@ -52,7 +56,9 @@ export function SearchPage({ dc }: { dc: string }): JSX.Element {
   const all = `?filter=${encodeURIComponent(text)}`;
   const services = useHits(text, useList<Record<string, string[]>>("catalog/services", wanted), (found) =>
     Object.entries(found).map(([name, tags]) => ({ name, more: "", tags, to: paths.service(dc, name) })));
-  const nodes = useHits(text, useList<{ Node: string; Address: string }[]>("catalog/nodes", wanted), (found) =>
+  const registered = useList<NodeRow[]>("catalog/nodes", wanted);
+  const losses = useLosses(registered.data.value);
+  const nodes = useHits(text, registered, (found) =>
     found.map(({ Node, Address }) => ({ name: Node, more: Address, to: paths.node(dc, Node) })));
   const sessions = useHits(text, useSessions(), (found) =>
     found.map(({ ID, Name }) => ({ name: Name || ID, more: Name ? ID : "", to: `${paths.sessions(dc)}?filter=${ID}` })));
@@ -69,13 +75,14 @@ export function SearchPage({ dc }: { dc: string }): JSX.Element {
   const instances = useInstances(wanted && !byTag ? text : "");
   const lists = [services, nodes, sessions, ...(withAcls ? [tokens, policies, roles] : [])];
   const isNothing = lists.every(({ live, hits }) => live.at.value > 0 && hits.length === 0) && (byTag || instances.data.value?.Total === 0);
-  const isHidden = lists.some(({ live }) => live.partial.value);
+  const isHidden = coverageOf(...lists.map(({ live }) => live)) === "hidden";
   return (
     <>
       <PageHead title="Search" />
       <SearchPanel dc={dc} prefix="">
         {wanted ? (
           <>
+            {isNothing && <LostServers dc={dc} servers={losses.servers} />}
             {isNothing && <p>No service{!byTag && ", instance"}, node{withAcls ? ", session, token, policy or role" : " or session"}{isHidden && " that you may see"} matches “{text}”.</p>}
             <div class="columns">
               <Matching text={text} one="service" icon="services" all={paths.services(dc) + all} found={services} />

@@ -3,22 +3,24 @@ import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { useCatalog } from "../catalog";
 import { useChanged } from "../changed";
+import { coverageOf } from "../coverage";
 import { type Facet, ListTools, NothingFound, chosenOf, passes, searchText } from "../facets";
-import { META, matcher, metaFields } from "../filter";
+import { matcher } from "../filter";
 import { formatNumber, formatWhen, plural } from "../format";
 import {
-  type CatalogInstance, type CatalogService, type CheckRow, GOSSIP, PROXY, STATES, type State, type Tally,
-  compareStates, isMaintenance, isUnreachable, sourceOf, stateOfCheck, stateOfChecks, stateOfService, stateOfTally, tally,
+  type CatalogInstance, type CatalogService, type CheckRow, GOSSIP, type Health, PROXY, STATES, type Tally,
+  compareStates, healthOf, healthOfService, isFailing, isUnreachable, sourceOf, stateOfCheck, stateOfTally, tally,
 } from "../health";
-import { useLive } from "../live";
+import { instanceFilter, namesOf } from "../instance-filter";
+import { type Live, useLive } from "../live";
 import { paths } from "../paths";
 import { location_, setQuery } from "../router";
 import { type CheckTimes, timesFinder, useCheckHistory } from "../status-history";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Facts, Link, Notice, PageHead, Status, StatusOf, Tabs } from "../ui";
-import { Empty, Missing, None, Waiting } from "../waiting";
+import { Missing, None, Waiting } from "../waiting";
 import { InstanceActions } from "./actions";
-import { AllTags, RowTags, Sources, StateOf, statusField } from "./catalog-parts";
+import { AllTags, LostServers, RowTags, Sources, StateOf } from "./catalog-parts";
 import { ServiceIntentions } from "./intentions";
 import { ServicesWithoutNodes } from "./limited";
 
@@ -35,9 +37,8 @@ interface Instance {
   Checks: Check[];
 }
 
-interface Summary extends CatalogService {
+interface Summary extends CatalogService, Health {
   kind: string;
-  state: State;
   counts: Tally;
   tags: string[];
   sources: string[];
@@ -53,36 +54,25 @@ function summarize(service: CatalogService): Summary {
   return {
     ...service,
     kind: instances[0]?.service.Kind || "typical",
-    state: stateOfService(service),
+    ...healthOfService(service),
     counts: tally(instances),
     tags: tagsOf(instances),
     sources: distinct(instances.map((each) => sourceOf(each.service))),
   };
 }
 
-const statesOf = ({ state, counts }: Summary): string[] => (counts.maintenance > 0 ? [state, "maintenance"] : [state]);
-
-/** A service's row stands for its proxies too. */
-const namesOf = ({ name, proxies }: Summary): string[] => [name, ...new Set(proxies.map(({ service }) => service.Service))];
-
 export function ServicesPage({ dc }: { dc: string }): JSX.Element {
-  const { catalog, error } = useCatalog();
+  const { catalog, coverage, lost, error } = useCatalog();
   const all = useMemo(() => [...(catalog?.services.values() ?? [])].map(summarize), [catalog]);
   // A proxy is shown with its service, unless somebody looks for proxies.
   const rows = useMemo(() => all.filter(({ kind }) => kind !== PROXY || chosenOf("kind")?.includes(PROXY)), [all, location_.value.query]);
-  const filter = location_.value.query.get("filter") ?? "";
-  const match = matcher(filter, ["tag", "name", "node", "status"]);
-  const shown = rows.filter(
-    (row) =>
-      passes("status", ...statesOf(row)) && passes("kind", row.kind) && passes("source", ...row.sources) &&
-      (!filter || match({
-        text: searchText({ Name: namesOf(row), Tags: row.tags }),
-        fields: { name: namesOf(row), tag: row.tags, node: row.instances.map(({ node }) => node.Node), status: statusField(statesOf(row)) },
-      })),
-  );
+  const shown = useMemo(() => {
+    const selects = instanceFilter((each) => ({ Name: namesOf(each), Tags: each.service.Tags ?? [] }));
+    return rows.filter(({ kind, instances, proxies }) => passes("kind", kind) && selects([...instances, ...proxies]));
+  }, [rows]);
   const kinds = all.map(({ kind }) => kind);
   const facets = [
-    { name: "status", title: "Status", values: STATES, present: rows.flatMap(statesOf) },
+    { name: "status", title: "Status", values: STATES, present: rows.flatMap(({ states }) => states) },
     { name: "kind", title: "Kind", values: distinct(kinds), present: kinds },
     sourceFacet(rows.map(({ sources }) => sources)),
   ];
@@ -99,9 +89,10 @@ export function ServicesPage({ dc }: { dc: string }): JSX.Element {
   return (
     <>
       <PageHead title="Services" count={catalog && plural(rows.length, "service")} />
+      <LostServers dc={dc} servers={lost} />
       <ListTools label="Filter services" shown={shown.length} total={rows.length} facets={facets} properties={["Name", "Tags"]} />
       {!catalog ? <Waiting what="the services" error={error} /> : rows.length === 0 ? (
-        <ServicesWithoutNodes><None title="No service is registered" what="services" hidden={catalog.partial} /></ServicesWithoutNodes>
+        <ServicesWithoutNodes><None title="No service is registered" what="services" coverage={coverage} /></ServicesWithoutNodes>
       ) : shown.length === 0 ? <NothingFound what="services" /> : (
         <DataTable label="Services" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
@@ -119,10 +110,13 @@ function sourceFacet(sources: string[][]): Facet {
 
 function ServiceHealth({ dc, service }: { dc: string; service: Summary }): JSX.Element {
   const { state, counts, instances, proxies } = service;
-  const fails = state === "critical" || state === "warning";
+  const fails = isFailing(state);
+  const lost = instances.filter(({ node }) => node.lost).length;
   const proxy = fails && stateOfTally(counts) !== state ? proxies.find((each) => each.state === state) : undefined;
   const details = [
     fails && !proxy && `${formatNumber(counts[state])} of ${formatNumber(instances.length)}`,
+    lost > 0 && `${formatNumber(lost)} lost`,
+    state === "critical" && counts.warning > 0 && `${formatNumber(counts.warning)} warning`,
     state !== "maintenance" && counts.maintenance > 0 && `${formatNumber(counts.maintenance)} in maintenance`,
   ].filter(Boolean).join(", ");
   return (
@@ -149,36 +143,29 @@ export function ServicePage({ dc, name, tab, instance }: { dc: string; name: str
 
 const NO_INSTANCES: CatalogInstance[] = [];
 
-function matchesInstance(filter: string): (instance: CatalogInstance) => boolean {
-  const match = matcher(filter, ["tag", "node", "status", META]);
-  return ({ node, service, state }) => !filter || match({
-    text: searchText({
-      Name: [service.Service], Node: [node.Node], Tags: service.Tags ?? [], ID: [service.ID], Address: [addressOf({ Node: node, Service: service })], Port: [String(service.Port)],
-      "Service.Meta": Object.entries(service.Meta ?? {}).flat(), "Node.Meta": Object.entries(node.Meta ?? {}).flat(),
-    }),
-    fields: { tag: service.Tags ?? [], node: [node.Node], status: statusField([state]), ...metaFields({ ...node.Meta, ...service.Meta }) },
-  });
-}
-
-const inMaintenance = ({ node, checks }: CatalogInstance) => node.checks.some(isMaintenance) || checks.some(isMaintenance);
-const statesOfInstance = (each: CatalogInstance): string[] => (inMaintenance(each) ? [each.state, "maintenance"] : [each.state]);
+const propertiesOf = ({ node, service }: CatalogInstance) => ({
+  Name: [service.Service], Node: [node.Node], Tags: service.Tags ?? [], ID: [service.ID], Address: [addressOf({ Node: node, Service: service })], Port: [String(service.Port)],
+  "Service.Meta": Object.entries(service.Meta ?? {}).flat(), "Node.Meta": Object.entries(node.Meta ?? {}).flat(),
+});
 
 function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: string }): JSX.Element {
-  const { catalog, error } = useCatalog();
+  const { catalog, coverage, lost, error } = useCatalog();
   const [kept, setKept] = useState(NO_INSTANCES);
-  const current = catalog?.services.get(name.toLowerCase())?.instances ?? NO_INSTANCES;
+  const found = catalog?.services.get(name.toLowerCase());
+  const onlyProxies = found?.instances.length === 0;
+  const current = (onlyProxies ? found.proxies : found?.instances) ?? NO_INSTANCES;
   if (current.length > 0 && current !== kept) setKept(current);
   const gone = catalog !== undefined && current.length === 0;
   const instances = gone ? kept : current;
   const changed = useChanged(catalog && instances, keyOfInstance, ({ state, service }) => `${state} ${service.Port}`);
   const query = location_.value.query;
-  const shown = useMemo(
-    () => instances.filter((each) => passes("status", ...statesOfInstance(each)) && passes("source", sourceOf(each.service))).filter(matchesInstance(query.get("filter") ?? "")),
-    [instances, query],
-  );
+  const shown = useMemo(() => {
+    const selects = instanceFilter(propertiesOf);
+    return instances.filter((each) => selects([each]));
+  }, [instances, query]);
   const tags = useMemo(() => tagsOf(instances), [instances]);
   const sources = [...new Set(instances.map(({ service }) => sourceOf(service)))];
-  const pathOf = ({ node, service }: CatalogInstance, part?: string) => paths.instance(dc, name, node.Node, service.ID, part);
+  const pathOf = ({ node, service }: CatalogInstance, part?: string) => paths.instance(dc, service.Service, node.Node, service.ID, part);
   const columns: Column<CatalogInstance>[] = [
     {
       id: "id", title: "Instance", main: true, width: "minmax(0, 2fr)", sort: (a, b) => compareText(a.service.ID, b.service.ID),
@@ -186,13 +173,13 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
         <span class="marks">
           <Link class="row-link" data-row to={pathOf(each)} title={each.service.ID}>{each.service.ID}</Link>
           {sources.length > 1 && <Sources sources={[sourceOf(each.service)]} />}
-          {each.state !== "maintenance" && inMaintenance(each) && <Badge>maintenance</Badge>}
+          {each.states.slice(1).map((state) => <Badge key={state}>{state}</Badge>)}
         </span>
       ),
     },
     {
       id: "Status", title: "Status", width: "12.25em", sort: (a, b) => compareStates(a.state, b.state),
-      render: ({ state, checks }) => <span class="marks"><StateOf state={state} />{state !== "passing" && state !== stateOfChecks(checks) && <span class="hint">by node</span>}</span>,
+      render: ({ state, checks, node }) => <span class="marks"><StateOf state={state} />{state !== "passing" && state !== healthOf(checks).state && <span class="hint">{node.lost ? "lost" : "by node"}</span>}</span>,
     },
     { id: "Node", title: "Node", width: "minmax(0, 1.6fr)", sort: (a, b) => compareText(a.node.Node, b.node.Node), render: ({ node }) => <Link to={paths.node(dc, node.Node)} title={node.Node}>{node.Node}</Link> },
     {
@@ -206,19 +193,21 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
   if (tags.length > 0) columns.push({ id: "tags", title: "Tags", width: "minmax(0, 2fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each, "metadata")} /> });
   return (
     <>
-      <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={catalog && plural(instances.length, "instance")}>
+      <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={catalog && (onlyProxies ? plural(instances.length, "proxy", "proxies") : plural(instances.length, "instance"))}>
         {DASHBOARD && <a class="button" href={dashboardOf(dc, name)} target="_blank" rel="noopener noreferrer">Open dashboard</a>}
       </PageHead>
-      {gone && <ServicesWithoutNodes name={name}>{kept.length > 0 && !catalog.partial ? <Notice level="warn" title="This service was deregistered while it was open. This is what it was." /> : <Missing what="service" hidden={catalog.partial} />}</ServicesWithoutNodes>}
+      <LostServers dc={dc} servers={lost} />
+      {onlyProxies && <Notice level="warn" title={`This service has no instance${catalog?.partial ? " that you may see" : ""}. These are its proxies.`} />}
+      {gone && <ServicesWithoutNodes name={name}>{kept.length > 0 && !catalog.partial ? <Notice level="warn" title="This service was deregistered while it was open. This is what it was." /> : <Missing what="service" coverage={coverage} />}</ServicesWithoutNodes>}
       {!catalog ? <Waiting what="this service" error={error} /> : (
         <>
           <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "intentions", title: "Intentions", to: paths.intentions(dc, undefined, name) }, { id: "tags", title: `Tags (${tags.length})`, to: paths.service(dc, name, "tags") }]} />
-          {tab === "intentions" ? <ServiceIntentions dc={dc} name={name} /> : tab === "tags" ? (tags.length > 0 ? <AllTags tags={tags} /> : <Empty title="No instance has tags" />) : instances.length > 0 && (
+          {tab === "intentions" ? <ServiceIntentions dc={dc} name={name} /> : tab === "tags" ? (tags.length > 0 ? <AllTags tags={tags} /> : <None title="No instance has tags" what="tags" coverage={coverage} />) : instances.length > 0 && (
             <>
               <ListTools
                 label="Filter instances" shown={shown.length} total={instances.length}
                 facets={[
-                  { name: "status", title: "Status", values: STATES, present: instances.flatMap(statesOfInstance) },
+                  { name: "status", title: "Status", values: STATES, present: instances.flatMap(({ states }) => states) },
                   sourceFacet(instances.map(({ service }) => [sourceOf(service)])),
                 ]}
                 properties={["Name", "Node", "Tags", "ID", "Address", "Port", "Service.Meta", "Node.Meta"]}
@@ -271,21 +260,27 @@ function InstancePage({ dc, name, tab, wanted }: InstanceProps): JSX.Element {
       <PageHead title={wanted.id} heading={<>{wanted.id} {instance && <Sources sources={[sourceOf(instance.Service)]} />}</>} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />}>
         {instance && <InstanceActions key={`${wanted.node} ${wanted.id}`} node={wanted.node} service={instance.Service} checks={instance.Checks} />}
       </PageHead>
-      {!instance ? (live.at.value > 0 ? <Missing what="instance" hidden={live.partial.value} /> : <Waiting what="this instance" error={live.error.value} />) : (
+      {!instance ? (live.at.value > 0 ? <MissingInstance dc={dc} node={wanted.node} live={live} /> : <Waiting what="this instance" error={live.error.value} />) : (
         <>
           <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ["Tags", tags.length > 0 ? <RowTags tags={tags} all={paths.instance(dc, name, wanted.node, wanted.id, "metadata")} /> : "none"]]} />
           <Tabs
             current={current}
             tabs={[["health-checks", `Health checks (${instance.Checks.length})`], ["metadata", "Tags and metadata"], ["addresses", "Addresses"]].map(([id, title]) => ({ id, title, to: paths.instance(dc, name, wanted.node, wanted.id, id) }))}
           />
-          {current === "health-checks" && (instance.Checks.length > 0 ? <CheckList node={wanted.node} checks={instance.Checks} /> : <Empty title="There are no checks" />)}
+          {current === "health-checks" && (instance.Checks.length > 0 ? <CheckList node={wanted.node} checks={instance.Checks} /> : <None title="There are no checks" what="checks" coverage={coverageOf(live)} />)}
           {current === "metadata" && tags.length > 0 && <AllTags tags={tags} />}
-          {current === "metadata" && (Object.keys(instance.Service.Meta ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.Meta ?? {})} /> : tags.length === 0 && <Empty title="There are no tags and no metadata" />)}
-          {current === "addresses" && (Object.keys(instance.Service.TaggedAddresses ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.TaggedAddresses ?? {}).map(([tag, { Address, Port }]) => [tag, `${Address}:${Port}`])} /> : <Empty title="There are no tagged addresses" />)}
+          {current === "metadata" && (Object.keys(instance.Service.Meta ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.Meta ?? {})} /> : tags.length === 0 && <None title="There are no tags and no metadata" what="tags and metadata" coverage="complete" />)}
+          {current === "addresses" && (Object.keys(instance.Service.TaggedAddresses ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.TaggedAddresses ?? {}).map(([tag, { Address, Port }]) => [tag, `${Address}:${Port}`])} /> : <None title="There are no tagged addresses" what="tagged addresses" coverage="complete" />)}
         </>
       )}
     </>
   );
+}
+
+function MissingInstance({ dc, node, live }: { dc: string; node: string; live: Live<unknown> }): JSX.Element {
+  const { catalog, lost } = useCatalog();
+  const own = lost.filter(({ name }) => name === node);
+  return <><LostServers dc={dc} servers={own} /><Missing what="instance" coverage={coverageOf(live, !catalog ? "unchecked" : own.length > 0 ? "lost" : "complete")} /></>;
 }
 
 const CHECK_PROPERTIES = ["Name", "Node", "CheckID", "Notes", "Output", "ServiceTags"];

@@ -7,7 +7,7 @@ import { access, tokenUnknown } from "../permissions";
 import { datacenter } from "../router";
 import { token } from "../settings";
 import { PageHead } from "../ui";
-import { Empty, LoginButton, Waiting } from "../waiting";
+import { LoginButton, Placeholder, Waiting } from "../waiting";
 
 export function StartPage(): JSX.Element {
   const dc = datacenter || datacenters.value[0];
@@ -30,10 +30,10 @@ export function StartPage(): JSX.Element {
   return (
     <>
       <PageHead title="Welcome" />
-      <Empty title={known ? "There is nothing here that this token may see" : "This cluster needs a token"}>
+      <Placeholder title={known ? "There is nothing here that this token may see" : "This cluster needs a token"}>
         <p>{known ? "It needs a policy that allows reading keys, nodes or services." : "Ask the cluster's operators for one, and log in with its secret ID."}</p>
         {access.value === "on" && <LoginButton />}
-      </Empty>
+      </Placeholder>
     </>
   );
 }
