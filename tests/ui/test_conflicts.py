@@ -106,6 +106,7 @@ def test_a_double_click_on_save_mine_does_not_overwrite_a_third_write(site: Brow
     put(agent, KEY, b"third")
     click_twice(site.page, conflict.get_by_role("button", name="Save mine"), conflict.get_by_text("third"))
     conflict.get_by_role("button", name="Take theirs").click()
+    site.page.get_by_role("dialog").get_by_role("button", name="Discard").click()
     assert len(site.writes) == 2 and agent.kv_get(KEY) == b"third"
 
 

@@ -41,7 +41,7 @@ def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
     ("path", "text"),
     [
         ("secret/", "There are no keys here that you may see"),
-        ("secret/?below=1&q=key", "No key that you may see matches"),
+        ("secret/?below=1&q=key", "There are no matching keys that you may see"),
         ("secret/?deleted=1", "There are no deleted keys here that you may see"),
         ("secret/key/edit?view=history", "You may not see the history"),
     ],

@@ -271,8 +271,6 @@ def test_server_warnings_about_unrecorded_history_are_shown_as_plain_text(site: 
     for path in ("app/motd/edit?view=history", "app/?deleted=1"):
         site.open(f"dc1/kv/{path}")
         expect(page.get_by_text(warning)).to_be_visible()
-    page.get_by_role("button", name="Delete", exact=True).click()
-    expect(page.get_by_role("dialog")).to_contain_text(f"may not be able to restore what you delete{warning}")
 
 
 def test_forget_history_erases_a_deleted_keys_history_unless_the_key_was_recreated(

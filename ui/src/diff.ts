@@ -1,4 +1,4 @@
-// Which lines two texts share: a longest common subsequence, bounded so that long texts stay fast.
+// Which lines two texts share: Myers' shortest edit script, bounded so that very different texts stay fast.
 
 export interface DiffLine {
   kind: "same" | "gone" | "new";
@@ -8,7 +8,8 @@ export interface DiffLine {
   right: number;
 }
 
-const CELLS_MAX = 4_000_000;
+/** The search takes time and memory by the square of the number of lines that differ. */
+const EDITS_MAX = 3000;
 
 export function diffLines(left: string, right: string): DiffLine[] {
   const a = left.split("\n");
@@ -17,35 +18,52 @@ export function diffLines(left: string, right: string): DiffLine[] {
   while (start < a.length && start < b.length && a[start] === b[start]) start++;
   let end = 0;
   while (end < a.length - start && end < b.length - start && a[a.length - 1 - end] === b[b.length - 1 - end]) end++;
-  const middleA = a.slice(start, a.length - end);
-  const middleB = b.slice(start, b.length - end);
-  const lines: DiffLine[] = a.slice(0, start).map((text, at) => ({ kind: "same", text, left: at + 1, right: at + 1 }));
+  const lines: DiffLine[] = [];
   let i = 0;
   let j = 0;
-  const gone = () => lines.push({ kind: "gone", text: middleA[i], left: start + ++i, right: 0 });
-  const fresh = () => lines.push({ kind: "new", text: middleB[j], left: 0, right: start + ++j });
-  if (middleA.length * middleB.length <= CELLS_MAX) {
-    const width = middleB.length + 1;
-    const table = new Uint16Array((middleA.length + 1) * width);
-    for (let x = middleA.length - 1; x >= 0; x--) {
-      for (let y = middleB.length - 1; y >= 0; y--) {
-        table[x * width + y] =
-          middleA[x] === middleB[y]
-            ? table[(x + 1) * width + y + 1] + 1
-            : Math.max(table[(x + 1) * width + y], table[x * width + y + 1]);
-      }
-    }
-    while (i < middleA.length && j < middleB.length) {
-      if (middleA[i] === middleB[j]) {
-        lines.push({ kind: "same", text: middleA[i], left: start + ++i, right: start + ++j });
-      } else if (table[(i + 1) * width + j] >= table[i * width + j + 1]) gone();
-      else fresh();
-    }
+  const keep = (upTo: number) => {
+    while (i < upTo) lines.push({ kind: "same", text: a[i], left: ++i, right: ++j });
+  };
+  const gone = () => lines.push({ kind: "gone", text: a[i], left: ++i, right: 0 });
+  const fresh = () => lines.push({ kind: "new", text: b[j], left: 0, right: ++j });
+  keep(start);
+  for (const [isNew, sameUpTo] of shortestEdits(a.slice(start, a.length - end), b.slice(start, b.length - end)) ?? []) {
+    (isNew ? fresh : gone)();
+    keep(start + sameUpTo);
   }
-  while (i < middleA.length) gone();
-  while (j < middleB.length) fresh();
-  for (let at = end; at > 0; at--) {
-    lines.push({ kind: "same", text: a[a.length - at], left: a.length - at + 1, right: b.length - at + 1 });
-  }
+  while (i < a.length - end) gone();
+  while (j < b.length - end) fresh();
+  keep(a.length);
   return lines;
+}
+
+/** Whether the search was given up, and everything between the first and the last difference is marked. */
+export function isRough(lines: DiffLine[]): boolean {
+  const [gone, added] = ["gone", "new"].map((wanted) => lines.filter(({ kind }) => kind === wanted).length);
+  return gone > 1 && added > 1 && gone + added > EDITS_MAX;
+}
+
+/** Each edit adds a line of `b` or drops one of `a`. The lines of `a` after it are shared, up to `sameUpTo`. The first lines differ. */
+function shortestEdits(a: string[], b: string[]): [isNew: boolean, sameUpTo: number][] | undefined {
+  // reach[edits][dropped]: how far into `a` one gets with so many edits, of which `dropped` drop a line.
+  const reach = [new Int32Array(1)];
+  const endsWithNew = (edits: number, dropped: number) => dropped === 0 || (dropped < edits && reach[edits - 1][dropped - 1] < reach[edits - 1][dropped]);
+  for (let edits = 1; edits <= EDITS_MAX && a.length > 0 && b.length > 0; edits++) {
+    const row = (reach[edits] = new Int32Array(edits + 1));
+    for (let dropped = 0; dropped <= edits; dropped++) {
+      let x = endsWithNew(edits, dropped) ? reach[edits - 1][dropped] : reach[edits - 1][dropped - 1] + 1;
+      let y = x + edits - 2 * dropped;
+      for (; x < a.length && y < b.length && a[x] === b[y]; y++) x++;
+      row[dropped] = x;
+      if (x !== a.length || y !== b.length) continue;
+      const script: [boolean, number][] = [];
+      for (; edits > 0; edits--) {
+        const isNew = endsWithNew(edits, dropped);
+        script.push([isNew, reach[edits][dropped]]);
+        if (!isNew) dropped--;
+      }
+      return script.reverse();
+    }
+  }
+  return undefined;
 }

@@ -6,7 +6,8 @@ import { forgottenAt } from "./history";
 import { isAddressable, isInexact, keyUrl } from "./kv";
 import { collect } from "./listing";
 import { discardValues } from "./live";
-import { type Failed, NOT_TRIED, type Work, keyOf } from "./steps";
+import { NOT_TRIED, type Work } from "./step-writer";
+import { type Obstacle, keyOf } from "./steps";
 import { withdrawActions } from "./toasts";
 
 const UNSUPPORTED = "This agent cannot delete and forget in one step. Upgrade it, or delete without forgetting.";
@@ -46,18 +47,18 @@ export function erasing(paths: string[], alone: boolean): Work {
       const recurse = !alone && path.endsWith("/");
       const concerns = (key: string) => (recurse ? key.startsWith(path) : key === path);
       const own = steps.filter((step) => concerns(keyOf(step)));
-      const fail = (failure: Omit<Failed, "step">) => own.forEach((step) => tally.failed.push({ step, ...failure }));
+      const fail = (obstacle: Obstacle) => own.forEach((step) => tally.failed.push({ step, ...obstacle }));
       if (signal.aborted) untried = NOT_TRIED;
       try {
-        if (untried) fail({ why: untried });
+        if (untried) fail({ kind: "open", why: untried });
         else if (await erase(path, recurse, seen)) {
           forgetHere(own.map(keyOf), concerns);
-          own.forEach((step) => tally.done.push(step));
-        } else fail({ why: `${path} was changed meanwhile, so nothing of it was deleted or forgotten. Close this and look again.`, final: true });
+          own.forEach((step) => tally.done.push({ step }));
+        } else fail({ kind: "final", why: `${path} was changed meanwhile, so nothing of it was deleted or forgotten. Close this and look again.` });
         if (!untried) open.delete(path);
       } catch (error) {
         const unsupported = error instanceof HttpError && [404, 501].includes(error.status);
-        fail({ why: unsupported ? UNSUPPORTED : writeFailureText(error), unconfirmed: isUncertain(error) });
+        fail({ kind: isUncertain(error) ? "unconfirmed" : "open", why: unsupported ? UNSUPPORTED : writeFailureText(error) });
         if (isUncertain(error)) untried = `Not tried: ${failureText(error)}`;
       }
       report();

@@ -51,6 +51,8 @@ const BUSY_TRIES = 5;
 const BUSY_PAUSE_MS = 1000;
 const BUSY_PAUSE_MAX_MS = 30_000;
 export const CHANGES_MAX = 1000;
+/** Of a longer value, the servers remember only the size. */
+export const KEPT_BYTES_MAX = 64 * 1024;
 /** So many of a key's newest changes cover the row that it is in the middle of, with one for each author. */
 const ROW_ITEMS_MAX = 25;
 
@@ -167,6 +169,12 @@ export async function readChange(key: string, index: number): Promise<Past | und
   return undefined;
 }
 
+/** Whether nothing has happened to the key since this change. */
+export async function isLatest({ Key, Index }: Change): Promise<boolean> {
+  const past = await readPast(Key, { stale: undefined, facts: "", limit: 1 });
+  return (past?.changes[0]?.Index ?? Index) === Index;
+}
+
 export const covers = (change: Change, index: number): boolean => change.First.Index <= index && index <= change.Index;
 
 /** The steps that restore what these deletions below a prefix have deleted, and the keys for which there is none. */
@@ -180,11 +188,11 @@ export async function readDeleted(prefix: string, deletions: Change[]): Promise<
     const change = latest.get(Key);
     // What stood before a row of several changes is not the value that the last of them deleted.
     const version = change?.Count === 1 ? change.Before : null;
-    const step = { target: { Key, Value: version?.Value ?? null, Flags: version?.Flags ?? "0" } };
+    const step: Step = { kind: "write", target: { Key, Value: version?.Value ?? null, Flags: version?.Flags ?? "0" } };
     const why = change?.Index !== Index ? "The history of the key has changed since the page showed this deletion. Close this and look again."
       : version?.Withheld ? `The ${past?.warnings[0]}`
         : version && isKept(version) ? "" : "The deleted value was not kept.";
-    if (why) failed.push({ step, why, final: true });
+    if (why) failed.push({ step, kind: "final", why });
     else steps.push(step);
   }
   return { steps, failed };

@@ -3,12 +3,11 @@ import { signal } from "@preact/signals";
 import { failureText } from "./failures";
 import type { Action } from "./feed";
 import { formatNumber, plural } from "./format";
-import { type Content, type RawEntry, valueSize } from "./kv";
 import { token } from "./settings";
-import { type Failed, type Step, type Tally, type Work, keyOf, writeSteps } from "./steps";
+import { type Work, writeSteps } from "./step-writer";
+import { type Done, type Failed, type Step, type Tally, inverseOf, keyOf, undoSteps } from "./steps";
 import { toast } from "./toasts";
 
-const UNDO_BYTES_MAX = 32 * 1024 * 1024;
 /** A job that succeeds sooner needs no dialog. */
 const UNSEEN_MS = 400;
 
@@ -19,14 +18,16 @@ export interface Plan {
   steps: Step[];
   /** What is known beforehand to be impossible. */
   failed?: Failed[];
-  work?: Work;
+  /** Does the steps in another way, which cannot be undone. */
+  finalWork?: Work;
   /** Reads the steps that the same choice would give now. It finds the keys that were added meanwhile. */
   stepsNow?: () => Promise<Step[]>;
-  /** Its steps delete keys that Undo may bring back. */
-  undoable?: boolean;
+  /** It takes back another job, so taking it back is a Redo. */
+  isUndo?: boolean;
   /** The message if all is done, in place of the usual one. */
   success?: string;
   onSuccess?: () => void;
+  onUndone?: () => void;
 }
 
 export const jobs = signal<Job[]>([]);
@@ -34,7 +35,7 @@ let lastId = 0;
 
 export class Job {
   readonly id = ++lastId;
-  readonly tally = signal<Tally>({ done: [], gone: [], failed: [] });
+  readonly tally = signal<Tally>({ done: [], needless: [], failed: [] });
   readonly running = signal(false);
   readonly shown = signal(false);
   total = 0;
@@ -54,14 +55,22 @@ export class Job {
 
   tryAgain(chosen: Failed[]): Promise<void> {
     const again = new Set(chosen);
-    return this.run(chosen.map(({ step }) => step), this.tally.peek().failed.filter((each) => !again.has(each)));
+    const steps = chosen.map((each) => (each.kind === "changed" ? each.renewed : each.step));
+    return this.run(steps, this.tally.peek().failed.filter((each) => !again.has(each)));
+  }
+
+  get isStopping(): boolean {
+    return this.running.value && this.stopper.signal.aborted;
   }
 
   /** Stops the work, so that the report can be read. If that was asked before, or nothing runs, it closes the job. */
   cancel(): void {
     if (!this.running.peek()) this.finish();
     else if (this.stopper.signal.aborted) this.remove();
-    else this.stopper.abort();
+    else {
+      this.stopper.abort();
+      this.tally.value = { ...this.tally.peek() }; // The dialog is drawn again, and says that the job is stopping.
+    }
   }
 
   /** Such as "Move 3 keys". It names no key. */
@@ -71,27 +80,25 @@ export class Job {
 
   /** Such as "Moved 3 keys", or "Moved 2 of 3 keys". */
   summary(): string {
-    const { done, gone, failed } = this.tally.value;
-    const unconfirmed = failed.filter((each) => each.unconfirmed).length;
-    const all = [...done, ...gone];
-    const what = all.length < this.total ? `${formatNumber(all.length)} of ${plural(this.total, "key")}`
-      : all.length === 1 ? keyOf(all[0]) : plural(done.length, "key");
+    const { done, needless, failed } = this.tally.value;
+    const unconfirmed = failed.filter(({ kind }) => kind === "unconfirmed").length;
+    const count = done.length + needless.length;
+    const what = count < this.total ? `${formatNumber(count)} of ${plural(this.total, "key")}`
+      : count === 1 ? keyOf(done[0]?.step ?? needless[0])
+        : plural(count - needless.filter(({ kind }) => kind === "delete").length, "key");
     return `${this.plan.past} ${what}${unconfirmed ? `, and perhaps ${formatNumber(unconfirmed)} more` : ""}`;
   }
 
   private async run(steps: Step[], failed: Failed[]): Promise<void> {
-    const before = this.tally.peek();
-    const tally: Tally = { done: [], gone: [], failed: [...failed] };
-    const report = () => {
-      this.tally.value = { done: [...before.done, ...tally.done], gone: [...before.gone, ...tally.gone], failed: tally.failed };
-    };
+    const tally: Tally = { ...this.tally.peek(), failed: [...failed] };
+    const report = () => void (this.tally.value = { ...tally });
     const stopper = (this.stopper = new AbortController());
     // What one token has begun must not go on with another.
     const unsubscribe = token.subscribe((secret) => secret === this.secret || stopper.abort());
-    this.total = before.done.length + before.gone.length + steps.length + failed.length;
+    this.total = tally.done.length + tally.needless.length + steps.length + failed.length;
     this.running.value = true;
     report();
-    await (this.plan.work ?? writeSteps)(steps, tally, report, stopper.signal);
+    await (this.plan.finalWork ?? writeSteps)(steps, tally, report, stopper.signal);
     unsubscribe();
     report();
     if (!stopper.signal.aborted) await this.findAdded(tally);
@@ -100,15 +107,16 @@ export class Job {
     if (tally.failed.length === 0 || !jobs.peek().includes(this)) this.finish();
   }
 
-  private async findAdded(tally: Tally): Promise<void> {
-    const { done, failed } = this.tally.peek();
-    const known = new Set([...done, ...failed.map(({ step }) => step)].map(({ target }) => target?.Key));
-    for (const step of done) if (!step.deletesSource) known.add(keyOf(step));
-    for (const { step } of failed) known.add(keyOf(step));
+  private async findAdded({ done, needless, failed }: Tally): Promise<void> {
+    const applied = [...done.map(({ step }) => step), ...needless];
+    const known = new Set([
+      ...applied.flatMap(({ kind, source, target }) => [target?.Key, kind === "copy" && source.Key]),
+      ...failed.flatMap(({ step }) => namesOf(step)),
+    ]);
     try {
       for (const step of (await this.plan.stepsNow?.()) ?? []) {
-        if (known.has(keyOf(step))) continue;
-        tally.failed.push({ step, why: "", change: { after: step.source as Content } });
+        if (!step.source || known.has(step.source.Key)) continue;
+        failed.push({ step, kind: "changed", after: step.source, renewed: step });
         this.total++;
       }
     } catch (error) {
@@ -122,19 +130,18 @@ export class Job {
   }
 
   private finish(): void {
-    const { done, failed } = this.tally.peek();
-    const { undoable, success, onSuccess } = this.plan;
-    const offer = (label: string, plan: Plan) =>
-      plan.steps.length > 0 ? { label, run: () => startJob(plan), keys: plan.steps.map(keyOf) } : undefined;
-    const deleted = undoable ? [...done, ...failed.filter((each) => each.unconfirmed).map(({ step }) => step)] : [];
-    const entries = [...new Map(deleted.map((step) => [keyOf(step), step.source as Content])).values()];
-    const fits = entries.reduce((sum, { Value }) => sum + valueSize(Value), 0) <= UNDO_BYTES_MAX;
-    // The values that an undo has not restored may exist only here, so they stay on offer.
-    const open = failed.filter(({ final, change, step }) => !final && !change && !step.source).map(({ step }) => step);
-    const action = offer("Undo", restoring(fits ? entries.map((target) => ({ target })) : [])) ?? offer("Try again", { ...this.plan, steps: open, failed: [], success: undefined });
+    const { plan } = this;
+    const tally = this.tally.peek();
+    const undo = plan.finalWork ? undefined : undoOffer(undoSteps(tally), plan);
+    const retry = retryOffer(tally.failed, plan);
     this.remove();
-    toast((failed.length === 0 && success) || this.summary(), failed.length === 0 ? "ok" : "warn", action);
-    if (failed.length === 0) onSuccess?.();
+    if (tally.failed.length === 0) {
+      toast(plan.success ?? this.summary(), "ok", undo);
+      plan.onSuccess?.();
+    } else {
+      toast(this.summary(), "warn", undo ?? retry);
+      if (undo && retry) toast(`Not ${plan.past.toLowerCase()}: ${plural(tally.failed.length, "key")}`, "warn", retry);
+    }
   }
 }
 
@@ -142,12 +149,32 @@ export const startJob = (plan: Plan): Promise<void> => new Job(plan).start();
 
 export const restoring = (steps: Step[]): Plan => ({ verb: "Restore", past: "Restored", steps });
 
-/** The offer to write `before` again in place of what was just `stored`. */
-export function undoing(before: Content, stored: RawEntry): Action {
-  const plan = { ...restoring([{ target: before, replaces: stored }]), success: `${before.Key} is as it was` };
-  return { label: "Undo", run: () => startJob(plan), keys: [before.Key] };
+/** The offer to take back one write that was no job. */
+export const undoing = (done: Done): Action | undefined => undoOffer([inverseOf(done)]);
+
+const namesOf = ({ source, target }: Step): string[] => [source, target].flatMap((each) => each?.Key ?? []);
+
+function offer(label: string, plan: Plan): Action | undefined {
+  return plan.steps.length > 0 ? { label, run: () => startJob(plan), keys: plan.steps.flatMap(namesOf) } : undefined;
+}
+
+const UNDO_VERBS = { write: ["Restore", "Restored"], delete: ["Delete", "Deleted"], move: ["Move back", "Moved back"], other: ["Revert", "Reverted"] };
+
+function undoOffer(steps: Step[], { isUndo, onSuccess, onUndone }: Partial<Plan> = {}): Action | undefined {
+  const [first] = steps;
+  if (!first) return undefined;
+  const isUniform = !isUndo && steps.every(({ kind }) => kind === first.kind);
+  const [verb, past] = isUndo ? ["Redo", "Redid the change of"] : UNDO_VERBS[isUniform && first.kind !== "copy" ? first.kind : "other"];
+  const success = !isUndo && steps.length === 1 && first.replaces ? `${keyOf(first)} is as it was` : undefined;
+  return offer(isUndo ? "Redo" : "Undo", { verb, past, steps, success, isUndo: !isUndo, onSuccess: onUndone, onUndone: onSuccess });
+}
+
+/** The values that an import or an undo has not written may exist only here, so they stay on offer. */
+function retryOffer(failed: Failed[], plan: Plan): Action | undefined {
+  const steps = failed.filter(({ kind, step }) => kind !== "final" && (step.undoes || (step.kind === "write" && kind !== "changed"))).map(({ step }) => step);
+  return offer("Try again", { ...plan, steps, failed: [], success: undefined });
 }
 
 window.addEventListener("beforeunload", (event) => {
-  if (jobs.peek().some((job) => job.running.peek() || job.tally.peek().failed.some(({ final }) => !final))) event.preventDefault();
+  if (jobs.peek().some((job) => job.running.peek() || job.tally.peek().failed.some(({ kind }) => kind !== "final"))) event.preventDefault();
 });

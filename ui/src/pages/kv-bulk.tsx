@@ -2,20 +2,21 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { partly } from "../api";
-import { Confirm } from "../dialog";
+import { Confirm, type Subject } from "../dialog";
 import { erasing, isErasable } from "../erase";
 import { failureText } from "../failures";
 import { formatBytes, plural, shellArgument } from "../format";
-import { historyKept, usePast } from "../history";
+import { historyKept } from "../history";
 import { startJob } from "../jobs";
-import { type RawEntry, PAGE_SIZE, nameProblem, valueSize } from "../kv";
+import { type RawEntry, PAGE_SIZE, isLocked, nameProblem, valueSize } from "../kv";
 import { TooManyKeys, collect } from "../listing";
 import { folderPath, keyPath } from "../paths";
 import { go, isElsewhere, location_ } from "../router";
-import type { Step } from "../steps";
+import { type Step, renamed } from "../steps";
 import { Command, Notice } from "../ui";
 import { Loading } from "../waiting";
-import { Gaps } from "./kv-gaps";
+import { KeyNames } from "./kv-diff";
+import { Unkept } from "./kv-unkept";
 
 export interface Selection {
   kind: "delete" | "move" | "copy";
@@ -32,15 +33,16 @@ const SAMPLE = 8;
 
 const VERBS = { delete: ["Delete", "Deleted"], erase: ["Delete and forget", "Deleted and forgot"], move: ["Move", "Moved"], copy: ["Copy", "Copied"] } as const;
 
-export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: Selection; onClose: () => void }): JSX.Element {
-  const { kind, base, paths, alone = false } = selection;
+export function BulkDialog({ dc, subject }: { dc: string; subject: Subject<Selection> }): JSX.Element {
+  const { kind, base, paths, alone = false } = subject.shown;
   const [entries, setEntries] = useState<RawEntry[] | null>(null);
   const [error, setError] = useState<unknown>();
   const [read, setRead] = useState(0);
   const only = paths.length === 1 ? paths[0] : "";
   const folders = alone ? [] : paths.filter((path) => path.endsWith("/"));
   const single = only !== "" && folders.length === 0;
-  const [target, setTarget] = useState(only || base);
+  const present = single ? only : base;
+  const [target, setTarget] = useState(present);
   const [typed, setTyped] = useState("");
   const word = only.replace(/\/$/, "").split("/").pop() || "delete";
   const mustType = kind === "delete" && (entries?.length ?? 0) > TYPED_FROM;
@@ -56,39 +58,46 @@ export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: 
   }, []);
 
   const isFolder = target === "" || target.endsWith("/");
-  const renamed = (key: string): string => {
+  const newName = (key: string): string => {
     // A key that goes to a folder keeps its name there. Only a folder's own key becomes the key of the other folder.
     if (single) return isFolder && !key.endsWith("/") ? target + key.slice(parentOf(key).length) : target;
-    return (isFolder ? target : `${target}/`) + key.slice((only || base).length);
+    return (isFolder ? target : `${target}/`) + key.slice(base.length);
   };
-  const stepOf = (source: RawEntry): Step =>
-    ({ source, deletesSource: kind !== "copy", target: kind === "delete" ? undefined : { ...source, Key: renamed(source.Key) } });
+  const stepOf = (source: RawEntry): Step => (kind === "delete" ? { kind, source } : { kind, source, target: renamed(source, newName(source.Key)) });
+  const locked = (entries ?? []).filter(isLocked);
+  const count = (entries?.length ?? 0) - (kind === "move" ? locked.length : 0);
 
   const start = () => {
-    const from = location_.peek().path;
-    const onSuccess = () => {
-      const { path, route } = location_.peek();
-      if (path !== from) return;
-      if (single && route.page === "key") go(kind === "delete" ? folderPath(dc, base) : keyPath(dc, renamed(only)));
-      else if (kind === "move" && only === base) go(folderPath(dc, renamed(base)));
+    const { path: from, route } = location_.peek();
+    const isOpen = single ? route.page === "key" : kind === "move" && only === base;
+    const [before, after] = single
+      ? [keyPath(dc, only), kind === "delete" ? folderPath(dc, base) : keyPath(dc, newName(only))]
+      : [folderPath(dc, base), folderPath(dc, newName(base))];
+    // The page follows the key or folder that it shows, and follows it back, unless the user has gone elsewhere.
+    let here = from;
+    const follow = (to: string) => () => {
+      if (!isOpen || location_.peek().path !== here) return;
+      go(to);
+      here = location_.peek().path;
     };
-    const how = forget ? { work: erasing(paths, alone) } : { undoable: kind === "delete", stepsNow: async () => (await collect(folders)).map(stepOf) };
-    return startJob({ verb, past, steps: (entries ?? []).map(stepOf), onSuccess, ...how });
+    const how = forget ? { finalWork: erasing(paths, alone) } : { stepsNow: async () => (await collect(folders)).map(stepOf) };
+    const onUndone = kind === "delete" ? undefined : follow(before);
+    return startJob({ verb, past, steps: (entries ?? []).map(stepOf), onSuccess: follow(after), onUndone, ...how });
   };
 
-  const unchanged = kind !== "delete" && target === (only || base);
+  const unchanged = kind !== "delete" && target === present;
   const problem = kind === "delete" || unchanged ? ""
     : nameProblem(target)
-      || (entries?.some(({ Key }) => renamed(Key) === Key) ? "This is the present name." : "")
-      || (kind === "move" && folders.some((folder) => renamed(folder).startsWith(folder)) ? "A folder cannot be moved into itself." : "");
+      || (entries?.some(({ Key }) => newName(Key) === Key) ? "This is the present name." : "")
+      || (kind === "move" && folders.some((folder) => newName(folder).startsWith(folder)) ? "A folder cannot be moved into itself." : "");
   const isNamed = !unchanged && !problem && !(single && target === "");
-  const ready = !!entries?.length && !(mustType && typed !== word) && isNamed;
+  const ready = count > 0 && !(mustType && typed !== word) && isNamed;
   const example = isNamed && entries?.[0];
   return (
     <Confirm
-      title={`${VERBS[kind][0]} ${only || plural(paths.length, "entry", "entries")}`}
-      confirm={single || tooMany ? verb : `${verb} ${plural(entries?.length ?? 0, "key")}`}
-      danger={kind === "delete"} writes disabled={!ready} onConfirm={start} onClose={onClose}
+      subject={subject} title={`${VERBS[kind][0]} ${only || plural(paths.length, "entry", "entries")}`}
+      confirm={single || tooMany ? verb : `${verb} ${plural(count, "key")}`}
+      danger={kind === "delete"} writes disabled={!ready} check="by-the-write" onConfirm={start}
     >
       {error !== undefined && <Notice level="bad" title={failureText(error)} />}
       {tooMany && (
@@ -113,7 +122,11 @@ export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: 
             </ul>
           )}
           {partly.value && folders.length > 0 && <p class="hint">There may be more keys, which you may not see.</p>}
-          {entries.some(({ Session }) => Session) && <Notice level="warn" title="Some of these keys are locked by a session. Deleting or moving them takes the lock away." />}
+          {locked.length > 0 && kind !== "copy" && (
+            <Notice level="warn" title={`${plural(locked.length, "key is", "keys are")} locked. ${kind === "move" ? "A move skips locked keys." : "Deleting takes the lock away, and Undo does not bring it back."}`}>
+              {!single && <KeyNames label="Locked keys" names={locked.map(({ Key }) => Key)} />}
+            </Notice>
+          )}
           {kind !== "delete" && (
             <>
               <label class="field">
@@ -122,13 +135,14 @@ export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: 
               </label>
               {problem && <p class="problem" role="status">{problem}</p>}
               <p class="hint">
-                {example && <>{!single && "For example "}<code class="break">{example.Key}</code> becomes <code class="break">{renamed(example.Key)}</code>. </>}
+                {example && <>{!single && "For example "}<code class="break">{example.Key}</code> becomes <code class="break">{newName(example.Key)}</code>. </>}
                 Keys that exist already stay as they are, and are reported.
               </p>
             </>
           )}
           {kind === "move" && recorded && <p class="hint">Former values stay readable in the history of the old {single ? "name" : "names"}.</p>}
-          {kind === "delete" && (recorded || forget) && <Forgetting selection={selection} forget={forget} onChange={setForget} />}
+          {kind === "delete" && (recorded || forget) && <Forgetting selection={subject.shown} forget={forget} onChange={setForget} />}
+          {kind === "delete" && <Unkept lost={entries} forgets={forget} />}
           {mustType && (
             <label class="field">
               <span>Type <code>{word}</code> to confirm</span>
@@ -142,15 +156,12 @@ export function BulkDialog({ dc, selection, onClose }: { dc: string; selection: 
 }
 
 /** What the history keeps of a deletion, and the choice to forget it. */
-function Forgetting({ selection: { base, paths, alone }, forget, onChange }: { selection: Selection; forget: boolean; onChange: (forget: boolean) => void }): JSX.Element {
-  const one = paths.length === 1;
+function Forgetting({ selection: { paths, alone }, forget, onChange }: { selection: Selection; forget: boolean; onChange: (forget: boolean) => void }): JSX.Element {
   const folders = !alone && paths.some((path) => path.endsWith("/"));
-  const past = usePast(one ? paths[0] : base, { ...(one && !folders ? {} : { recurse: "" }), facts: "", limit: 1 }, true);
   const odd = paths.find((path) => !isErasable(path));
   return (
     <>
       <p>Former values that the history of keys has recorded stay readable there, unless you forget them too.</p>
-      <Gaps past={past} title="The history may not be able to restore what you delete" />
       <label class="check">
         <input type="checkbox" checked={forget} disabled={odd !== undefined} aria-describedby="forgetting" onChange={(event) => onChange(event.currentTarget.checked)} />
         Also forget all former values

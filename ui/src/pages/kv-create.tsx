@@ -2,7 +2,8 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ActionForm, useAction } from "../action";
-import { EMPTY } from "../bytes";
+import { EMPTY, toBase64 } from "../bytes";
+import { undoing } from "../jobs";
 import { nameProblem, putKey, readKey } from "../kv";
 import { folderPath, keyPath } from "../paths";
 import { go, location_, setGuard } from "../router";
@@ -47,10 +48,10 @@ export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   const create = async () => {
     if (!(await putKey(key, value ?? EMPTY, "0", 0))) return setExists(key);
     setGuard(null);
-    toast(`Created ${key}`);
+    toast(`Created ${key}`, "ok", undoing({ step: { kind: "write", target: { Key: key, Value: toBase64(value ?? EMPTY), Flags: "0" } } }));
     go(folder ? folderPath(dc, key) : keyPath(dc, key));
   };
-  const steps = { run: create, writes: true, disabled: name === "" || problem !== "" || value === null };
+  const steps = { check: "by-the-write" as const, run: create, writes: true, disabled: name === "" || problem !== "" || value === null };
   const shortcut = (event: KeyboardEvent) => {
     if (!(event.ctrlKey || event.metaKey) || event.key.toLowerCase() !== "s") return;
     event.preventDefault();

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { asText, fromBase64, hexDump } from "../bytes";
-import { type DiffLine, diffLines } from "../diff";
+import { type DiffLine, diffLines, isRough } from "../diff";
 import type { Content, RawEntry } from "../kv";
 
 /** The text of a value; a hex dump of all of it if it is no text. */
@@ -37,7 +37,8 @@ function runsOf(lines: DiffLine[]): { kind: DiffLine["kind"]; texts: string[] }[
 /** It opens at the first difference. */
 export function DiffText({ label, before, after, around = Infinity, without }: DiffProps): JSX.Element {
   const pane = useRef<HTMLPreElement>(null);
-  const runs = useMemo(() => runsOf(diffLines(before, after)), [before, after]);
+  const lines = useMemo(() => diffLines(before, after), [before, after]);
+  const runs = useMemo(() => runsOf(lines), [lines]);
   useLayoutEffect(() => {
     const first = pane.current?.querySelector(".diff-gone, .diff-new");
     if (first) pane.current?.scrollBy(0, first.getBoundingClientRect().top - pane.current.getBoundingClientRect().top - ABOVE_FIRST_PX);
@@ -54,6 +55,7 @@ export function DiffText({ label, before, after, around = Infinity, without }: D
           return <span class={`diff-${kind}`}>{kind !== without && <><span class="sr-only">{kind === "gone" ? "removed: " : "added: "}</span>{texts.join("")}</>}</span>;
         })}
       </pre>
+      {isRough(lines) && <p class="hint">Too many lines differ to compare them one by one, so unchanged lines may be marked too.</p>}
       {isLong && places > 1 && <p class="hint">There are differences in {places} places. Scroll to see all.</p>}
     </>
   );
@@ -62,7 +64,7 @@ export function DiffText({ label, before, after, around = Infinity, without }: D
 export interface KeyChange {
   /** Undefined: there was no such key. */
   before?: Content & Partial<RawEntry>;
-  after: Content;
+  after: Content & Partial<RawEntry>;
 }
 
 /** All that differs between two versions of a key: its flags and its value. */
@@ -94,7 +96,7 @@ function Unfolding({ before, after }: KeyChange): JSX.Element {
     <details onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>
         <code class="break">{after.Key}</code>
-        <span class="hint">{!before ? " (added)" : before.Session && " (locked by a session)"}</span>
+        <span class="hint">{!before && " (added)"}{(before?.Session || after.Session) && " (locked by a session)"}</span>
       </summary>
       {open && <ContentDiff label={`Old and new value of ${after.Key}`} before={before} after={after} />}
     </details>

@@ -5,6 +5,8 @@ import { call } from "../api";
 import { fromBase64 } from "../bytes";
 import { formatBytes, formatNumber, plural } from "../format";
 import { useChanged } from "../changed";
+import { coverageOf } from "../coverage";
+import { useSubject } from "../dialog";
 import { ListTools, NothingFound, passes } from "../facets";
 import { matcher } from "../filter";
 import { type Change, historyKept, useLatest, usePast, whenByWhom } from "../history";
@@ -16,7 +18,7 @@ import { visited } from "../places";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Link, PageHead } from "../ui";
-import { Empty, Loading, None, Waiting } from "../waiting";
+import { Loading, None, Waiting } from "../waiting";
 import { BulkDialog, type Selection } from "./kv-bulk";
 import { Crumbs } from "./kv-crumbs";
 import { ExportDialog } from "./kv-export";
@@ -61,7 +63,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   const paged = after !== "" || next !== "";
   const onPage = paged ? " on this page" : "";
   const [selected, setSelected] = useState<Set<string>>(new Set());
-  const [selection, setSelection] = useState<Selection | null>(null);
+  const [selection, ask] = useSubject<Selection>();
   const [importing, setImporting] = useState(false);
   const [exported, setExported] = useState<string[] | null>(null);
   const details = useDetails(names.data.value);
@@ -93,7 +95,12 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
     const match = matcher(filter);
     return rows.filter((row) => match({ text: row.name }) && passes("kind", row.folder ? "folder" : "key"));
   }, [rows, filter, kinds]);
-  const chosen = useMemo(() => rows.filter(({ path }) => selected.has(path)), [rows, selected]);
+  // A row that a filter hides is not acted on.
+  const chosen = useMemo(() => shown.filter(({ path }) => selected.has(path)), [shown, selected]);
+  useEffect(() => {
+    if (selection) return () => setSelected(new Set());
+    return undefined;
+  }, [selection]);
   const isKey = data?.includes(prefix) ?? false;
   const title = prefix === "" ? "Key/Value" : (prefix.slice(0, -1).split("/").pop() ?? "") || "∅";
 
@@ -136,7 +143,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       render: (row) => (
         <span class="row-actions">
           <CopyButton text={row.path} what={`the path of ${row.name}`} />
-          <Button icon="trash" iconOnly kind="small" writes onClick={() => setSelection({ kind: "delete", base: prefix, paths: [row.path] })}>
+          <Button icon="trash" iconOnly kind="small" writes onClick={() => ask({ kind: "delete", base: prefix, paths: [row.path] })}>
             Delete {row.name}
           </Button>
         </span>
@@ -157,8 +164,9 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
         {prefix !== "" && (
           <>
             <BookmarkButton path={prefix} />
-            <Button icon="move" writes onClick={() => setSelection({ kind: "move", base: prefix, paths: [prefix] })} disabled={absent}>Move</Button>
-            <Button icon="trash" kind="danger" writes onClick={() => setSelection({ kind: "delete", base: prefix, paths: [prefix] })} disabled={absent}>Delete</Button>
+            <Button icon="move" writes onClick={() => ask({ kind: "move", base: prefix, paths: [prefix] })} disabled={absent}>Move</Button>
+            <Button icon="copy" writes onClick={() => ask({ kind: "copy", base: prefix, paths: [prefix] })} disabled={absent}>Copy to</Button>
+            <Button icon="trash" kind="danger" writes onClick={() => ask({ kind: "delete", base: prefix, paths: [prefix] })} disabled={absent}>Delete</Button>
           </>
         )}
       </PageHead>
@@ -183,12 +191,12 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       {searching ? null : deleted ? <DeletedKeys dc={dc} prefix={prefix} version={version} /> : data === undefined && !missing ? (
         <Waiting what="this folder" error={names.error.value} />
       ) : rows.length === 0 && paged ? (
-        <Empty title="There are no entries on this page" />
+        <None title="There are no entries on this page" what="entries on this page" coverage={coverageOf(names)} />
       ) : rows.length === 0 ? (
         <>
           <None
             title={prefix === "" ? "There are no keys yet" : isKey ? "There is nothing else in this folder" : `No key begins with ${prefix}`}
-            what={`${isKey ? "other " : ""}keys${prefix && " here"}`} hidden={names.partial.value}
+            what={`${isKey ? "other " : ""}keys${prefix && " here"}`} coverage={coverageOf(names)}
           >
             {prefix === "" ? (
               <p>Keys appear here as soon as somebody writes one, here or by a command: <code>pyconsul kv put greeting hello</code></p>
@@ -214,9 +222,9 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
             </label>
             {chosen.length > 0 && (
               <>
-                <Button icon="trash" kind="small" writes onClick={() => setSelection({ kind: "delete", base: prefix, paths: chosen.map(({ path }) => path) })}>Delete selected</Button>
-                <Button icon="move" kind="small" writes onClick={() => setSelection({ kind: "move", base: prefix, paths: chosen.map(({ path }) => path) })}>Move selected</Button>
-                <Button icon="copy" kind="small" writes onClick={() => setSelection({ kind: "copy", base: prefix, paths: chosen.map(({ path }) => path) })}>Copy selected</Button>
+                <Button icon="trash" kind="small" writes onClick={() => ask({ kind: "delete", base: prefix, paths: chosen.map(({ path }) => path) })}>Delete selected</Button>
+                <Button icon="move" kind="small" writes onClick={() => ask({ kind: "move", base: prefix, paths: chosen.map(({ path }) => path) })}>Move selected</Button>
+                <Button icon="copy" kind="small" writes onClick={() => ask({ kind: "copy", base: prefix, paths: chosen.map(({ path }) => path) })}>Copy selected</Button>
                 <Button icon="down" kind="small" onClick={() => setExported(chosen.map(({ path }) => path))}>Export selected</Button>
               </>
             )}
@@ -228,7 +236,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
 
       {!searching && !deleted && rows.length === 0 && (there || missing || names.error.value) && <ReadableKeys dc={dc} prefix={prefix} />}
       <NoHistory dc={dc} asked={query.get("deleted") === "1"} />
-      {selection && <BulkDialog dc={dc} selection={selection} onClose={() => { setSelection(null); setSelected(new Set()); }} />}
+      {selection && <BulkDialog dc={dc} subject={selection} />}
       {exported && <ExportDialog base={prefix} paths={exported} onClose={() => setExported(null)} />}
       {importing && <ImportDialog prefix={prefix} onClose={() => setImporting(false)} />}
     </>

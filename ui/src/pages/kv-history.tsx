@@ -2,26 +2,29 @@
 //
 // The list of deleted keys is not paged, and the servers may search the folder's whole history for it.
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
-import { ActionButton } from "../action";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { ActionButton, type Steps } from "../action";
+import { partly } from "../api";
 import { fromBase64 } from "../bytes";
-import { Confirm } from "../dialog";
+import type { Coverage } from "../coverage";
+import { Confirm, type Subject, useSubject } from "../dialog";
 import { forgetDeleted, isErasable } from "../erase";
 import { failureText, outdated } from "../failures";
-import { formatBytes, formatNumber, plural } from "../format";
-import { CHANGES_MAX, type Change, type Past, covers, historyKept, historyUnsupported, isKept, readChange, readDeleted, usePast, whenByWhom } from "../history";
-import { restoring, startJob, undoing } from "../jobs";
+import { formatBytes, formatNumber, plural, shellArgument } from "../format";
+import { CHANGES_MAX, type Change, KEPT_BYTES_MAX, type Past, covers, historyKept, historyUnsupported, isKept, isLatest, readChange, readDeleted, usePast, whenByWhom } from "../history";
+import { restoring, startJob } from "../jobs";
 import { formatJson, jsonProblem } from "../json";
-import { type RawEntry, isOwn, isSame, putKey, readKey } from "../kv";
+import { type Content, type RawEntry, isOwn, isSame } from "../kv";
 import { keyPath } from "../paths";
 import { may } from "../permissions";
 import { isElsewhere, location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { toast } from "../toasts";
-import { Badge, Button, Link, Notice } from "../ui";
-import { Empty, Loading, None } from "../waiting";
+import { Badge, Button, Command, Link, Notice } from "../ui";
+import { Loading, None } from "../waiting";
 import { DiffText, KeyNames, readable } from "./kv-diff";
 import { Gaps } from "./kv-gaps";
+import { Unkept } from "./kv-unkept";
 
 type Version = NonNullable<Change["Before"]>;
 
@@ -45,6 +48,12 @@ function Refusal({ text }: { text: string }): JSX.Element {
   return <Notice level="warn" title={title}><p>{text}</p></Notice>;
 }
 
+/** The servers leave out the history that a token may not read, and do not say so. */
+function historyCoverage(path: string): Coverage {
+  const allowed = may("key:read", path);
+  return allowed === undefined ? "unchecked" : allowed && !partly.value ? "complete" : "hidden";
+}
+
 interface HistoryProps {
   dc: string;
   entryKey: string;
@@ -55,12 +64,15 @@ interface HistoryProps {
 }
 
 export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps): JSX.Element {
+  // The change that opens by itself stays open when newer ones come.
+  const first = useRef<number>(undefined);
+  first.current = past?.changes.length ? (first.current ?? past.changes[0].Index) : undefined;
   if (!past) return <Loading what="the history" />;
   const { changes, more } = past;
   if (past.refusal) return <Refusal text={past.refusal} />;
-  if (changes.length === 0) return <><Gaps past={past} /><Empty title="No change of this key is remembered" /></>;
+  if (changes.length === 0) return <><Gaps past={past} /><None title="No change of this key is remembered" what="changes of this key" coverage={historyCoverage(entryKey)} /></>;
   // The change that the address names may be older than those in the list.
-  const index = Number(location_.value.query.get("index")) || changes[0].Index;
+  const index = Number(location_.value.query.get("index")) || (first.current as number);
   const columns: Column<Change>[] = [
     {
       id: "when", title: "When, by whom", main: true, width: "minmax(0, 3fr)",
@@ -85,7 +97,7 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
   return (
     <>
       <Gaps past={past} />
-      {!current && <div class="toolbar"><ForgetButton entryKey={entryKey} /></div>}
+      {!current && <div class="toolbar"><ForgetButton deletion={changes[0]} /></div>}
       <ChangeView key={index} entryKey={entryKey} index={index} current={current} />
       <DataTable label={`Changes of ${entryKey}`} columns={columns} rows={changes} rowKey={({ Index }) => String(Index)} />
       {more && <Button onClick={onMore}>Show older changes</Button>}
@@ -97,6 +109,9 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
 function ChangeView({ entryKey, index, current }: { entryKey: string; index: number; current: RawEntry | undefined }): JSX.Element {
   const [read, setRead] = useState<Past>();
   const [error, setError] = useState("");
+  // Restoring replaces the version that was stored when this was opened, or what this tab has written since.
+  const seen = useRef(current);
+  if (!current || isOwn(current)) seen.current = current;
   useEffect(() => {
     readChange(entryKey, index).then(
       (found) => (found ? setRead(found) : setError("The servers have forgotten this change")),
@@ -113,9 +128,10 @@ function ChangeView({ entryKey, index, current }: { entryKey: string; index: num
       <h2>{change.After ? (change.Before ? "Changed" : "Created") : "Deleted"} {whenByWhom(change)}</h2>
       {(Before?.Withheld || After?.Withheld) && <Refusal text={read.warnings[0]} />}
       <div class="sides">
-        <Side title="Before" version={Before} without="new" texts={texts} of={change} current={current} />
-        <Side title="After" version={After} without="gone" texts={texts} of={change} current={current} />
+        <Side title="Before" version={Before} without="new" texts={texts} of={change} current={current} replaces={seen.current} />
+        <Side title="After" version={After} without="gone" texts={texts} of={change} current={current} replaces={seen.current} />
       </div>
+      {current && <Unkept lost={[current]} />}
     </section>
   );
 }
@@ -134,9 +150,10 @@ interface SideProps {
   texts: string[];
   of: Change;
   current: RawEntry | undefined;
+  replaces: RawEntry | undefined;
 }
 
-function Side({ title, version, without, texts: [before, after], of, current }: SideProps): JSX.Element {
+function Side({ title, version, without, texts: [before, after], of, current, replaces }: SideProps): JSX.Element {
   const isNow = version ? current !== undefined && isKept(version) && isSame(current, version) : !current;
   return (
     <div class="side">
@@ -146,43 +163,47 @@ function Side({ title, version, without, texts: [before, after], of, current }: 
         : !isKept(version) ? <p class="hint">This value of {formatBytes(version.Size)} {version.Withheld ? "is withheld" : "was not kept"}.</p>
           : <DiffText label={`${title} the change`} before={before} after={after} without={without} />}
       {isNow ? <p class="hint">This is how it is.</p>
-        : version && isKept(version) && <ActionButton icon="up" writes run={() => bringBack(of.Key, version, current)}>Restore this value</ActionButton>}
+        : version && isKept(version) && <ActionButton icon="up" writes {...bringingBack({ Key: of.Key, Value: version.Value, Flags: version.Flags }, replaces)}>Restore this value</ActionButton>}
     </div>
   );
 }
 
-/** Writes an old value, unless somebody has changed the key since it was looked at. */
-async function bringBack(key: string, { Value, Flags }: Version, current: RawEntry | undefined): Promise<void> {
-  if (!(await putKey(key, fromBase64(Value), Flags, current?.ModifyIndex ?? 0))) throw outdated(`${key} was changed`);
-  const stored = await readKey(key);
-  toast(`Restored ${key}`, "ok", current && stored && isOwn(stored) ? undoing(current, stored) : undefined);
+/** The action that writes an old value. If the key is not `replaces` any more, the job shows what it has become. */
+function bringingBack(target: Content, replaces?: RawEntry): Steps {
+  return { check: "by-the-write", run: () => startJob(restoring([{ kind: "write", target, replaces }])) };
 }
 
-/** For a key that is gone: what took it away, and the way back. */
-export function Deletion({ deletion }: { deletion: Change }): JSX.Element {
+const isTooLong = ({ Before }: Change) => (Before?.Size ?? 0) > KEPT_BYTES_MAX;
+
+/** For a key that is gone: what took it away, and the way back. `shown` is its value, if the page still shows that. */
+export function Deletion({ deletion, shown }: { deletion?: Change; shown?: RawEntry }): JSX.Element {
+  const steps = shown ? bringingBack(shown) : deletion && !isTooLong(deletion) && restoration(deletion.Key, [deletion]);
   return (
     <div class="actions">
-      <span>It was deleted {whenByWhom(deletion)}.</span>
-      <ActionButton icon="up" writes {...restoration(deletion.Key, [deletion])}>Restore it</ActionButton>
-      <ForgetButton entryKey={deletion.Key} />
+      {deletion && <span>It was deleted {whenByWhom(deletion)}.</span>}
+      {steps ? <ActionButton icon="up" writes {...steps}>Restore it</ActionButton> : <span>Its value was too long for the history.</span>}
+      {deletion && <ForgetButton deletion={deletion} />}
     </div>
   );
 }
 
 /** For a key that is deleted. */
-function ForgetButton({ entryKey }: { entryKey: string }): JSX.Element | null {
-  const [asked, setAsked] = useState(false);
-  if (!isErasable(entryKey)) return null;
-  const forget = async () => {
-    await forgetDeleted(entryKey);
-    toast(`Forgot the history of ${entryKey}`);
+function ForgetButton({ deletion }: { deletion: Change }): JSX.Element | null {
+  const [asked, ask] = useSubject<Change>();
+  if (!isErasable(deletion.Key)) return null;
+  const check = async (shown: Change) => {
+    if (!(await isLatest(shown))) throw outdated(`${shown.Key} was written again`);
+  };
+  const forget = async ({ Key }: Change) => {
+    await forgetDeleted(Key);
+    toast(`Forgot the history of ${Key}`);
   };
   return (
     <>
-      <Button icon="trash" kind="danger" writes onClick={() => setAsked(true)}>Forget its history</Button>
+      <Button icon="trash" kind="danger" writes onClick={() => ask(deletion)}>Forget its history</Button>
       {asked && (
-        <Confirm title={`Forget the history of ${entryKey}`} confirm="Forget" danger writes onConfirm={forget} onClose={() => setAsked(false)}>
-          <p>This drops all former values of <code class="break">{entryKey}</code>, so it cannot be restored any more. Backups and the Raft log may still hold the values.</p>
+        <Confirm subject={asked} title={`Forget the history of ${asked.shown.Key}`} confirm="Forget" danger writes check={check} onConfirm={forget}>
+          <p>This drops all former values of <code class="break">{asked.shown.Key}</code>, so it cannot be restored any more. Backups and the Raft log may still hold the values.</p>
         </Confirm>
       )}
     </>
@@ -202,18 +223,29 @@ function restoration(prefix: string, deletions: Change[]): { check: () => Promis
 }
 
 /** Asks about the deletions that were listed when it opened. */
-function RestoreDialog({ prefix, deletions, onClose }: { prefix: string; deletions: Change[]; onClose: () => void }): JSX.Element {
-  const what = `Restore ${plural(deletions.length, "key")}`;
-  const { check, run } = restoration(prefix, deletions);
+function RestoreDialog({ prefix, subject }: { prefix: string; subject: Subject<Change[]> }): JSX.Element {
+  const kept = subject.shown.filter((each) => !isTooLong(each));
+  const lost = subject.shown.filter(isTooLong);
+  const what = `Restore ${plural(kept.length, "key")}`;
+  const { check, run } = restoration(prefix, kept);
   const restore = async () => {
     await run();
     // An empty folder lists its deleted keys by itself, and would stop that with the first key that is back.
-    if (deletions.length === CHANGES_MAX) setQuery("deleted", "1");
+    if (subject.shown.length === CHANGES_MAX) setQuery("deleted", "1");
   };
   return (
-    <Confirm title={what} confirm={what} writes check={check} onConfirm={restore} onClose={onClose}>
-      <p>Each of these keys gets the value that it had when it was deleted. Keys that were moved or renamed are among them, and come back under their old names too.</p>
-      <KeyNames label="Keys to restore" names={deletions.map(({ Key }) => Key)} />
+    <Confirm subject={subject} title={what} confirm={what} writes disabled={kept.length === 0} check={check} onConfirm={restore}>
+      {lost.length > 0 && (
+        <Notice level="warn" title={`${plural(lost.length, "key")} cannot be restored: the history keeps no value above ${formatBytes(KEPT_BYTES_MAX)}.`}>
+          <KeyNames label="Keys that cannot be restored" names={lost.map(({ Key }) => Key)} />
+        </Notice>
+      )}
+      {kept.length > 0 && (
+        <>
+          <p>Each of these keys gets the value that it had when it was deleted. Keys that were moved or renamed are among them, and come back under their old names too.</p>
+          <KeyNames label="Keys to restore" names={kept.map(({ Key }) => Key)} />
+        </>
+      )}
     </Confirm>
   );
 }
@@ -236,7 +268,7 @@ interface DeletedProps {
 /** What was deleted in a folder and the folders in it, the newest first. The servers leave out ended locks. */
 export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.Element | null {
   const past = usePast(prefix, { recurse: "", latest: "", deleted: "", facts: "" }, version);
-  const [asked, setAsked] = useState<Change[] | null>(null);
+  const [asked, ask] = useSubject<Change[]>();
   if (!past) return quiet ? null : <Loading what="deleted keys" />;
   const deletions = past.changes;
   const isPart = deletions.length === CHANGES_MAX;
@@ -251,23 +283,29 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
     { id: "size", title: "Size", width: "6rem", numeric: true, wideOnly: true, render: ({ Before }) => formatBytes(Before?.Size ?? 0) },
     {
       id: "restore", title: "", width: "7rem",
-      render: (deletion) => <ActionButton icon="up" kind="small" writes {...restoration(deletion.Key, [deletion])}>Restore</ActionButton>,
+      render: (deletion) => isTooLong(deletion) ? <span class="hint">not kept</span> : <ActionButton icon="up" kind="small" writes {...restoration(deletion.Key, [deletion])}>Restore</ActionButton>,
     },
   ];
   return (
     <section aria-label="Deleted keys">
       <Gaps past={past} />
-      {deletions.length === 0 ? <None title="No deletion is remembered here" what="deleted keys here" hidden={!may("key:read", prefix)} /> : (
+      {deletions.length === 0 ? <None title="No deletion is remembered here" what="deleted keys here" coverage={historyCoverage(prefix)} /> : (
         <>
           <h2>
             {plural(deletions.length, "deleted key")}{" "}
-            {deletions.length > 1 && <Button icon="up" kind="small" writes onClick={() => setAsked(deletions)}>{isPart ? "Restore these" : "Restore all"}</Button>}
+            {deletions.length > 1 && <Button icon="up" kind="small" writes onClick={() => ask(deletions)}>{isPart ? "Restore these" : "Restore all"}</Button>}
           </h2>
-          {isPart && <p class="hint">These are the last {formatNumber(CHANGES_MAX)}. Others appear when these are back; <code>pyconsul kv undo{isElsewhere && ` -datacenter=${dc}`}</code> brings back any number at once.</p>}
+          {isPart && (
+            <p class="hint">
+              These are the last {formatNumber(CHANGES_MAX)}. Others appear when these are back. For any number at once, run{" "}
+              <Command text={`pyconsul kv undo ${isElsewhere ? `-datacenter=${dc} ` : ""}${prefix ? shellArgument(prefix) : "-recurse"}`} />{" "}
+              It previews only the last write. If the deletion took several, answer no, and use the <code>-to</code> that it prints.
+            </p>
+          )}
           <DataTable label={`Deleted keys of ${prefix || "the root"}`} columns={columns} rows={deletions} rowKey={({ Key }) => Key} sortParameter="deleted-sort" />
         </>
       )}
-      {asked && <RestoreDialog prefix={prefix} deletions={asked} onClose={() => setAsked(null)} />}
+      {asked && <RestoreDialog prefix={prefix} subject={asked} />}
     </section>
   );
 }

@@ -1,18 +1,19 @@
 // Import of an export: shows what is new, changed or the same before anything is written.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { ActionForm, useAction } from "../action";
+import { useAction } from "../action";
 import { textOf, toBase64 } from "../bytes";
-import { Dialog } from "../dialog";
+import { FormDialog } from "../dialog";
 import { plural } from "../format";
 import { startJob } from "../jobs";
 import { type Imported, isSame, looksPlain, nameProblem, readExport } from "../kv";
 import { pagesOfKeys } from "../listing";
-import type { Step } from "../steps";
-import { Button, Notice } from "../ui";
+import { type Step, lostBy } from "../steps";
+import { Notice } from "../ui";
 import { KeyChanges, KeyNames } from "./kv-diff";
+import { Unkept } from "./kv-unkept";
 
-type Entry = Step & Required<Pick<Step, "target">>;
+type Entry = Step & { kind: "write" };
 
 /** What an import of `text` below `folder` would do. */
 interface Preview {
@@ -31,7 +32,7 @@ async function previewOf(text: string, folder: string, signal: AbortSignal): Pro
   const all = readExport(text).map((item) => ({ ...item, key: folder + item.key }));
   // A key that occurs twice counts as it is written last, as with `consul kv import`.
   const items = new Map(all.map((item) => [item.key, item]));
-  const entries = new Map([...items].map(([Key, { value, flags }]): [string, Entry] => [Key, { target: { Key, Value: toBase64(value), Flags: flags } }]));
+  const entries = new Map([...items].map(([Key, { value, flags }]): [string, Entry] => [Key, { kind: "write", target: { Key, Value: toBase64(value), Flags: flags } }]));
   for await (const [stored] of pagesOfKeys([...items.keys()], signal)) {
     for (const each of stored) (entries.get(each.Key) as Entry).replaces = each;
   }
@@ -77,47 +78,45 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
   };
 
   return (
-    <Dialog title="Import keys" onClose={onClose} wide>
-      <ActionForm
-        inDialog action={action} buttons={<Button onClick={onClose}>Cancel</Button>}
-        {...(preview
-          ? { submit: `Import ${plural(steps.length, "key")}`, writes: true, disabled: steps.length === 0, run }
-          : { submit: "Check", disabled: text === "", ...checking(() => text) })}
-      >
-        <p>A file as <code>pyconsul kv export</code> or Export on this page writes it.</p>
-        <label class="field">
-          <span>File</span>
+    <FormDialog
+      wide title="Import keys" onClose={onClose} action={action}
+      {...(preview
+        ? { submit: `Import ${plural(steps.length, "key")}`, writes: true, disabled: steps.length === 0, check: "by-the-write", run }
+        : { submit: "Check", disabled: text === "", ...checking(() => text) })}
+    >
+      <p>A file as <code>pyconsul kv export</code> or Export on this page writes it.</p>
+      <label class="field">
+        <span>File</span>
+        <input
+          type="file"
+          accept=".json,application/json"
+          onClick={(event) => action.busy && event.preventDefault()}
+          onChange={(event) => {
+            const file = event.currentTarget.files?.[0];
+            if (file) action.start(checking(() => load(file)));
+          }}
+        />
+      </label>
+      <label class="field">
+        <span>or its text</span>
+        <textarea rows={5} value={text} spellcheck={false} onInput={(event) => setText(event.currentTarget.value)} />
+      </label>
+      {prefix !== "" && (
+        <label class="check">
           <input
-            type="file"
-            accept=".json,application/json"
-            onClick={(event) => action.busy && event.preventDefault()}
+            type="checkbox"
+            checked={folder !== ""}
             onChange={(event) => {
-              const file = event.currentTarget.files?.[0];
-              if (file) action.start(checking(() => load(file)));
+              const below = event.currentTarget.checked ? prefix : "";
+              setFolder(below);
+              if (text) action.start(checking(() => text, below));
             }}
           />
+          <span class="break">Put the keys below {prefix}</span>
         </label>
-        <label class="field">
-          <span>or its text</span>
-          <textarea rows={5} value={text} spellcheck={false} onInput={(event) => setText(event.currentTarget.value)} />
-        </label>
-        {prefix !== "" && (
-          <label class="check">
-            <input
-              type="checkbox"
-              checked={folder !== ""}
-              onChange={(event) => {
-                const below = event.currentTarget.checked ? prefix : "";
-                setFolder(below);
-                if (text) action.start(checking(() => text, below));
-              }}
-            />
-            <span class="break">Put the keys below {prefix}</span>
-          </label>
-        )}
-        {preview && <Differences {...preview} overwrite={overwrite} onOverwrite={setOverwrite} />}
-      </ActionForm>
-    </Dialog>
+      )}
+      {preview && <Differences {...preview} overwrite={overwrite} onOverwrite={setOverwrite} />}
+    </FormDialog>
   );
 }
 
@@ -139,6 +138,7 @@ function Differences({ added, changed, same, repeated, plain, overwrite, onOverw
             <input type="checkbox" checked={overwrite} onChange={(event) => onOverwrite(event.currentTarget.checked)} />
             Overwrite the {plural(changed.length, "key that differs", "keys that differ")}
           </label>
+          {overwrite && <Unkept lost={lostBy(changed)} />}
           <KeyChanges label="Values that differ" changes={changed.map(({ target, replaces }) => ({ before: replaces, after: target }))} />
         </>
       )}

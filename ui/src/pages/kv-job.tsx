@@ -1,12 +1,11 @@
 // The progress of work on keys, and after a failure the report of what is left.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { ActionForm } from "../action";
-import { Dialog } from "../dialog";
+import { FormDialog } from "../dialog";
 import { formatNumber, plural } from "../format";
 import { type Job, jobs } from "../jobs";
 import { type Failed, type Step, keyOf } from "../steps";
-import { Button, Notice } from "../ui";
+import { Notice } from "../ui";
 import { KeyChanges, KeyNames } from "./kv-diff";
 
 export function Jobs(): JSX.Element | null {
@@ -16,46 +15,45 @@ export function Jobs(): JSX.Element | null {
 
 function JobDialog({ job }: { job: Job }): JSX.Element {
   const [withChanged, setWithChanged] = useState(false);
-  const { done, gone, failed } = job.tally.value;
+  const { done, needless, failed } = job.tally.value;
   const running = job.running.value;
   const { verb } = job.plan;
-  const changed = failed.filter(({ change }) => change);
-  const chosen = failed.filter(({ final, change }) => !final && (withChanged || !change));
+  const changed = failed.filter((each) => each.kind === "changed");
+  const chosen = failed.filter(({ kind }) => kind !== "final" && (withChanged || kind !== "changed"));
   const tryAgain = () => {
     setWithChanged(false);
-    return job.tryAgain(chosen);
+    void job.tryAgain(chosen);
   };
   return (
-    <Dialog title={job.title()} onClose={() => job.cancel()} wide>
-      <ActionForm
-        inDialog run={tryAgain} disabled={chosen.length === 0}
-        submit={running || failed.every(({ final }) => final) ? "" : chosen.length > 1 ? `Try ${formatNumber(chosen.length)} keys again` : "Try again"}
-        buttons={<Button onClick={() => job.cancel()}>{running ? "Stop" : "Close"}</Button>}
-      >
-        {/* Not Stop: this dialog appears by itself, and may get the Enter that was meant for the one before it. */}
-        <p role="status" tabIndex={-1} data-first><strong>{job.summary()}</strong></p>
-        {running ? <progress value={done.length + gone.length + failed.length} max={job.total} aria-label={`${verb} keys`} /> : (
-          <>
-            {changed.length > 0 && (
-              <>
-                <Notice level="warn" title={`Left alone, because somebody else has changed or added ${plural(changed.length, "key")} meanwhile`} />
-                <KeyChanges label="Changed meanwhile" changes={changed.flatMap(({ change }) => change ?? [])} />
-                <label class="check">
-                  <input type="checkbox" checked={withChanged} onChange={(event) => setWithChanged(event.currentTarget.checked)} />
-                  {verb} {changed.length === 1 ? "this key" : "these keys"} all the same
-                </label>
-              </>
-            )}
-            {[...byReason(failed)].map(([why, steps]) => (
-              <div key={why}>
-                <Notice level="bad" title={why} />
-                <KeyNames label={why} names={steps.map(nameOf)} />
-              </div>
-            ))}
-          </>
-        )}
-      </ActionForm>
-    </Dialog>
+    <FormDialog
+      wide title={job.title()} onClose={() => job.cancel()} cancel={job.isStopping ? "Stop waiting" : running ? "Stop" : "Close"}
+      check="by-the-write" run={tryAgain} disabled={chosen.length === 0}
+      submit={running || failed.every(({ kind }) => kind === "final") ? "" : chosen.length > 1 ? `Try ${formatNumber(chosen.length)} keys again` : "Try again"}
+    >
+      {/* Not Stop: this dialog appears by itself, and may get the Enter that was meant for the one before it. */}
+      <p role="status" tabIndex={-1} data-first><strong>{job.summary()}</strong></p>
+      {job.isStopping && <p>The work stops after the request that has been sent.</p>}
+      {running ? <progress value={done.length + needless.length + failed.length} max={job.total} aria-label={`${verb} keys`} /> : (
+        <>
+          {changed.length > 0 && (
+            <>
+              <Notice level="warn" title={`Left alone, because somebody else has changed or added ${plural(changed.length, "key")} meanwhile`} />
+              <KeyChanges label="Changed meanwhile" changes={changed} />
+              <label class="check">
+                <input type="checkbox" checked={withChanged} onChange={(event) => setWithChanged(event.currentTarget.checked)} />
+                {verb} {changed.length === 1 ? "this key" : "these keys"} all the same
+              </label>
+            </>
+          )}
+          {[...byReason(failed)].map(([why, steps]) => (
+            <div key={why}>
+              <Notice level="bad" title={why} />
+              <KeyNames label={why} names={steps.map(nameOf)} />
+            </div>
+          ))}
+        </>
+      )}
+    </FormDialog>
   );
 }
 
@@ -63,10 +61,10 @@ const nameOf = (step: Step) => (step.source && step.target ? `${keyOf(step)} →
 
 function byReason(failed: Failed[]): Map<string, Step[]> {
   const groups = new Map<string, Step[]>();
-  for (const { step, why, change } of failed) {
-    if (change) continue;
-    if (!groups.has(why)) groups.set(why, []);
-    groups.get(why)?.push(step);
+  for (const each of failed) {
+    if (each.kind === "changed") continue;
+    if (!groups.has(each.why)) groups.set(each.why, []);
+    groups.get(each.why)?.push(each.step);
   }
   return groups;
 }

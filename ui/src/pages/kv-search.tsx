@@ -14,7 +14,7 @@ import { tokenUnknown } from "../permissions";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { Button, Link, Notice } from "../ui";
-import { Empty, Loading } from "../waiting";
+import { Loading, None } from "../waiting";
 
 /** What is searched without being asked for more. */
 const FIRST_KEYS = 10_000;
@@ -90,7 +90,6 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
   };
 
   const excluded = wordsOf(text, true);
-  const visible = partly.value ? " that you may see" : "";
   const columns: Column<Hit>[] = [
     {
       id: "Key", title: "Key", main: true, width: "minmax(0, 3fr)",
@@ -137,7 +136,12 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
           )}
           {result.hits.length > 0
             ? <DataTable label="Matching keys" columns={columns} rows={result.hits} rowKey={({ key }) => key} />
-            : <Empty title={text === "" ? `There are no keys here${visible}` : `${result.more ? "None of these keys" : `No key${visible}`} matches “${text}”`} />}
+            : (
+              <None
+                title={text === "" ? "There are no keys here" : `${result.more ? "None of these keys" : "No key"} matches “${text}”`}
+                what={text === "" ? "keys here" : `matching keys${result.more ? " among these" : ""}`} coverage={partly.value ? "hidden" : "complete"}
+              />
+            )}
         </>
       )}
     </section>
