@@ -83,7 +83,7 @@ def test_node_list_takes_its_status_filter_and_sort_order_from_the_url(site: Bro
     page = site.open("dc1/nodes?status=empty,warning&sort=Node:desc")
     rows = page.get_by_role("table", name="Nodes").get_by_role("row")
     expect(rows).to_have_count(2)
-    page.get_by_role("button", name="Status: empty").click()
+    page.get_by_role("button", name="Status: none").click()
     page.get_by_role("button", name="Status: warning").click()
     expect(rows).to_have_count(5)
     expect(rows.nth(1)).to_contain_text("outside")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,7 +12,8 @@ import pytest
 from tests.kit.processes import AgentProcess, Cluster, json_or_none
 from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import violations
-from tests.ui.seeding import DN, LOCK_FLAGS, get, put, put_many
+from tests.ui.seeding import DN, DOCKER_KEYS, LOCK_FLAGS, get, put, put_many
+from tests.ui.seeding import NETWORK as SOUND
 from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -68,6 +70,41 @@ def test_a_repair_of_keys_that_changed_meanwhile_does_nothing(site: BrowserTab, 
     expect(dialog).to_contain_text("Its keys have changed since they were shown")
     count = get(damaged, COUNT)
     assert count is not None and count["Value"] == b'{"Count":2}'
+
+
+@pytest.mark.parametrize("moment", ["before_the_check", "after_the_check"])
+def test_a_repair_does_nothing_if_the_deleted_network_has_returned(browser: Any, tmp_path: Path, moment: str) -> None:
+    with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
+        cluster.start()
+        agent, key = cluster.agents[0], f"{DN}network/{SOUND}/"
+        put_many(agent, [{"Verb": "set", "Key": each["key"], "Value": each["value"]} for each in DOCKER_KEYS])
+        names, network = json_or_none(agent, f"/v1/kv/{DN}?keys"), get(agent, key)
+        assert network is not None
+        put_many(agent, [{"Verb": "delete", "Key": key}])
+
+        def restore_first(route: Any) -> None:
+            put(agent, key, network["Value"])
+            route.continue_()
+
+        with BrowserTab(browser, agent.http_url, DESKTOP) as site:
+            page = site.open("dc1/docker")
+            page.get_by_role("button", name="Cure all").click()
+            if moment == "before_the_check":
+                put(agent, key, network["Value"])
+            else:
+                page.route("**/v1/txn", restore_first, times=1)
+            page.get_by_role("dialog").get_by_role("button", name="Make these").click()
+            expect(page.get_by_role("dialog")).to_contain_text("Its keys have changed since they were shown")
+            assert len(site.writes) == (moment == "after_the_check")
+        assert json_or_none(agent, f"/v1/kv/{DN}?keys") == names
+
+
+def test_networks_are_not_shown_as_sound_before_the_check_has_answered(site: BrowserTab) -> None:
+    networks = site.page.get_by_role("table", name="Networks")
+    with site.held_back("**/docker-damages*"):
+        site.open("dc1/docker")
+        expect(networks).to_contain_text("checking for damage")
+    expect(networks).not_to_contain_text("checking for damage")
 
 
 @pytest.mark.parametrize(("scheme", "size"), [("light", PHONE), ("dark", DESKTOP)])

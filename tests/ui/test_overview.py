@@ -87,7 +87,7 @@ def test_failing_checks_are_grouped_by_service_and_cause(site: BrowserTab, agent
     expect(page.get_by_text("they need servers of pyconsul 0.4.0")).to_have_count(int(older))
     assert ("since" in site.main_text()) != older
     expect(lines).to_have_count(len(FAILING))
-    verdict = "Attention. 2 services and 1 node are critical. 1 service and 1 node have warnings."
+    verdict = "Attention. 2 services and 1 node are critical. 3 services and 1 node have warnings."
     expect(page.locator("#verdict")).to_contain_text(verdict if older else "api and queue have no passing instance.")
     expect(page.locator(".planned .cause")).to_have_text(["Kernel upgrade until 14:00", "Moving to the new ledger"])
     expect(page.get_by_role("link", name="Services: 5")).to_be_visible()

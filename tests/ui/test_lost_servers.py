@@ -1,0 +1,145 @@
+"""Autopilot removes a dead server from the catalog with its services. The pages must not take that for good health."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyconsul.gossip.member import LEFT
+from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for, wan_members, whole_cluster
+from tests.support.browser_settings import DESKTOP
+from tests.ui.accessibility import violations
+from tests.ui.site_under_test import BrowserTab
+
+expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
+pytestmark = pytest.mark.slow
+
+RECORD_ROWS = """() => {
+    window.rows = new Set();
+    const row = () => [...document.querySelectorAll("[role=row]")].find((each) => /billing/.test(each.textContent));
+    new MutationObserver(() => window.rows.add(row()?.textContent ?? "no row"))
+        .observe(document.body, { subtree: true, childList: true, characterData: true });
+}"""
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    """Three servers, of which only the last has the service billing."""
+    with whole_cluster(tmp_path, 3, ["-ui"], failover=True) as started:
+        first, _, last = started.agents
+        call_api(last, "PUT", "/v1/agent/service/register", {"Name": "billing"})
+        wait_for("billing is in the catalog", lambda: call_api(first, "GET", "/v1/catalog/service/billing?stale"))
+        wait_for("all are in the WAN pool", lambda: len(wan_members(first)) == 3)
+        yield started
+
+
+def wait_until_removed(server: AgentProcess, watched: AgentProcess) -> None:
+    def is_removed() -> bool:
+        nodes = call_api(watched, "GET", "/v1/catalog/nodes?stale")
+        return watched.members()[server.name] == LEFT and server.name not in [each["Node"] for each in nodes]
+
+    wait_for("the server is removed", is_removed, deadline_s=180)
+
+
+def billing_row(page: Any) -> Any:
+    return page.get_by_role("row").filter(has_text="billing")
+
+
+def notice_of(page: Any, server: AgentProcess) -> Any:
+    return page.locator(".notice").filter(has_text=f"The server {server.name} has")
+
+
+def go_to(page: Any, section: str) -> None:
+    page.get_by_role("link", name=section, exact=True).first.click()
+
+
+def test_an_open_tab_shows_the_services_of_a_dead_server_as_lost_until_it_returns(
+    browser: Any, cluster: Cluster
+) -> None:
+    watched, _, dead = cluster.agents
+    with (
+        BrowserTab(browser, watched.http_url, DESKTOP) as site,
+        BrowserTab(browser, watched.http_url, DESKTOP) as other,
+    ):
+        page = site.open("dc1/services")
+        expect(billing_row(page)).to_contain_text("passing")
+        page.evaluate(RECORD_ROWS)
+        overview = other.open("dc1/overview")
+        expect(overview.locator("#verdict")).to_contain_text("Healthy")
+        dead.kill9()
+        wait_until_removed(dead, watched)
+        expect(billing_row(page)).to_contain_text("critical1 of 1, 1 lost")
+        expect(notice_of(page, dead)).to_contain_text("Its instances of billing are lost")
+        expect(overview.locator(".feed")).to_contain_text(f"Member {dead.name} has failed, and was removed")
+        expect(overview.locator(".feed")).not_to_contain_text("has left")
+        expect(overview.get_by_role("region", name="Failing checks")).to_contain_text("1 instance of billing")
+        assert "no row" not in page.evaluate("[...window.rows]")
+        assert violations(page) == []
+
+        page.get_by_role("link", name="billing").click()
+        expect(page.get_by_role("table", name="Instances of billing")).to_contain_text("criticallost")
+        expect(page.get_by_text("was deregistered")).to_have_count(0)
+        page.locator("[data-row]").click()
+        expect(page.get_by_text("or it was lost with a server")).to_be_visible()
+        page.get_by_role("link", name="this server").click()
+        page.get_by_role("link", name="Services (1)").click()
+        expect(billing_row(page)).to_contain_text("critical")
+
+        go_to(page, "Services")
+        dead.start()
+        expect(billing_row(page)).to_contain_text("passing")
+        expect(notice_of(page, dead)).to_have_count(0)
+
+
+@pytest.mark.parametrize("through_client", [False, True], ids=["server", "client_agent"])
+def test_a_new_tab_names_a_dead_server_until_an_operator_removes_it(
+    browser: Any, cluster: Cluster, through_client: bool
+) -> None:
+    server, _, dead = cluster.agents
+    watched = cluster.start_client(9) if through_client else server
+    with (
+        BrowserTab(browser, watched.http_url, DESKTOP) as site,
+        BrowserTab(browser, watched.http_url, DESKTOP) as older,
+    ):
+        expect(billing_row(older.open("dc1/services"))).to_contain_text("passing")
+        dead.kill9()
+        wait_until_removed(dead, server)
+        expect(billing_row(older.page)).to_contain_text("1 lost")
+
+        with site.held_back("**/v1/agent/members*"):
+            with site.page.expect_request(
+                lambda request: "catalog-changes" in request.url and "cursor=" in request.url
+            ):
+                page = site.open("dc1/services")
+            assert page.get_by_role("row").count() == 0, "the list looks healthy until the members are known"
+        expect(notice_of(page, dead)).to_contain_text("Its services are no longer listed")
+        for path in ("overview", "search?q=billing", "services/billing/instances"):
+            expect(notice_of(site.open(f"dc1/{path}"), dead)).to_be_visible()
+        expect(page.get_by_text("or it was lost with a server")).to_be_visible()
+        site.open(f"dc1/nodes/{dead.name}/service-instances")
+        expect(page.get_by_text("some may be lost with a server")).to_be_visible()
+
+        if through_client:
+            page.get_by_role("button", name="Remove from members").click()
+            page.get_by_role("dialog").get_by_role("button", name="Remove", exact=True).click()
+        else:
+            call_api(server, "PUT", f"/v1/agent/force-leave/{dead.name}")
+        expect(billing_row(older.page)).to_have_count(0)
+        expect(notice_of(older.page, dead)).to_have_count(0)
+
+
+def test_the_services_of_a_server_that_has_left_are_not_lost(browser: Any, cluster: Cluster) -> None:
+    watched, _, leaving = cluster.agents
+    with BrowserTab(browser, watched.http_url, DESKTOP) as site:
+        page = site.open("dc1/services")
+        expect(billing_row(page)).to_contain_text("passing")
+        call_api(leaving, "PUT", "/v1/agent/leave")
+        wait_until_removed(leaving, watched)
+        go_to(page, "Nodes")
+        expect(page.get_by_role("row").filter(has_text=leaving.name).get_by_text("left", exact=True)).to_be_visible()
+        go_to(page, "Services")
+        expect(page.locator("[data-row]")).to_have_text(["consul"])
+        expect(notice_of(page, leaving)).to_have_count(0)
