@@ -15,7 +15,7 @@ import { helpOpen } from "./shortcuts";
 import { Dialog, FormDialog } from "./dialog";
 import { Toasts } from "./toast-list";
 import { Button, Command, Link, PageHead, Popup } from "./ui";
-import { Empty, Loading } from "./waiting";
+import { Loading, Placeholder } from "./waiting";
 import { AclPage } from "./pages/acl";
 import { DockerPage } from "./pages/docker";
 import { EventsPage } from "./pages/events";
@@ -122,13 +122,12 @@ export function App(): JSX.Element {
 
 function Leaving(): JSX.Element | null {
   if (!leaving.value) return null;
-  const { title = "Leave this page?", confirm = "Leave", question, go: proceed } = leaving.value;
-  const close = () => { leaving.value = null; };
-  const run = () => {
-    close();
-    proceed();
+  const { title = "Leave this page?", confirm = "Leave", question, go: proceed, stay } = leaving.value;
+  const answer = (then?: () => void) => () => {
+    leaving.value = null;
+    then?.();
   };
-  return <FormDialog title={title} submit={confirm} cancel="Stay" danger check="nothing-shown" run={run} onClose={close}><p>{question}</p></FormDialog>;
+  return <FormDialog title={title} submit={confirm} cancel="Stay" danger check="nothing-shown" run={answer(proceed)} onClose={answer(stay)}><p>{question}</p></FormDialog>;
 }
 
 /** Each is a link, so that it can be opened beside this one. */
@@ -152,9 +151,9 @@ function Page({ route }: { route: Route }): JSX.Element {
     return (
       <>
         <PageHead title="Unknown datacenter" />
-        <Empty title={`There is no datacenter ${dc}`}>
+        <Placeholder title={`There is no datacenter ${dc}`}>
           <p>Known here: {known.map((name) => <Link key={name} to={paths.overview(name)}>{name}</Link>)}</p>
-        </Empty>
+        </Placeholder>
       </>
     );
   }
@@ -181,7 +180,7 @@ function Page({ route }: { route: Route }): JSX.Element {
     case "missing": return (
       <>
         <PageHead title="Not found" />
-        <Empty title="There is no such page"><p><Link to={paths.overview(known[0] ?? ownDatacenter)}>Overview</Link></p></Empty>
+        <Placeholder title="There is no such page"><p><Link to={paths.overview(known[0] ?? ownDatacenter)}>Overview</Link></p></Placeholder>
       </>
     );
   }

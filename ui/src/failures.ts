@@ -10,6 +10,7 @@ const WORDINGS: [RegExp, string][] = [
   [/(?<!does not exist: )ACL not found/, "The agent does not know the token that this page uses. Log in again."],
   [/Description exceeds maximum length (\d+)/, "The description is too long: it may have $1 bytes."],
   [/with name (".*") already exists/i, "The name $1 is taken. Choose another."],
+  [/it would allow more than it says\. (.*)/s, "The policy was not saved, because it would allow more than it says. $1"],
   [/no Name is set/, "Enter a name."],
   [/invalid Name\. (.*)/, "This name is not possible. $1."],
   [/Deletion of the request's authorization token/, "This page uses that token. Log in with another one to delete it."],

@@ -1,49 +1,89 @@
-// Logging out. Every tab of the login drops what it has stored and loads the page anew, so that nothing that was read,
-// typed or offered for undo remains, wherever the page holds it.
-import { forgetFirstPage } from "./first-page";
+// The one way out of a login, whether another follows or not. Every tab of the login drops what it has stored and loads
+// the page anew, so that nothing that was read or offered for undo remains, wherever the page holds it.
+import { forgetDrafts } from "./drafts";
+import { chooseAgain, forgetFirstPage } from "./first-page";
 import { jobs } from "./jobs";
-import { recent } from "./places";
-import { setGuard } from "./router";
-import { LAST_LOGOUT, STOPPED_WORK, TOKEN, load, local, save, session, token } from "./settings";
+import { reloadWith } from "./router";
+import { APART, type Handover, LAST_LOGOUT, TOKEN, isApart, isTokenKept, load, local, save, session, storedToken, token } from "./settings";
+import { toast } from "./toasts";
+import { typedFields } from "./typed";
+
+interface Logout {
+  time: string;
+  secrets: string[];
+  /** Another login follows, so open forms keep their text. */
+  replaced: boolean;
+}
 
 /** Open tabs are told which tokens were logged out, so that a tab with another token can go on. */
 const channel = new BroadcastChannel("pyconsul:logout");
+const RECENT = "pyconsul:recent";
+const LOGGED_OUT = { token: "", message: "Logged out" };
 let seen = load(local, LAST_LOGOUT);
 
+/** Whether the browser keeps a token that a logout in this tab leaves alone. */
+export const leavesKeptToken = (): boolean => isApart() && load(local, TOKEN) !== "" && !isTokenKept();
+
 export function logOut(): void {
-  const time = String(Date.now());
-  // The kept token ends too, or the reloaded page would be logged in with it.
-  const secrets = [token.peek(), load(local, TOKEN)].filter(Boolean);
-  save(local, TOKEN, "");
-  recent.value = [];
-  save(local, LAST_LOGOUT, time);
-  channel.postMessage({ time, secrets });
-  endLogin();
+  if (!leavesKeptToken()) {
+    endInOtherTabs(tokensInUse(), false);
+    save(local, TOKEN, "");
+  }
+  endInThisTab(LOGGED_OUT);
 }
 
-function endLogin(): void {
+/** Ends the login of this tab and the one that the browser keeps, unless they have this token. */
+export function logIn(secret: string, keep: boolean, message: string): void {
+  const ending = tokensInUse().filter((each) => each !== secret);
+  save(local, TOKEN, keep ? secret : "");
+  if (ending.length > 0) {
+    endInOtherTabs(ending, true);
+    return endInThisTab({ token: secret, message, typed: typedFields });
+  }
+  save(session, TOKEN, secret);
+  save(session, APART, "");
+  token.value = secret;
+  toast(message);
+  void chooseAgain();
+}
+
+/** Leaves the other tabs, and the token that the browser keeps, as they are. */
+export function logInThisTab(secret: string, message: string): void {
+  if (!load(local, TOKEN)) save(local, RECENT, "");
+  endInThisTab({ token: secret, apart: true, message, typed: typedFields });
+}
+
+const tokensInUse = () => [token.peek(), load(local, TOKEN)].filter(Boolean);
+
+function endInOtherTabs(secrets: string[], replaced: boolean): void {
+  const time = String(Date.now());
+  save(local, RECENT, "");
+  save(local, LAST_LOGOUT, time);
+  channel.postMessage({ time, secrets, replaced } satisfies Logout);
+}
+
+function endInThisTab(next: Omit<Handover, "stopped" | "lastLogout">, lastLogout = load(local, LAST_LOGOUT)): void {
   save(session, TOKEN, "");
   save(session, LAST_LOGOUT, "now"); // which the next load does not take for the browser's time
-  save(session, STOPPED_WORK, jobs.peek().map((job) => job.title()).join(", "));
   forgetFirstPage();
-  reload();
+  reload({ ...next, lastLogout, stopped: jobs.peek().map((job) => job.title()).join(", ") });
 }
 
-function reload(): void {
+function reload(handover?: Handover): void {
   document.body.replaceChildren();
   // No question about unsaved work may keep the old page alive.
-  setGuard(null);
   jobs.value = [];
-  window.location.reload();
+  forgetDrafts();
+  reloadWith(handover);
 }
 
-channel.onmessage = ({ data: { time, secrets } }: MessageEvent<{ time: string; secrets: string[] }>) => {
-  if (secrets.includes(token.peek())) return endLogin();
+channel.onmessage = ({ data: { time, secrets, replaced } }: MessageEvent<Logout>) => {
+  if (secrets.includes(token.peek())) return endInThisTab({ ...LOGGED_OUT, typed: replaced ? typedFields : undefined }, time);
   seen = time;
   save(session, LAST_LOGOUT, time);
 };
 
 // Back can bring a whole page out of the browser's memory, with its token.
 window.addEventListener("pageshow", ({ persisted }) => {
-  if (persisted && load(local, LAST_LOGOUT) !== seen) reload();
+  if (persisted && (load(local, LAST_LOGOUT) !== seen || (token.peek() && storedToken() !== token.peek()))) reload();
 });

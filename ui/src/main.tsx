@@ -3,9 +3,10 @@ import { App } from "./app";
 import { startBidiIsolation } from "./bidi";
 import { startMonitor } from "./cluster";
 import { startLookingForDocker } from "./docker";
+import { chooseAgain } from "./first-page";
 import { startPermissions } from "./permissions";
 import { startRouter } from "./router";
-import { afterLogout, stoppedWork } from "./settings";
+import { afterLogout, handover } from "./settings";
 import { startShortcuts } from "./shortcuts";
 import { toast } from "./toasts";
 
@@ -18,5 +19,6 @@ startLookingForDocker();
 const root = document.getElementById("app") as HTMLElement;
 root.replaceChildren(); // the words for browsers that cannot run this
 render(<App />, root);
-if (afterLogout) toast("Logged out");
-if (stoppedWork) toast(`The logout has stopped unfinished work: ${stoppedWork}. Look at what is left, and repeat it for those keys.`, "bad");
+if (afterLogout || handover) toast(handover?.message ?? "Logged out");
+if (handover?.token) void chooseAgain();
+if (handover?.stopped) toast(`The logout has stopped unfinished work: ${handover.stopped}. Look at what is left, and repeat it for those keys.`, "bad");

@@ -1,11 +1,11 @@
 // Keys and folders that were opened lately, and those that the person marked. Kept in this browser; names only.
-import { kept } from "./settings";
+import { isApart, kept, local, session } from "./settings";
 
 const RECENT_MAX = 8;
 const BOOKMARKS_MAX = 50;
 
-/** Keys, and folders with a slash at the end. */
-export const recent = kept<string>("recent");
+/** Keys, and folders with a slash at the end. A tab with a login of its own does not see those of the kept login. */
+export const recent = kept<string>("recent", isApart() ? session : local);
 export const bookmarks = kept<string>("bookmarks");
 
 export function visited(path: string): void {

@@ -17,11 +17,14 @@ interface Location {
 interface Saved {
   at: number;
   scroll?: number;
+  /** For the next load, which removes it at once. Unlike the browser's storage, this place is never turned off. */
+  handover?: unknown;
 }
 
 interface Leaving {
   question: string;
   go: () => void;
+  stay?: () => void;
   title?: string;
   confirm?: string;
 }
@@ -90,6 +93,24 @@ function asked(move: () => void): void {
   else move();
 }
 
+/** Whether the user agrees to lose what the question names, by default what leaving the page would lose. */
+export function agreed(question = guard?.() ?? "", wording?: Pick<Leaving, "title" | "confirm">): Promise<boolean> {
+  return new Promise((resolve) => {
+    if (question) leaving.value = { ...wording, question, go: () => resolve(true), stay: () => resolve(false) };
+    else resolve(true);
+  });
+}
+
+/** Loads the page anew, without asking. */
+export function reloadWith(handover: unknown): void {
+  guard = null;
+  try {
+    history.replaceState({ at: position, handover } satisfies Saved, "");
+  } finally {
+    window.location.reload();
+  }
+}
+
 /** Changes the query string in place: it is state of the page that a link or a reload should keep. */
 export function setQuery(name: string, value: string): void {
   setQueries({ [name]: value });
@@ -113,7 +134,7 @@ export function queryWith(values: Record<string, string>): string {
 }
 
 function saveScroll(): void {
-  history.replaceState({ at: position, scroll: window.scrollY } satisfies Saved, "");
+  history.replaceState({ ...history.state, at: position, scroll: window.scrollY } satisfies Saved, "");
 }
 
 function arrive(scroll: number, focus: boolean): void {

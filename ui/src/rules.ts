@@ -122,6 +122,20 @@ export function mistakesIn(text: string): Mistake[] {
   }
 }
 
+/** The level that the rules give on `acl` itself, as "write"; "" if they give none, or cannot be read. */
+export function aclLevel(text: string): string {
+  let given: [string, unknown][];
+  try {
+    given = text.trimStart().startsWith("{")
+      ? Object.entries(JSON.parse(text) as object)
+      : new Parser(tokens(text)).items().map(({ keys, value }) => [keys[0].value, (value as Token).value]);
+  } catch (error) {
+    if (error instanceof SyntaxMistake || error instanceof SyntaxError) return "";
+    throw error;
+  }
+  return String(given.filter(([name]) => name.toLowerCase() === "acl").pop()?.[1] ?? "").toLowerCase();
+}
+
 const mistake = ({ from, to }: Token, text: string): Mistake[] => [{ from, to, text }];
 
 function judge({ keys: [resource, ...names], value }: Item): Mistake[] {

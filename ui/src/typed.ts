@@ -1,14 +1,24 @@
 // What was typed into the forms of the current page. It belongs to the address and not to a component, because a page is
-// drawn anew when its token is refused or replaced.
-import { type Signal, computed, signal } from "@preact/signals";
+// drawn anew when its token is refused, and loaded anew when that is replaced.
+import { computed, signal } from "@preact/signals";
 import { location_ } from "./router";
+import { handover } from "./settings";
 
-const fields = new Map<string, Signal<unknown>>();
-computed(() => location_.value.path).subscribe(() => fields.clear());
+/** By the field's name. `structuredClone` must be able to copy the values. */
+export const typedFields = new Map<string, unknown>();
+computed(() => location_.value.path).subscribe(() => typedFields.clear());
+handover?.typed?.forEach((value, name) => typedFields.set(name, value));
+const edits = signal(0);
 
 /** Like `useState`. The name must be unique on its page. */
 export function useTyped<T>(name: string, initial: T): [T, (value: T) => void] {
-  const field = (fields.get(name) ?? signal(initial)) as Signal<T>;
-  fields.set(name, field);
-  return [field.value, (value) => { field.value = value; }];
+  void edits.value;
+  if (!typedFields.has(name)) typedFields.set(name, initial);
+  const { path } = location_.peek();
+  const set = (value: T) => {
+    if (location_.peek().path !== path) return; // a late answer must not fill the form of another page
+    typedFields.set(name, value);
+    edits.value++;
+  };
+  return [typedFields.get(name) as T, set];
 }

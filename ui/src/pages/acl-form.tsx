@@ -1,12 +1,14 @@
 // What the forms of tokens, policies and roles share: saving, deleting, and asking before something is lost.
 import type { ComponentChildren, JSX } from "preact";
 import { useLayoutEffect } from "preact/hooks";
-import { linkNames, readAgain, remove, save } from "../acl";
+import { type Policy, type Token, linkNames, readAgain, remove, save, tokenName } from "../acl";
 import { ActionForm } from "../action";
+import { checkAdministratorRemains } from "../administrators";
+import { outdated } from "../failures";
 import { type AclKind, NEW, paths } from "../paths";
 import { mayWrite } from "../permissions";
 import { go, setGuard } from "../router";
-import { Confirm, useSubject } from "../dialog";
+import { Confirm, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
 import { Button, Notice } from "../ui";
@@ -23,7 +25,6 @@ export interface FormProps<T> {
 
 interface Props<T> extends FormProps<T> {
   kind: AclKind;
-  name: string;
   removable: boolean;
   /** What is sent. */
   fields: (record: T) => Partial<T>;
@@ -43,7 +44,10 @@ export const useEdit = <T,>() => useTyped<Edit<T> | null>("acl", null);
 
 const idOf = (record: object): string => ("AccessorID" in record ? record.AccessorID : (record as { ID: string }).ID) as string;
 
-export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, name, removable, fields, children }: Props<T>): JSX.Element {
+/** An edit outlives a change of the login, and the next one may have no right to a token's secret. */
+const withoutSecret = <T,>(record: T): T => ({ ...record, SecretID: "" });
+
+export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, removable, fields, children }: Props<T>): JSX.Element {
   const [edit, setEdit] = useEdit<T>();
   const [deleting, askToDelete] = useSubject<T>();
   const changed = edit !== null;
@@ -57,8 +61,8 @@ export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, na
     if (!edit || id === NEW) return;
     current = await readAgain<T>(kind, id);
     const conflicts = (Object.keys(edit.changes) as (keyof T & string)[]).filter((field) => JSON.stringify(current[field]) !== JSON.stringify(edit.base[field]));
-    if (conflicts.length === 0) return;
-    setEdit({ ...edit, base: current, conflicts });
+    if (conflicts.length === 0) return checkAdministratorRemains({ kind, id, after: fields({ ...current, ...edit.changes }) });
+    setEdit({ ...edit, base: withoutSecret(current), conflicts });
     throw new Error("Somebody else has changed the same fields meanwhile. Press Save again to store yours instead.");
   };
   const store = async () => {
@@ -77,7 +81,7 @@ export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, na
         buttons={id !== NEW && removable && !gone && <Button kind="danger" icon="trash" writes onClick={() => askToDelete(record)}>Delete</Button>}
       >
         <fieldset disabled={mayWrite.value !== true}>
-          {children({ ...record, ...edit?.changes }, (more) => setEdit({ base: record, ...edit, changes: { ...edit?.changes, ...more } }))}
+          {children({ ...record, ...edit?.changes }, (more) => setEdit({ base: withoutSecret(record), ...edit, changes: { ...edit?.changes, ...more } }))}
         </fieldset>
         {edit?.conflicts && (
           <Notice level="warn" title="Somebody else has stored this:">
@@ -85,20 +89,32 @@ export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, na
           </Notice>
         )}
       </ActionForm>
-      {deleting && (
-        <Confirm
-          subject={deleting} title={`Delete ${name}?`} confirm="Delete" danger writes check={() => readAgain(kind, id)}
-          onConfirm={async () => {
-            await remove(kind, id);
-            setGuard(null);
-            toast(`Deleted ${name}`);
-            go(paths.acls(dc, kind));
-          }}
-        >
-          <p>{kind === "tokens" ? "Programs that use this token are refused from now on." : "Whoever was given it loses what it allows, from now on."}</p>
-        </Confirm>
-      )}
+      {deleting && <DeleteDialog subject={deleting} dc={dc} kind={kind} id={id} fields={fields} />}
     </>
+  );
+}
+
+function DeleteDialog<T extends object>({ subject, dc, kind, id, fields }: Pick<Props<T>, "dc" | "kind" | "id" | "fields"> & { subject: Subject<T> }): JSX.Element {
+  const record = subject.shown as Token & Policy;
+  const name = kind === "tokens" ? tokenName(record) : record.Name;
+  const check = async (shown: T) => {
+    const now = await readAgain<T>(kind, id);
+    if (JSON.stringify(fields(now)) === JSON.stringify(fields(shown))) return checkAdministratorRemains({ kind, id, after: null });
+    subject.show(now);
+    throw outdated("somebody else changed it");
+  };
+  const confirm = async () => {
+    await remove(kind, id);
+    setGuard(null);
+    toast(`Deleted ${name}`);
+    go(paths.acls(dc, kind));
+  };
+  return (
+    <Confirm subject={subject} title={`Delete ${name}?`} confirm="Delete" danger writes check={check} onConfirm={confirm}>
+      <p>{kind === "tokens" ? "Programs that use this token are refused from now on." : "Whoever was given it loses what it allows, from now on."}</p>
+      {kind !== "tokens" && record.Description && <p class="break">{record.Description}</p>}
+      {kind === "policies" ? <pre class="code wrap" tabIndex={0} aria-label="Its rules">{record.Rules || "no rules"}</pre> : <p class="break">It has: {linkNames(record) || "nothing"}</p>}
+    </Confirm>
   );
 }
 

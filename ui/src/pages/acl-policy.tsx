@@ -12,7 +12,7 @@ export function PolicyForm(props: FormProps<Policy>): JSX.Element {
   const limits = props.record.Datacenters ?? [];
   const elsewhere = !limits.includes(props.dc);
   return (
-    <Form {...props} kind="policies" name={props.record.Name} removable={!fixed} fields={({ Name, Description, Rules, Datacenters }) => ({ ...(props.id === NEW ? {} : { ID: props.id }), Name, Description, Rules, Datacenters: Datacenters ?? [] })}>
+    <Form {...props} kind="policies" removable={!fixed} fields={({ Name, Description, Rules, Datacenters }) => ({ ...(props.id === NEW ? {} : { ID: props.id }), Name, Description, Rules, Datacenters: Datacenters ?? [] })}>
       {(policy, change) => (
         <>
           {fixed && <Notice title={props.record.ID === MANAGEMENT ? "This policy is built in and allows everything. Its rules stay as they are." : "This policy is built in."} />}

@@ -5,7 +5,7 @@ import { CodeField } from "../code-field";
 import { type Mistake, mistakesIn } from "../rules";
 
 const EXAMPLES: [string, string][] = [
-  ["Keys below a folder", 'key_prefix "folder/" {\n  policy = "write"\n}\n'],
+  ["Write keys below a folder", 'key_prefix "folder/" {\n  policy = "write"\n}\n'],
   ["Register a service", 'service "name" {\n  policy = "write"\n}\n'],
   ["Find all services", 'service_prefix "" {\n  policy = "read"\n}\nnode_prefix "" {\n  policy = "read"\n}\n'],
   ["Locks", 'session_prefix "" {\n  policy = "write"\n}\n'],

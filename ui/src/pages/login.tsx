@@ -2,14 +2,13 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { type Token, linkNames, tokenName, tryToken } from "../acl";
-import { chooseAgain } from "../first-page";
+import { call } from "../api";
 import { formatDate, codePoint } from "../format";
 import { useLive } from "../live";
-import { logOut } from "../logout";
+import { leavesKeptToken, logIn, logOut } from "../logout";
 import { access, tokenUnknown } from "../permissions";
-import { isTokenKept, loginOpen, setToken, token } from "../settings";
+import { TOKEN, isTokenKept, load, local, loginOpen, token } from "../settings";
 import { Dialog, FormDialog } from "../dialog";
-import { toast } from "../toasts";
 import { Button, Facts } from "../ui";
 import { Waiting } from "../waiting";
 
@@ -49,6 +48,7 @@ function Account({ onClose, onAnother }: { onClose: () => void; onAnother: () =>
           />
         )}
         <p class="hint">{isTokenKept() ? "Kept in this browser." : "For this tab only."} Logging out discards unsaved changes, drafts and offers to undo.</p>
+        {leavesKeptToken() && <p>The browser still keeps <KeptToken />, with which other tabs and new ones are logged in. Logging out here leaves it.</p>}
       </div>
       <div class="dialog-actions">
         <Button onClick={onAnother}>Use another token</Button>
@@ -56,6 +56,15 @@ function Account({ onClose, onAnother }: { onClose: () => void; onAnother: () =>
       </div>
     </Dialog>
   );
+}
+
+function KeptToken(): JSX.Element {
+  const [name, setName] = useState("");
+  useEffect(() => {
+    // Without an answer, as for a recovery token, it goes unnamed.
+    call<Token>("GET", "acl/token/self", { token: load(local, TOKEN), local: true, aside: true }).then(({ data }) => setName(tokenName(data)), () => setName(""));
+  }, []);
+  return <>{name ? <>the token <strong>{name}</strong></> : "a token"}</>;
 }
 
 function LoginForm({ onClose }: { onClose: () => void }): JSX.Element {
@@ -70,19 +79,19 @@ function LoginForm({ onClose }: { onClose: () => void }): JSX.Element {
     if (answer === "unknown") throw new Error("The agent does not know this token");
     checked = answer === "known";
   };
-  const logIn = () => {
-    setToken(secret, keep);
-    toast(checked ? "Logged in" : "The token is set; this agent does not check tokens");
+  const run = () => {
     onClose();
-    void chooseAgain();
+    logIn(secret, keep, checked ? "Logged in" : "The token is set; this agent does not check tokens");
   };
   return (
     <FormDialog
-      title="Log in with a token" submit="Log in" disabled={secret === ""} check={check} run={logIn} onClose={onClose}
+      title="Log in with a token" submit="Log in" disabled={secret === ""} check={check} run={run} onClose={onClose}
       buttons={tokenUnknown.value && <Button onClick={logOut}>Log out</Button>}
     >
       <label class="field"><span>Secret ID</span><input type="password" value={secret} onInput={(event) => setSecret(event.currentTarget.value.trim())} autocomplete="off" /></label>
       <label class="check"><input type="checkbox" checked={keep} onChange={(event) => setKeep(event.currentTarget.checked)} />Keep it in this browser after the tab is closed</label>
+      {token.value && <p class="hint">{tokenUnknown.value && "The present token has expired or was deleted. "}Another token ends the present login in all its tabs, with its drafts and offers to undo. Open forms keep their text.</p>}
+      {load(local, TOKEN) && !isTokenKept() && <p class="hint">The browser keeps <KeptToken />. Logging in with another ends that login too.</p>}
     </FormDialog>
   );
 }

@@ -1,0 +1,51 @@
+// Keeps the only administrator from locking everybody out. An administrator is a token with the permission acl:write.
+import { type Link, type Policy, type Role, type Token, readAgain } from "./acl";
+import { call } from "./api";
+import type { AclKind } from "./paths";
+import { datacenter } from "./router";
+import { aclLevel } from "./rules";
+
+export interface AclChange {
+  kind: AclKind;
+  id: string;
+  /** The record after the change; null: it is deleted. */
+  after: object | null;
+}
+
+const read = async <T>(path: string) => (await call<T>("GET", `acl/${path}`)).data;
+
+/** A link that was just added in a form has only a name. */
+const linked = <T extends Link>(all: T[], links: Link[] = []) =>
+  all.filter((each) => links.some(({ ID, Name }) => (ID ? ID === each.ID : Name.toLowerCase() === each.Name.toLowerCase())));
+
+/** Throws if the change takes acl:write from the token of this page, and no other token has it afterwards. */
+export async function checkAdministratorRemains({ kind, id, after }: AclChange): Promise<void> {
+  const { data: own, status } = await call<Token>("GET", "acl/token/self", { accept: [403] });
+  // A recovery token is not listed, and no change affects it.
+  if (status === 403 || (kind === "tokens" && id !== own.AccessorID)) return;
+  const [roles, policies] = await Promise.all([read<Role[]>("roles"), read<Policy[]>("policies")]);
+  const changed = <T extends Token | Role | Policy>(of: AclKind, all: T[]): T[] =>
+    all.flatMap((each) => (of !== kind || ("AccessorID" in each ? each.AccessorID : each.ID) !== id ? each : after ? { ...each, ...after } : []));
+  // The list of policies lacks their rules.
+  const levels = new Map<Policy, string>();
+  const isAdministrator = async (token: Token, allRoles: Role[], allPolicies: Policy[]) => {
+    const links = [token, ...linked(allRoles, token.Roles)].flatMap(({ Policies }) => Policies ?? []);
+    const given: (string | undefined)[] = [];
+    for (const policy of linked(allPolicies, links)) {
+      if (policy.Datacenters?.length && !policy.Datacenters.includes(datacenter)) continue;
+      if (!levels.has(policy)) levels.set(policy, aclLevel(policy.Rules ?? (await readAgain<Policy>("policies", policy.ID)).Rules ?? ""));
+      given.push(levels.get(policy));
+    }
+    return given.includes("write") && !given.includes("deny");
+  };
+  const [rolesAfter, policiesAfter] = [changed("roles", roles), changed("policies", policies)];
+  const anyRemains = async (tokens: Token[]) => {
+    for (const token of changed("tokens", tokens)) {
+      const expired = token.ExpirationTime && Date.parse(token.ExpirationTime) < Date.now();
+      if (!expired && (await isAdministrator(token, rolesAfter, policiesAfter))) return true;
+    }
+    return false;
+  };
+  if ((await anyRemains([own])) || !(await isAdministrator(own, roles, policies)) || (await anyRemains(await read<Token[]>("tokens")))) return;
+  throw new Error("Nothing was done: this would leave no token that may change tokens and policies. First give another token the policy global-management.");
+}
