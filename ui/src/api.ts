@@ -125,7 +125,7 @@ async function send(
   const secret = options.token ?? token.value;
   if (secret) headers["X-Consul-Token"] = secret;
   const dc = datacenter !== ownDatacenter && !options.local && !OF_HERE.test(path) ? datacenter : undefined;
-  const query = Object.entries({ ...options.query, dc, wait: options.wait && `${options.wait}s` })
+  const query = Object.entries({ dc, ...options.query, wait: options.wait && `${options.wait}s` })
     .filter(([, value]) => value !== undefined)
     .flatMap(([name, value]) => [value].flat().map((each) => `${name}=${(name === "after" ? encodeBytes : encodeURIComponent)(each as string)}`))
     .join("&");

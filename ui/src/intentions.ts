@@ -1,10 +1,10 @@
 // Intentions: which one decides a connection, and how to write one without losing what the web UI does not edit.
 //
-// A write names one source, so the rest of the destination's config entry stays. Intentions of cluster peers are never
-// written; but if the primary runs Consul, a write for a local service may hit a peer's source of the same name.
+// A write names one source, so the rest of the destination's config entry stays. Intentions of cluster peers are never written.
 import { call } from "./api";
 import { type Live, useLive } from "./live";
 import { type Ends, parseIntentionId } from "./paths";
+import { isElsewhere } from "./router";
 
 export type Action = "allow" | "deny";
 
@@ -73,6 +73,16 @@ export function findDeciding(all: Intention[], { SourceName, SourcePeer, Destina
   return all.find((each) => appliesFrom(each, SourceName, SourcePeer) && appliesTo(each, DestinationName));
 }
 
+/**
+ * The narrower intentions that decide some of the connections between these ends, if there is none for the ends themselves.
+ * Only `* → name` has any: it takes precedence over each `source → *`, although it does not cover that.
+ */
+export function findNarrower(others: Intention[], { SourceName, DestinationName }: Ends): Intention[] {
+  if (SourceName !== WILDCARD || DestinationName === WILDCARD) return [];
+  return others.filter((each) => !each.SourcePeer && each.SourceName !== WILDCARD && each.DestinationName === WILDCARD
+    && findDeciding(others, { SourceName: each.SourceName, DestinationName }) === each);
+}
+
 export const isSame = (a: Intention, b: Intention): boolean => JSON.stringify(bodyOf(a)) === JSON.stringify(bodyOf(b));
 
 /** In a query, a slash separates a namespace from the name. */
@@ -88,6 +98,29 @@ const queryOf = ({ SourceName, DestinationName }: Ends) => ({ source: SourceName
 
 function bodyOf({ SourceName, DestinationName, Action, Permissions, Description, Meta }: Intention): object {
   return { SourceName, DestinationName, SourceType: "consul", Action: Permissions ? undefined : Action, Permissions, Description, Meta };
+}
+
+/**
+ * Consul's servers write by the source's name alone, so they may change a peer's intention in place of the local one.
+ * pyconsul's servers tell the two apart. This throws if there is such an intention, and the servers may be Consul's.
+ */
+export async function checkSparesPeers(all: Intention[], intention: Intention): Promise<void> {
+  const peered = all.find((each) => each.SourcePeer && each.SourceName === intention.SourceName && hasDestination(each, intention.DestinationName));
+  if (!peered || intention.ID || (await primaryRunsPyconsul())) return;
+  throw new Error(
+    `Nothing was done: the peer ${peered.SourcePeer} has an intention with the same names, which a primary datacenter that runs Consul might change instead. `
+    + `Edit the config entry service-intentions/${intention.DestinationName} there.`,
+  );
+}
+
+async function primaryRunsPyconsul(): Promise<boolean> {
+  const own = await call<{ Config?: { PrimaryDatacenter?: string } }>("GET", "agent/self", { accept: [403], aside: true });
+  const primary = own.data.Config?.PrimaryDatacenter;
+  // Without agent:read, and for another datacenter, any datacenter may be the primary.
+  const candidates = primary && !isElsewhere ? [primary] : (await call<string[]>("GET", "catalog/datacenters")).data;
+  // Only pyconsul's servers have this endpoint.
+  const answers = await Promise.all(candidates.map((dc) => call("GET", "internal/ui/sessions", { query: { dc }, accept: [404, 500, 501], aside: true })));
+  return answers.every(({ status }) => status === 200);
 }
 
 /** `all`: those that exist. Beside legacy intentions it becomes one, too, because Consul's servers would drop their IDs. */

@@ -1,12 +1,13 @@
 // Auth methods and their binding rules, to look at: commands change them.
 import type { ComponentChildren, JSX } from "preact";
 import type { AuthMethod, BindingRule } from "../acl";
+import { coverageOf } from "../coverage";
 import { formatDuration, formatNanos } from "../format";
 import { useLive } from "../live";
 import { paths } from "../paths";
 import { type Column, DataTable, compareText } from "../table";
 import { Facts, Link, Notice, PageHead } from "../ui";
-import { Empty, Waiting } from "../waiting";
+import { None, Waiting } from "../waiting";
 
 /** The settings that are known to hold no secret. Any other is hidden, so a new kind of secret is, too. */
 const PUBLIC = new RegExp(
@@ -58,7 +59,7 @@ function BindingRules({ method }: { method: string }): JSX.Element {
   const live = useLive<BindingRule[]>("acl/binding-rules", { query: { authmethod: method }, permission: ["acl:read"] });
   const rules = live.data.value;
   if (!rules) return <Waiting what="the binding rules" error={live.error.value} />;
-  if (rules.length === 0) return <Empty title="There are no binding rules, so every login is refused" />;
+  if (rules.length === 0) return <None title="There are no binding rules, so every login is refused" what="binding rules" coverage={coverageOf(live)} />;
   return <DataTable label="Binding rules" columns={RULE_COLUMNS} rows={rules} rowKey={({ ID }) => ID} />;
 }
 

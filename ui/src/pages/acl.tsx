@@ -78,7 +78,8 @@ function List<T extends Row>({ rows, columns, what, text, locality }: ListProps<
   const match = matcher(location_.value.query.get("filter") ?? "");
   const shown = rows.filter((row) => (!locality || passes("kind", locality(row))) && match({ text: searchText({ All: text(row) }) }));
   const facets = locality && [{ name: "kind", title: "Locality", values: ["global", "local"], present: rows.map(locality) }];
-  if (rows.length === 0) return <None title={`There are no ${what} yet`} what={what} hidden={false} />;
+  // With acl:read, a token sees all; without, the list is refused.
+  if (rows.length === 0) return <None title={`There are no ${what} yet`} what={what} coverage="complete" />;
   return (
     <>
       <ListTools label={`Filter ${what}`} shown={shown.length} total={rows.length} facets={facets} />

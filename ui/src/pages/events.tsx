@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { call } from "../api";
 import { asText, fromBase64, hexDump } from "../bytes";
+import { coverageOf } from "../coverage";
 import { feed } from "../feed";
 import { plural } from "../format";
 import { useLive } from "../live";
@@ -41,7 +42,7 @@ export function EventsPage(): JSX.Element {
         <Button icon="event" kind="primary" writes onClick={() => setFiring(true)}>Fire an event</Button>
       </PageHead>
       {live.at.value === 0 ? <Waiting what="the events" error={live.error.value} /> : events.length === 0 ? (
-        <None title="No user event was seen by this agent" what="user events" hidden={live.partial.value}><p>Programs fire them with <code>pyconsul event -name=…</code>; agents keep the last 256.</p></None>
+        <None title="No user event was seen by this agent" what="user events" coverage={coverageOf(live)}><p>Programs fire them with <code>pyconsul event -name=…</code>; agents keep the last 256.</p></None>
       ) : <DataTable label="User events, newest first" columns={columns} rows={events} rowKey={({ ID }) => ID} />}
       <h2>Seen in this tab</h2>
       {feed.value.length > 0 && <p><Button kind="small" onClick={() => { feed.value = []; }}>Clear</Button></p>}

@@ -6,8 +6,10 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { ActionForm } from "../action";
 import { defaultPolicy } from "../api";
 import { datacenters } from "../cluster";
+import { type Coverage, coverageOf } from "../coverage";
+import { outdated } from "../failures";
 import { shellWord } from "../format";
-import { type Action, type Intention, WILDCARD, create, findById, findDeciding, findExact, hasDestination, isEditable, isSame, readIntentions, remove, update, useIntentions } from "../intentions";
+import { type Action, type Intention, WILDCARD, checkSparesPeers, create, findById, findDeciding, findExact, findNarrower, hasDestination, isEditable, isSame, readIntentions, remove, update, useIntentions } from "../intentions";
 import { useSelf } from "../members";
 import { NEW, intentionId, parseIntentionId, paths } from "../paths";
 import { may, mayWrite } from "../permissions";
@@ -16,6 +18,7 @@ import { Confirm, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
 import { Button, Command, Facts, Link, Notice, PageHead } from "../ui";
+import { Missing } from "../waiting";
 import { TextField } from "./acl-form";
 import { ActionOf, Permissions, ServiceField, WaitingForIntentions, endsLabel, jwtText, serviceLabel, sourceLabel } from "./intention-parts";
 
@@ -48,9 +51,9 @@ export function IntentionPage({ dc, service, id }: Place & { id: string }): JSX.
         </nav>
       } />
       {!all ? <WaitingForIntentions error={live.error.value} />
-        : id === NEW ? <CreateForm dc={dc} service={service} all={all} />
-        : last.current ? <EditForm dc={dc} service={service} intention={last.current} gone={!found} />
-        : <Notice level="warn" title="There is no such intention (any more), or the token may not read it." />}
+        : id === NEW ? <CreateForm dc={dc} service={service} all={all} coverage={coverageOf(live)} />
+        : last.current ? <EditForm dc={dc} service={service} intention={last.current} gone={!found} all={all} coverage={coverageOf(live)} />
+        : <Missing what="intention" coverage={coverageOf(live)} />}
     </>
   );
 }
@@ -61,7 +64,12 @@ function backToList({ dc, service }: Place, message: string): void {
   go(paths.intentions(dc, undefined, service));
 }
 
-function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Element {
+interface Listed {
+  all: Intention[];
+  coverage: Coverage;
+}
+
+function CreateForm({ all, coverage, ...place }: Place & Listed): JSX.Element {
   const [source, setSource] = useTyped("source", "");
   const [destination, setDestination] = useTyped("destination", place.service ?? "");
   const [changes, setChanges] = useTyped<Changes>("changes", {});
@@ -70,12 +78,14 @@ function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Elemen
   const named = !names.includes("");
   const partial = names.some((name) => name.includes(WILDCARD) && name !== WILDCARD);
   const existing = findExact(all, intention);
-  const replaced = named && !partial && !existing ? findDeciding(all, intention) : undefined;
+  const isNew = named && !partial && !existing;
+  const replaced = isNew ? findDeciding(all, intention) : undefined;
   const link = (each: Intention) => <Link to={paths.intentions(place.dc, intentionId(each), place.service)}>{endsLabel(each)}</Link>;
   let current = all;
   const check = async () => {
     current = await readIntentions();
     if (findExact(current, intention)) throw new Error("Nothing was written: somebody else has created this intention meanwhile.");
+    await checkSparesPeers(current, intention);
   };
   const save = async () => {
     await create(intention, current);
@@ -84,7 +94,7 @@ function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Elemen
   return (
     <Form
       dc={place.dc} destination={intention.DestinationName} label="Create" check={check} onSave={save} changed={!existing && (source !== "" || Object.keys(changes).length > 0)}
-      ready={named && !partial && !existing && intention.Action !== undefined} disabled={mayWrite.value !== true}
+      ready={isNew && intention.Action !== undefined} disabled={mayWrite.value !== true}
     >
       <div class="sides">
         <ServiceField label="Source" value={source} onChange={setSource} hints />
@@ -94,24 +104,26 @@ function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Elemen
         {partial && <Notice level="bad" title="* cannot be a part of a name. Use * alone for all services, or create an intention for each." />}
         {existing && <Notice level="warn" title="This intention exists already."><p>Open {link(existing)} to change it. It says: <ActionOf intention={existing} /></p></Notice>}
         {replaced && <p class="hint">So far, {link(replaced)} decides this: <ActionOf intention={replaced} /></p>}
+        {isNew && <Exceptions narrower={findNarrower(all, intention)} coverage={replaced ? coverage : "complete"} title="It takes precedence over these, which decide for their source so far:" />}
       </div>
       <Fields intention={intention} onChange={(more) => setChanges({ ...changes, ...more })} />
     </Form>
   );
 }
 
-function EditForm({ intention, gone, ...place }: Place & { intention: Intention; gone: boolean }): JSX.Element {
+function EditForm({ intention, gone, all, coverage, ...place }: Place & Listed & { intention: Intention; gone: boolean }): JSX.Element {
   /** `base`: the version that the person saw when the changes began, or was told of since. */
   const [edit, setEdit] = useTyped<{ base: Intention; changes: Changes } | undefined>("edit", undefined);
-  const [deleting, askToDelete] = useSubject<Intention>();
+  const [deleting, askToDelete] = useSubject<Deletion>();
   const { DestinationName: destination, Permissions: permissions, Meta = {}, JWT, ID } = intention;
   const editable = isEditable(intention) && !gone;
   let current = intention;
   const check = async () => {
-    const found = findExact(await readIntentions(), intention);
+    const now = await readIntentions();
+    const found = findExact(now, intention);
     if (!found) throw new Error("Nothing was written: somebody else has deleted this intention meanwhile.");
     current = found;
-    if (!edit || isSame(current, edit.base)) return;
+    if (!edit || isSame(current, edit.base)) return checkSparesPeers(now, current);
     setEdit({ ...edit, base: current });
     throw new Error(`${changedMeanwhile(current)} Press Save again to apply your changes to that.`);
   };
@@ -137,7 +149,7 @@ function EditForm({ intention, gone, ...place }: Place & { intention: Intention;
       <Form
         dc={place.dc} destination={destination} label={editable ? "Save" : ""} check={check} onSave={save} changed={edit !== undefined && !gone} ready={edit !== undefined}
         disabled={!editable || may("intention:write", destination) !== true}
-        actions={<Button kind="danger" icon="trash" writes={["intention:write", destination]} onClick={() => askToDelete(intention)}>Delete</Button>}
+        actions={<Button kind="danger" icon="trash" writes={["intention:write", destination]} onClick={() => askToDelete(deletionOf(intention, all))}>Delete</Button>}
       >
         <Fields intention={{ ...intention, ...edit?.changes }} onChange={(more) => setEdit({ base: edit?.base ?? intention, changes: { ...edit?.changes, ...more } })} />
       </Form>
@@ -151,7 +163,7 @@ function EditForm({ intention, gone, ...place }: Place & { intention: Intention;
           <Command text={`pyconsul config read ${entry}`} />
         </Notice>
       )}
-      {deleting && <DeleteDialog {...place} subject={deleting} />}
+      {deleting && <DeleteDialog {...place} subject={deleting} coverage={coverage} />}
     </>
   );
 }
@@ -160,18 +172,50 @@ function changedMeanwhile({ Action, Description }: Intention): string {
   return `Somebody else has changed this intention meanwhile. It now ${Action ? `says ${Action}` : "has HTTP permissions"}${Description ? `, with the description “${Description}”` : ""}.`;
 }
 
-function DeleteDialog({ subject, ...place }: Place & { subject: Subject<Intention> }): JSX.Element {
-  const seen = subject.shown;
-  const others = (useIntentions().data.value ?? []).filter((each) => intentionId(each) !== intentionId(seen));
-  const next = findDeciding(others, seen);
-  const isLast = !others.some((each) => hasDestination(each, seen.DestinationName));
+/** An intention, and what follows from deleting it. */
+interface Deletion {
+  intention: Intention;
+  /** Decides afterwards, except for the sources of `narrower`. */
+  next?: Intention;
+  narrower: Intention[];
+  /** Whether the destination's config entry goes too, with more than the intention. */
+  takesEntry: boolean;
+}
+
+function deletionOf(intention: Intention, all: Intention[]): Deletion {
+  const others = all.filter((each) => intentionId(each) !== intentionId(intention));
+  const isLast = !others.some((each) => hasDestination(each, intention.DestinationName));
+  const takesEntry = isLast && Boolean(intention.JWT || (intention.Meta && !intention.ID));
+  return { intention, next: findDeciding(others, intention), narrower: findNarrower(others, intention), takesEntry };
+}
+
+const outcomeOf = ({ next, narrower, takesEntry }: Deletion) => JSON.stringify([takesEntry, [next, ...narrower].map((each) => each && [endsLabel(each), each.Action])]);
+
+function Exceptions({ title, narrower, coverage }: { title: string; narrower: Intention[]; coverage: Coverage }): JSX.Element {
+  return (
+    <>
+      {narrower.length > 0 && (
+        <Notice level="warn" title={title}>
+          <ul class="plain-list">{narrower.map((each) => <li key={each.SourceName} class="break">{endsLabel(each)}: <ActionOf intention={each} /></li>)}</ul>
+        </Notice>
+      )}
+      {coverage !== "complete" && <p class="hint">An intention that you may not see can decide instead.</p>}
+    </>
+  );
+}
+
+function DeleteDialog({ subject, coverage, ...place }: Place & { subject: Subject<Deletion>; coverage: Coverage }): JSX.Element {
+  const { intention: seen, next, narrower, takesEntry } = subject.shown;
   let current: Intention | undefined;
-  const check = async () => {
-    current = findExact(await readIntentions(), seen);
-    if (current && !isSame(current, seen)) {
-      subject.show(current);
-      throw new Error(`${changedMeanwhile(current)} Press Delete again to delete that.`);
-    }
+  const check = async (shown: Deletion) => {
+    const all = await readIntentions();
+    current = findExact(all, seen);
+    if (!current) return;
+    const now = deletionOf(current, all);
+    subject.show(now);
+    if (!isSame(current, seen)) throw new Error(`${changedMeanwhile(current)} Press Delete again to delete that.`);
+    if (outcomeOf(now) !== outcomeOf(shown)) throw outdated("somebody else changed what applies without this intention");
+    await checkSparesPeers(all, current);
   };
   const confirm = async () => {
     if (current) await remove(current);
@@ -182,8 +226,9 @@ function DeleteDialog({ subject, ...place }: Place & { subject: Subject<Intentio
       <p class="break">
         It says <ActionOf intention={seen} />. Without it, {next ? <>{endsLabel(next)} decides: <ActionOf intention={next} /></> : <>the default policy decides{defaultPolicy.value && <>: <ActionOf intention={{ Action: defaultPolicy.value }} /></>}</>}.
       </p>
+      <Exceptions narrower={narrower} coverage={coverage} title="But these decide then for their source:" />
       {seen.Permissions && <p>Its HTTP permissions are deleted with it.</p>}
-      {isLast && (seen.JWT || (seen.Meta && !seen.ID)) && <p>It is the last intention of its destination, so the config entry is deleted, with its {seen.JWT ? "JWT requirement and " : ""}metadata.</p>}
+      {takesEntry && <p>It is the last intention of its destination, so the config entry is deleted, with its {seen.JWT ? "JWT requirement and " : ""}metadata.</p>}
     </Confirm>
   );
 }

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { defaultPolicy } from "../api";
 import { useChanged } from "../changed";
+import { coverageOf } from "../coverage";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { matcher } from "../filter";
 import { plural } from "../format";
@@ -12,7 +13,7 @@ import { may } from "../permissions";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, Link, Notice, PageHead } from "../ui";
-import { None } from "../waiting";
+import { Absent, None } from "../waiting";
 import { ConnectionCheck } from "./intention-check";
 import { ActionOf, WaitingForIntentions, serviceLabel, sourceLabel } from "./intention-parts";
 
@@ -33,7 +34,7 @@ export function IntentionsPage({ dc }: { dc: string }): JSX.Element {
           <Explanation all={all} />
           <ConnectionCheck dc={dc} all={all} />
           <Tools rows={all} shown={shown.length} />
-          {all.length === 0 ? <None title="There are no intentions yet" what="intentions" hidden={live.partial.value} /> : <List dc={dc} label="Intentions" rows={all} shown={shown} />}
+          {all.length === 0 ? <None title="There are no intentions yet" what="intentions" coverage={coverageOf(live)} /> : <List dc={dc} label="Intentions" rows={all} shown={shown} />}
         </>
       )}
     </>
@@ -59,11 +60,11 @@ export function ServiceIntentions({ dc, name }: { dc: string; name: string }): J
       </Tools>
       <h2 class="break">Who may call {name}</h2>
       {may("intention:read", name) === false && <Notice level="warn" title={`Some may be missing: seeing all needs the permission intention:read on ${name}.`} />}
-      {incoming.length === 0 ? <p class="hint">No intention applies.</p> : (
+      {incoming.length === 0 ? <p><Absent text="No intention applies." coverage={coverageOf(live)} /></p> : (
         <List dc={dc} service={name} label={`Who may call ${name}`} rows={incoming} shown={shown.incoming} isOverridden={(each) => findDeciding(incoming, { ...each, DestinationName: name }) !== each} />
       )}
       <h2 class="break">Whom {name} may call</h2>
-      {outgoing.length === 0 ? <p class="hint">No intention applies.</p> : (
+      {outgoing.length === 0 ? <p><Absent text="No intention applies." coverage={coverageOf(live)} /></p> : (
         <List dc={dc} service={name} label={`Whom ${name} may call`} rows={outgoing} shown={shown.outgoing} sortParameter="sort-outgoing" isOverridden={(each) => findDeciding(outgoing, { ...each, SourceName: name }) !== each} />
       )}
     </>

@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { partly } from "../api";
 import { useChanged } from "../changed";
+import { coverageOf } from "../coverage";
 import { useSubject } from "../dialog";
 import { ListTools, NothingFound, searchText } from "../facets";
 import { matcher } from "../filter";
@@ -28,7 +29,7 @@ export function SessionsPage({ dc }: { dc: string }): JSX.Element {
       <PageHead title="Sessions and locks" count={live.at.value ? plural(sessions.length, "session") : undefined} />
       <ListTools label="Filter sessions" shown={shown.length} total={sessions.length} properties={["Name", "ID", "Node", "Keys", "Behavior"]} />
       {live.at.value === 0 ? <Waiting what="the sessions" error={live.error.value} /> : sessions.length === 0 ? (
-        <None title="There are no sessions" what="sessions" hidden={live.partial.value}><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></None>
+        <None title="There are no sessions" what="sessions" coverage={coverageOf(live)}><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></None>
       ) : shown.length === 0 ? <NothingFound what="sessions" /> : (
         <>
           <SessionTable dc={dc} sessions={shown} readAt={live.at.value} refresh={live.refresh} changed={changed} />
