@@ -205,7 +205,7 @@ def test_value_over_the_transaction_size_limit_can_be_renamed_deleted_and_restor
     assert get(agent, "long/one") is None
     page.get_by_role("button", name="Delete", exact=True).click()
     dialog.get_by_role("button", name="Delete", exact=True).click()
-    page.get_by_role("button", name="Undo").click()
+    page.locator(".toast", has_text="Deleted long/two").get_by_role("button", name="Undo").click()
     expect(page.get_by_text("Restored long/two")).to_be_visible()
     entry = get(agent, "long/two")
     assert entry is not None and (entry["Value"], entry["Flags"]) == (value, 7)

@@ -49,7 +49,7 @@ def test_key_deletion_can_be_undone_from_the_overview_after_its_toast_is_dismiss
     seen = page.locator(".feed")
     expect(seen).to_contain_text("Deleted undone/later")
     seen.get_by_role("button", name="Undo").click()
-    expect(page.get_by_text("Restored undone/later")).to_be_visible()
+    expect(seen).to_contain_text("Restored undone/later")
     expect(seen.get_by_role("button", name="Undo")).to_have_count(0)
     assert get(agent, "undone/later")["Value"] == b"kept"  # type: ignore[index]
     call_api(agent, "DELETE", "/v1/kv/undone/later")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import random
 import subprocess
 from collections.abc import Iterator
 from typing import Any
@@ -262,6 +263,21 @@ def test_both_texts_can_be_rebuilt_from_their_diff(logic: Any, left: str, right:
     assert "\n".join(each["text"] for each in lines if each["kind"] != "new") == left
     assert "\n".join(each["text"] for each in lines if each["kind"] != "gone") == right
     assert [each["left"] for each in lines if each["left"]] == list(range(1, left.count("\n") + 2))
+
+
+def test_a_diff_keeps_a_longest_common_subsequence_of_random_texts(logic: Any) -> None:
+    draw = random.Random(1)
+    for _ in range(200):
+        left, right = (draw.choices("abc", k=draw.randint(1, 12)) for _ in range(2))
+        longest = [0] * (len(right) + 1)
+        for line in left:
+            above, longest = longest, [0]
+            for at, other in enumerate(right):
+                longest.append(above[at] + 1 if line == other else max(above[at + 1], longest[at]))
+        lines = logic("diff.diffLines", "\n".join(left), "\n".join(right))
+        assert [each["text"] for each in lines if each["kind"] != "new"] == left
+        assert [each["text"] for each in lines if each["kind"] != "gone"] == right
+        assert sum(each["kind"] == "same" for each in lines) == longest[-1], (left, right)
 
 
 def test_search_terms_match_the_text_and_fields_of_a_row(logic: Any) -> None:

@@ -12,7 +12,7 @@ import { type RawEntry, PAGE_SIZE, isLocked, nameProblem, valueSize } from "../k
 import { TooManyKeys, collect } from "../listing";
 import { folderPath, keyPath } from "../paths";
 import { go, isElsewhere, location_ } from "../router";
-import { type Step, renamed } from "../steps";
+import { type Step, keyOf, renamed } from "../steps";
 import { Command, Notice } from "../ui";
 import { Loading } from "../waiting";
 import { KeyNames } from "./kv-diff";
@@ -82,7 +82,10 @@ export function BulkDialog({ dc, subject }: { dc: string; subject: Subject<Selec
     };
     const how = forget ? { finalWork: erasing(paths, alone) } : { stepsNow: async () => (await collect(folders)).map(stepOf) };
     const onUndone = kind === "delete" ? undefined : follow(before);
-    return startJob({ verb, past, steps: (entries ?? []).map(stepOf), onSuccess: follow(after), onUndone, ...how });
+    const steps = (entries ?? []).map(stepOf);
+    // In a folder that moves up, a key may get the present name of a shorter one, which must go first.
+    if (kind === "move" && !single && base.startsWith(newName(base))) steps.sort((a, b) => keyOf(a).length - keyOf(b).length);
+    return startJob({ verb, past, steps, onSuccess: follow(after), onUndone, ...how });
   };
 
   const unchanged = kind !== "delete" && target === present;
