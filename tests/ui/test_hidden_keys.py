@@ -62,6 +62,12 @@ def test_a_refused_key_appears_once_the_permission_is_granted(site: BrowserTab, 
     expect(page.get_by_label("Value as text")).to_have_text("value")
 
 
+def test_an_export_says_that_it_has_only_the_keys_that_the_token_may_see(site: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(site, token_with(agent, OTHER_KEYS), "dc1/kv")
+    page.get_by_role("button", name="Export").click()
+    expect(page.locator(".toast")).to_contain_text("Exported 1 key that you may see")
+
+
 def test_a_move_to_a_forbidden_folder_is_reported_as_refused(site: BrowserTab, agent: AgentProcess) -> None:
     page = open_as(site, token_with(agent, OTHER_KEYS), "dc1/kv/open/")
     page.get_by_role("button", name="Move", exact=True).click()
@@ -79,6 +85,7 @@ def test_a_refused_import_lists_its_keys_under_one_reason_and_keeps_its_text(
     page.get_by_role("button", name="Import").click()
     page.get_by_label("or its text").fill(text)
     page.get_by_role("button", name="Check").click()
+    expect(page.get_by_role("dialog")).to_contain_text("Keys that you may not see count as new")
     page.get_by_role("button", name="Import 2 keys").click()
     report = page.get_by_role("dialog", name="Import 2 keys")
     expect(report.get_by_label("Your token may not")).to_have_text("secret/a secret/b")

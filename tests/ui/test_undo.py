@@ -63,11 +63,12 @@ def cut_off_at(page: Any, number: int) -> Callable[[], None]:
 
     def handle(route: Any) -> None:
         sent.append(route)
-        if len(sent) != number:
-            return route.continue_()
-        route.fetch()
-        page.route(READS, lambda read: read.abort())
-        route.abort()
+        if len(sent) == number:
+            route.fetch()
+            page.route(READS, lambda read: read.abort())
+            route.abort()
+        else:
+            route.continue_()
 
     page.route(TRANSACTIONS, handle)
     return lambda: page.unroute(READS)

@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { useAction } from "../action";
+import { partly } from "../api";
 import { textOf, toBase64 } from "../bytes";
 import { FormDialog } from "../dialog";
 import { plural } from "../format";
@@ -125,6 +126,7 @@ function Differences({ added, changed, same, repeated, plain, overwrite, onOverw
     <>
       <p role="status">
         <strong>{added.length} new</strong>, {changed.length} changed, {same} the same.
+        {partly.value && added.length > 0 && " Keys that you may not see count as new."}
         {repeated > 0 && ` ${plural(repeated, "entry of the file is", "entries of the file are")} repeated later in it, and the last counts.`}
       </p>
       {plain.length > 0 && (

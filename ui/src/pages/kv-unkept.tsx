@@ -28,8 +28,8 @@ export function Unkept({ lost, forgets }: { lost: RawEntry[]; forgets?: boolean 
   if (unkept.length === 0) return past || lost.length === 0 ? null : <p class="hint">It is not known yet whether the history records {one ? "this key" : "these keys"}.</p>;
   const what = one ? "the present value" : plural(unkept.length, "value");
   return (
-    <Notice level="warn" title={forgets ? `Nothing can bring back ${what}` : `Only Undo can bring back ${what}, and only until you reload this page`}>
-      <p>{[...new Set(unkept.map(reasonFor))].join(" ")}</p>
+    <Notice level="warn" title={`${forgets ? "Nothing" : "Only Undo"} can bring back ${what}`}>
+      <p>{[...new Set(unkept.map(reasonFor))].join(" ")}{!forgets && " Undo is offered for your last eight changes, until you reload the page."}</p>
       {!one && unkept.length <= PAGE_SIZE && <KeyNames label="Values that the history will not hold" names={unkept.map(({ Key }) => Key)} />}
       <Button icon="down" kind="small" onClick={() => downloadExport(path, [exportItems(unkept)])}>Export {what}</Button>
     </Notice>
