@@ -17,21 +17,18 @@ export function Placeholder({ title, children }: { title: string; children?: Com
   );
 }
 
-export const Empty = Placeholder;
-
 interface NoneProps {
   /** What is true if the data is complete, as "No service is registered". */
   title: string;
   /** What the list would hold, as "services". */
   what: string;
-  coverage?: Coverage;
-  hidden?: boolean;
+  coverage: Coverage;
   /** Shown only with `title`. */
   children?: ComponentChildren;
 }
 
 /** In place of an empty list. It claims that there is nothing only if the data is complete, and says if that may have changed. */
-export function None({ title, what, hidden, coverage = hidden ? "hidden" : "complete", children }: NoneProps): JSX.Element {
+export function None({ title, what, coverage, children }: NoneProps): JSX.Element {
   if (coverage === "unchecked") return <Loading what={what} />;
   return (
     <Placeholder title={{ complete: title, hidden: `There are no ${what} that you may see`, lost: `No ${what} are listed, but some may be lost with a server` }[coverage]}>
@@ -42,7 +39,7 @@ export function None({ title, what, hidden, coverage = hidden ? "hidden" : "comp
 }
 
 /** In place of one thing that the data lacks. */
-export function Missing({ what, hidden, coverage = hidden ? "hidden" : "complete" }: { what: string; coverage?: Coverage; hidden?: boolean }): JSX.Element {
+export function Missing({ what, coverage }: { what: string; coverage: Coverage }): JSX.Element {
   if (coverage === "unchecked") return <Loading what={`this ${what}`} />;
   const doubt = { complete: "", hidden: ", or you may not see it", lost: ", or it was lost with a server" }[coverage];
   return <Notice level="warn" title={`There is no such ${what} (any more)${doubt}.`} />;
