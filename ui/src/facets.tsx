@@ -1,5 +1,6 @@
 // The filters of lists under Consul's names, kept in the address: `status`, `kind`, `check`, `source`, `access` narrow
 // a list, `searchproperty` says what the search looks at. Values of one filter are alternatives, filters add up.
+import { computed } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { wordFor } from "./health";
 import { Icon } from "./icons";
@@ -25,11 +26,11 @@ const NARROWING = ["status", "kind", "check", "source", "access"];
 /** A value of the address as the rows show it. */
 const labelOf = (name: string, value: string) => (name === "status" ? wordFor(value) : value);
 
+/** Parsed once, because a list asks for each of its instances. */
+const choices = computed(() => new Map([...location_.value.query].map(([name, text]) => [name, text ? text.split(",") : null])));
+
 /** The values that the address asks for; null: all. */
-export function chosenOf(name: string): string[] | null {
-  const text = location_.value.query.get(name);
-  return text ? text.split(",") : null;
-}
+export const chosenOf = (name: string): string[] | null => choices.value.get(name) ?? null;
 
 /** Whether a row with these values passes the filter of that name. */
 export function passes(name: string, ...values: string[]): boolean {
@@ -40,10 +41,9 @@ export function passes(name: string, ...values: string[]): boolean {
 /** The text that the search looks at: all properties, or those that the address names. */
 export function searchText(properties: Record<string, string[]>): string {
   const wanted = chosenOf("searchproperty");
-  return Object.entries(properties)
-    .filter(([name]) => !wanted || wanted.includes(name))
-    .flatMap(([, texts]) => texts)
-    .join(" ");
+  let text = "";
+  for (const name in properties) if (properties[name].length > 0 && (!wanted || wanted.includes(name))) text += `${properties[name].join(" ")} `;
+  return text;
 }
 
 function toggle(facet: Omit<Facet, "present">, value: string, all: boolean): void {

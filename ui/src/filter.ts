@@ -5,6 +5,7 @@ export interface Searchable {
   text: string;
   /** By name in lower case. */
   fields?: Record<string, string[]>;
+  meta?: Record<string, string>;
 }
 
 export interface Term {
@@ -36,11 +37,11 @@ export function termFor(field: string, value: string): string {
   return `${field}:${/[\s"]/.test(value) ? `"${value.replace(/["\\]/g, "\\$&")}"` : value}`;
 }
 
-/** The fields of a row for its metadata, and for that of its node. */
-export function metaFields(...metas: (Record<string, string> | null | undefined)[]): Record<string, string[]> {
-  const fields: Record<string, string[]> = {};
-  for (const [key, value] of metas.flatMap((meta) => Object.entries(meta ?? {}))) (fields[META + key.toLowerCase()] ??= []).push(value);
-  return fields;
+/** The values of a field meta.KEY in some metadata. */
+export function metaValues(field: string, meta: Record<string, string> | null | undefined): string[] {
+  const values = [];
+  for (const key in meta) if (META + key.toLowerCase() === field) values.push(meta[key]);
+  return values;
 }
 
 /** Whether a search has a term for this field. */
@@ -60,5 +61,5 @@ export function fits(values: string[], { field, text }: Term): boolean {
 
 export function matcher(search: string, fields: string[] = []): (row: Searchable) => boolean {
   const terms = termsOf(search, fields);
-  return (row) => terms.every((term) => fits(term.field ? (row.fields?.[term.field] ?? []) : [row.text], term) !== term.not);
+  return (row) => terms.every((term) => fits(term.field ? (row.fields?.[term.field] ?? metaValues(term.field, row.meta)) : [row.text], term) !== term.not);
 }

@@ -1,11 +1,11 @@
 // Which instances the menus and the search text of a list select. A service is listed by its instances.
 import { passes, searchText } from "./facets";
-import { META, type Term, fits, metaFields, termsOf } from "./filter";
+import { META, type Term, fits, metaValues, termsOf } from "./filter";
 import { type CatalogInstance, type State, isFailing, sourceOf, wordsFor } from "./health";
 import { location_ } from "./router";
 
 /** A proxy also goes by the name of its service. */
-export const namesOf = ({ service }: CatalogInstance): string[] => [service.Service, service.Proxy?.DestinationServiceName ?? ""];
+export const namesOf = ({ service: { Service, Proxy } }: CatalogInstance): string[] => (Proxy?.DestinationServiceName ? [Service, Proxy.DestinationServiceName] : [Service]);
 
 /**
  * Returns the test for a row of a list, which stands for one instance or for several.
@@ -24,7 +24,7 @@ export function instanceFilter(propertiesOf: (instance: CatalogInstance) => Reco
       case "tag": return service.Tags ?? [];
       case "node": return [node.Node];
       case "status": return wordsFor(states);
-      default: return metaFields(node.Meta, service.Meta)[field] ?? [];
+      default: return [...metaValues(field, node.Meta), ...metaValues(field, service.Meta)];
     }
   };
   return (instances) => {

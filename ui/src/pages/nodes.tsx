@@ -6,7 +6,7 @@ import { leader } from "../cluster";
 import { useChanged } from "../changed";
 import { type Coverage, coverageOf } from "../coverage";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
-import { META, matcher, metaFields } from "../filter";
+import { META, matcher } from "../filter";
 import { formatNumber, plural } from "../format";
 import { type CatalogInstance, type CatalogNode, GOSSIP, type Health, STATES, type Tally, compareStates, groupBy, healthOf, isUnreachable, sourceOf, stateOfTally, tally, wordsFor } from "../health";
 import { type Live, useLive } from "../live";
@@ -144,7 +144,8 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
         passes("status", ...row.states) &&
         (!filter || match({
           text: searchText({ Node: [row.name], Address: [row.address], Meta: Object.entries(row.meta).flat() }),
-          fields: { node: [row.name], address: [row.address], status: [...wordsFor(row.states), row.fate], ...metaFields(row.meta) },
+          fields: { node: [row.name], address: [row.address], status: [...wordsFor(row.states), row.fate] },
+          meta: row.meta,
         })),
     );
   }, [rows, query]);
