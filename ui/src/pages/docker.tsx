@@ -11,7 +11,7 @@ import { followDocker } from "../feed";
 import { ListTools, NothingFound } from "../facets";
 import { matcher } from "../filter";
 import { formatDuration, formatNumber, plural, shellWord, shorten } from "../format";
-import type { Live } from "../live";
+import { type Live, failedUpdates } from "../live";
 import { ALIVE, type Member, fatePhrase, useFates, useMembers } from "../members";
 import { folderPath, keyPath, paths } from "../paths";
 import { may } from "../permissions";
@@ -278,6 +278,7 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
     );
   }
   const hosts = [...new Set(network.endpoints.map(({ host }) => host))].sort();
+  const isCurrent = !isOutdated.value && failedUpdates.value.size === 0;
   return (
     <>
       <PageHead title={network.name} above={above}>
@@ -310,7 +311,7 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
           </section>
         );
       })}
-      {docker.engines.length > 0 && !isOutdated.value && <Silent network={network} hosts={silentHostsOf(docker)} />}
+      {isCurrent && docker.engines.length > 0 && <Silent network={network} hosts={silentHostsOf(docker)} />}
     </>
   );
 }
