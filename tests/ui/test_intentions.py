@@ -278,6 +278,61 @@ def test_intention_with_a_peer_source_is_read_only_and_ignored_by_the_connection
     expect(button(page, "Delete")).to_have_count(0)
 
 
+@pytest.mark.parametrize("consul", [True, False], ids=["at Consul", "at pyconsul"])
+def test_an_intention_that_shares_its_names_with_a_peers_is_written_only_at_pyconsul(
+    site: BrowserTab, agent: AgentProcess, consul: bool
+) -> None:
+    """Only Consul makes intentions of peers, so the test adds them to the list, and answers as its servers would."""
+    peered = [{"SourceName": name, "SourcePeer": "east", "DestinationName": "db"} for name in ("api", "web")]
+    site.page.route(
+        lambda url: url.partition("?")[0].endswith(INTENTIONS) and "index=" not in url,
+        lambda route: route.fulfill(json=[*peered, *call_api(agent, "GET", INTENTIONS)]),
+    )
+    if consul:
+        site.page.route("**/v1/internal/ui/sessions?dc=dc1", lambda route: route.fulfill(status=500))
+    site.page.on("dialog", lambda question: question.accept())
+    refusal = "the peer east has an intention with the same names"
+
+    page = open_as(site, MANAGEMENT, "dc1/intentions/create")
+    page.get_by_label("Source").fill("web")
+    page.get_by_label("Destination").fill("db")
+    page.get_by_label("Deny").check()
+    button(page, "Create").click()
+    expect(page.get_by_text(refusal if consul else "Created web → db")).to_be_visible()
+    site.open(address("api", "db")).get_by_label("Deny").check()
+    button(page, "Save").click()
+    expect(page.get_by_text(refusal if consul else "Saved api → db")).to_be_visible()
+    button(site.open(address("api", "db")), "Delete").click()
+    button(page.get_by_role("dialog"), "Delete").click()
+    expect(page.get_by_text(refusal if consul else "Deleted api → db")).to_be_visible()
+    assert len(site.writes) == (0 if consul else 3)
+
+
+def test_deleting_a_wildcard_intention_names_the_sources_that_it_lets_in(site: BrowserTab, agent: AgentProcess) -> None:
+    write_entry(agent, "*", {"monitor": "allow", "api": "allow", "*": "deny"})
+    page = open_as(site, MANAGEMENT, address("*", "db"))
+    button(page, "Delete").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog.get_by_role("listitem")).to_have_text(["monitor → All services (*): allow"])
+    write_entry(agent, "*", {"cache": "allow", "*": "deny"})
+    button(dialog, "Delete").click()
+    expect(dialog).to_contain_text("Nothing was done")
+    expect(dialog.get_by_role("listitem")).to_have_text(["cache → All services (*): allow"])
+    assert site.writes == []
+    button(dialog, "Delete").click()
+    expect(dialog).to_have_count(0)
+    assert "*" not in stored(agent, "db")
+
+
+@pytest.mark.access_control
+def test_deleting_an_intention_says_that_a_hidden_one_can_decide(site: BrowserTab, agent: AgentProcess) -> None:
+    write_entry(agent, "hidden", {"cron": "allow"})
+    secret = token_with(agent, 'service "db" { policy = "read" intentions = "write" }')
+    page = open_as(site, secret, address("*", "db"))
+    button(page, "Delete").click()
+    expect(page.get_by_role("dialog")).to_contain_text("An intention that you may not see can decide instead")
+
+
 @pytest.mark.access_control
 def test_a_token_that_may_only_read_gets_no_buttons(site: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, READS_ALL)

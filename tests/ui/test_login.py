@@ -11,12 +11,11 @@ from tests.kit.processes import MANAGEMENT, AgentProcess, call_api
 from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import put
 from tests.ui.site_under_test import BrowserTab
-from tests.ui.with_acls import cluster_with_acls, log_in, open_as, token_with, write
+from tests.ui.with_acls import STORED, another_tab, cluster_with_acls, log_in, log_out, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = [pytest.mark.slow, pytest.mark.access_control]
 
-STORED = "JSON.stringify([{ ...localStorage }, { ...sessionStorage }])"
 RULES = 'key_prefix "typed/" { policy = "read" }'
 ELSEWHERE = "/ui/licenses.txt"
 """A page on which the web UI does not run."""
@@ -35,18 +34,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 def site(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
     with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
         yield opened
-
-
-def another_tab(site: BrowserTab, path: str = "settings") -> Any:
-    tab = site.context.new_page()
-    tab.goto(f"{site.base}/ui/{path}")
-    return tab
-
-
-def log_out(page: Any) -> None:
-    page.locator("#account").click()
-    page.get_by_role("dialog").get_by_role("button", name="Log out").click()
-    expect(page.get_by_text("Logged out")).to_be_visible()
 
 
 def type_draft(page: Any) -> None:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import re
 import uuid
 from pathlib import Path
 from typing import Any
 
 from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, acl_flags, call_api, new_token
 from tests.ui.site_under_test import BrowserTab
+
+STORED = "JSON.stringify([{ ...localStorage }, { ...sessionStorage }, history.state])"
+"""A script that gives all that the browser has stored for a tab."""
 
 
 def cluster_with_acls(folder: Path, *flags: str, **acl: Any) -> Cluster:
@@ -42,3 +46,16 @@ def log_in(page: Any, secret: str, *, keep: bool = False) -> None:
     dialog.get_by_label("Secret ID").fill(secret)
     page.keyboard.press("Enter")
     dialog.wait_for(state="detached")
+    page.locator(".toast", has_text=re.compile("Logged in|The token is set")).last.wait_for()
+
+
+def log_out(page: Any) -> None:
+    page.locator("#account").click()
+    page.get_by_role("dialog").get_by_role("button", name="Log out").click()
+    page.get_by_text("Logged out").wait_for()
+
+
+def another_tab(site: BrowserTab, path: str = "settings") -> Any:
+    tab = site.context.new_page()
+    tab.goto(f"{site.base}/ui/{path}")
+    return tab

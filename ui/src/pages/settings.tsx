@@ -50,6 +50,7 @@ export function SettingsPage(): JSX.Element {
 }
 
 function TokenSetting(): JSX.Element {
+  void loginOpen.value; // The dialog can change whether the token is kept, without changing the token.
   return (
     <>
       <h2>Token</h2>
