@@ -55,6 +55,30 @@ def test_the_sources_are_well_typed(workshop: Path) -> None:
     assert checked.returncode == 0, checked.stdout
 
 
+CARELESS_DIALOGS = """
+import { Confirm, FormDialog, type Subject } from "./dialog";
+declare const subject: Subject<string>;
+const close = () => {};
+const rest = { title: "", confirm: "", onConfirm: close, children: "" };
+<Confirm {...rest} subject={subject} check="by-the-write" />;
+// @ts-expect-error
+<Confirm {...rest} subject={subject} />;
+// @ts-expect-error
+<Confirm {...rest} subject={{ shown: "live", show: close, close }} check="by-the-write" />;
+// @ts-expect-error
+<FormDialog title="" submit="" run={close} onClose={close} children="" />;
+"""
+
+
+@pytest.mark.slow
+def test_a_dialog_without_a_check_or_with_a_live_subject_is_ill_typed(workshop: Path) -> None:
+    careless = workshop / "src" / "careless.tsx"
+    careless.write_text(CARELESS_DIALOGS)
+    checked = run("node_modules/.bin/tsc", "--noEmit", folder=workshop)
+    careless.unlink()
+    assert checked.returncode == 0, checked.stdout
+
+
 def test_package_data_patterns_cover_every_built_ui_file() -> None:
     patterns = ("dist/*", "dist/assets/*")
     declared = (ROOT / "pyproject.toml").read_text()

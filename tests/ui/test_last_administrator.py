@@ -52,7 +52,7 @@ def test_an_administrator_can_step_down_only_when_there_is_another(site, agent, 
     token_with(agent, 'acl = "write"', Datacenters=["dc2"])
     page = open_as(site, MANAGEMENT, f"dc1/acls/tokens/{own_id(agent)}")
     remove_and_save(page, "global-management")
-    expect(page.get_by_role("alert")).to_contain_text(REFUSED)
+    expect(page.locator("form").get_by_role("alert")).to_contain_text(REFUSED)
     assert site.writes == []
     token_with(agent, rules)
     save(page)
@@ -68,11 +68,11 @@ def test_the_only_administrator_cannot_lose_the_permission_through_a_role_or_pol
 
     page = open_as(site, MANAGEMENT, f"dc1/acls/roles/{role['ID']}")
     remove_and_save(page, "admin")
-    expect(page.get_by_role("alert")).to_contain_text(REFUSED)
+    expect(page.locator("form").get_by_role("alert")).to_contain_text(REFUSED)
     for record, rules in ((policy, 'acl = "read"'), (harmless, 'acl = "deny"')):
         site.open(f"dc1/acls/policies/{record['ID']}").get_by_role("textbox", name="Rules").fill(rules)
         save(page)
-        expect(page.get_by_role("alert")).to_contain_text(REFUSED)
+        expect(page.locator("form").get_by_role("alert")).to_contain_text(REFUSED)
     for path in (f"roles/{role['ID']}", f"policies/{policy['ID']}"):
         site.open(f"dc1/acls/{path}").get_by_role("button", name="Delete").click()
         page.get_by_role("dialog").get_by_role("button", name="Delete").click()

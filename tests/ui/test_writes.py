@@ -184,13 +184,13 @@ def test_a_write_whose_answer_is_lost_says_that_it_may_have_happened(site: Brows
     assert len(tokens(agent, "answer lost")) == 1
 
 
-def test_a_failure_is_shown_after_its_dialog_was_closed(site: BrowserTab) -> None:
+def test_a_dialog_that_has_sent_its_write_stays_open_and_shows_the_failure(site: BrowserTab) -> None:
     page = begin_event(site, "too-large", "x" * 20_000)
     with site.held_back("**/v1/event/fire/*"):
         button(page, "Fire").click()
         page.keyboard.press("Escape")
-        expect(page.get_by_role("dialog")).to_have_count(0)
-    expect(page.locator(".toast.bad")).to_be_visible()
+        expect(button(page, "Cancel")).to_be_disabled()
+    expect(page.get_by_role("dialog").locator(".notice.bad")).to_be_visible()
 
 
 def test_invalidating_stops_at_a_key_that_was_acquired_meanwhile(site: BrowserTab, agent: AgentProcess) -> None:
