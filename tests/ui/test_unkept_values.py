@@ -26,7 +26,7 @@ from tests.ui.with_acls import cluster_with_acls, open_as, token_with
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
-LONG = b"x" * (VALUE_MAX + 1)
+LONG = b"x\n" * (VALUE_MAX // 2) + b"x"
 FOLDER = "dc1/kv/back/old/"
 
 
@@ -69,7 +69,10 @@ def test_a_dialog_names_and_exports_the_values_that_are_too_long_or_not_recorded
         put(agent, key, value)
     page = open_as(site, token_with(agent, 'key_prefix "back/" { policy = "write" }'), FOLDER)
     with site.held_back("**/v1/history/**"):
-        prepare(page, change, 3) if change == "Delete" else prepare_import(page, list(values))
+        if change == "Delete":
+            prepare(page, change, 3)
+        else:
+            prepare_import(page, list(values))
         expect(page.get_by_text("Only Undo can bring back 1 value")).to_be_visible()
     expect(page.get_by_label("Values that the history will not hold")).to_have_text("\n".join(unkept))
     assert violations(page) == []
@@ -106,6 +109,7 @@ def test_the_editor_and_the_history_warn_before_a_long_value_is_overwritten(
         put(agent, "back/long", value)
     page = open_as(site, MANAGEMENT, "dc1/kv/back/long/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
+    expect(page.get_by_text("Only Undo can bring back the present value")).to_be_in_viewport()
     assert exported(page, "the present value") == {"back/long": LONG}
     page.get_by_role("link", name="History").click()
     expect(page.get_by_role("region", name="Values of this change")).to_contain_text("Only Undo can bring back")

@@ -37,6 +37,8 @@ export class Job {
   readonly id = ++lastId;
   readonly tally = signal<Tally>({ done: [], needless: [], failed: [] });
   readonly running = signal(false);
+  /** The user has asked it to stop, and its last request is not answered yet. */
+  readonly stopping = signal(false);
   readonly shown = signal(false);
   total = 0;
   private stopper = new AbortController();
@@ -59,17 +61,13 @@ export class Job {
     return this.run(steps, this.tally.peek().failed.filter((each) => !again.has(each)));
   }
 
-  get isStopping(): boolean {
-    return this.running.value && this.stopper.signal.aborted;
-  }
-
   /** Stops the work, so that the report can be read. If that was asked before, or nothing runs, it closes the job. */
   cancel(): void {
     if (!this.running.peek()) this.finish();
     else if (this.stopper.signal.aborted) this.remove();
     else {
       this.stopper.abort();
-      this.tally.value = { ...this.tally.peek() }; // The dialog is drawn again, and says that the job is stopping.
+      this.stopping.value = true;
     }
   }
 
@@ -103,7 +101,7 @@ export class Job {
     report();
     if (!stopper.signal.aborted) await this.findAdded(tally);
     report();
-    this.running.value = false;
+    this.running.value = this.stopping.value = false;
     if (tally.failed.length === 0 || !jobs.peek().includes(this)) this.finish();
   }
 

@@ -126,7 +126,7 @@ export function BulkDialog({ dc, subject }: { dc: string; subject: Subject<Selec
           )}
           {partly.value && folders.length > 0 && <p class="hint">There may be more keys, which you may not see.</p>}
           {locked.length > 0 && kind !== "copy" && (
-            <Notice level="warn" title={`${plural(locked.length, "key is", "keys are")} locked. ${kind === "move" ? "A move skips locked keys." : "Deleting takes the lock away, and Undo does not bring it back."}`}>
+            <Notice level="warn" title={`${plural(locked.length, "key is", "keys are")} locked. ${kind === "move" ? "A move skips locked keys." : "Deleting takes the lock away. Undo restores only the value."}`}>
               {!single && <KeyNames label="Locked keys" names={locked.map(({ Key }) => Key)} />}
             </Notice>
           )}

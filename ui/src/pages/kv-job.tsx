@@ -26,13 +26,13 @@ function JobDialog({ job }: { job: Job }): JSX.Element {
   };
   return (
     <FormDialog
-      wide title={job.title()} onClose={() => job.cancel()} cancel={job.isStopping ? "Stop waiting" : running ? "Stop" : "Close"}
+      wide title={job.title()} onClose={() => job.cancel()} cancel={job.stopping.value ? "Stop waiting" : running ? "Stop" : "Close"}
       check="by-the-write" run={tryAgain} disabled={chosen.length === 0}
       submit={running || failed.every(({ kind }) => kind === "final") ? "" : chosen.length > 1 ? `Try ${formatNumber(chosen.length)} keys again` : "Try again"}
     >
       {/* Not Stop: this dialog appears by itself, and may get the Enter that was meant for the one before it. */}
       <p role="status" tabIndex={-1} data-first><strong>{job.summary()}</strong></p>
-      {job.isStopping && <p>The work stops after the request that has been sent.</p>}
+      {job.stopping.value && <p>The work stops after the request that has been sent.</p>}
       {running ? <progress value={done.length + needless.length + failed.length} max={job.total} aria-label={`${verb} keys`} /> : (
         <>
           {changed.length > 0 && (

@@ -1,5 +1,6 @@
 // The warning, before a change, about the values that it removes and that the history of keys will not hold.
 import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { formatBytes, plural } from "../format";
 import { KEPT_BYTES_MAX, historyKept, usePast } from "../history";
 import { PAGE_SIZE, type RawEntry, commonFolder, downloadExport, exportItems, valueSize } from "../kv";
@@ -10,12 +11,19 @@ import { KeyNames } from "./kv-diff";
 const SAFE_BYTES = 4 * 1024 * 1024;
 /** The servers' warning about a prefix that they do not record. A prefix with an escape in it is not captured. */
 const EXCLUDED = /^(?:"([^"\\]*)")?.*exclude_prefixes/;
+/** A prompt answer of the history needs no note that it is awaited. */
+const LATE_MS = 300;
 
 /** `lost`: what the change deletes or overwrites. With `forgets`, it has no Undo and erases their history. */
 export function Unkept({ lost, forgets }: { lost: RawEntry[]; forgets?: boolean }): JSX.Element | null {
   const one = lost.length === 1;
   const path = one ? lost[0].Key : commonFolder(lost.map(({ Key }) => Key));
   const past = usePast(path, { ...(!one && { recurse: "" }), facts: "", limit: 1 }, lost.length > 0 || undefined);
+  const [late, setLate] = useState(false);
+  useEffect(() => {
+    const timer = setTimeout(() => setLate(true), LATE_MS);
+    return () => clearTimeout(timer);
+  }, []);
   const excluded = (past?.warnings ?? []).flatMap((warning) => EXCLUDED.exec(warning)?.map((prefix = "") => prefix).slice(1) ?? []);
   const bytes = lost.reduce((sum, { Key, Value }) => sum + Key.length + valueSize(Value), 0);
   const reasonFor = ({ Key, Value }: RawEntry) =>
@@ -25,7 +33,7 @@ export function Unkept({ lost, forgets }: { lost: RawEntry[]; forgets?: boolean 
           : excluded.some((prefix) => Key.startsWith(prefix)) ? "The history leaves out the keys of key_history.exclude_prefixes."
             : bytes > SAFE_BYTES && `The history may have no room for ${formatBytes(bytes)}.`;
   const unkept = lost.filter(reasonFor);
-  if (unkept.length === 0) return past || lost.length === 0 ? null : <p class="hint">It is not known yet whether the history records {one ? "this key" : "these keys"}.</p>;
+  if (unkept.length === 0) return past || !late || lost.length === 0 ? null : <p class="hint">It is not known yet whether the history records {one ? "this key" : "these keys"}.</p>;
   const what = one ? "the present value" : plural(unkept.length, "value");
   return (
     <Notice level="warn" title={`${forgets ? "Nothing" : "Only Undo"} can bring back ${what}`}>
