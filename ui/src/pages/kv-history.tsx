@@ -23,7 +23,6 @@ import { toast } from "../toasts";
 import { Badge, Button, Command, Link, Notice } from "../ui";
 import { Loading, None } from "../waiting";
 import { DiffText, KeyNames, readable } from "./kv-diff";
-import { Gaps } from "./kv-gaps";
 import { Unkept } from "./kv-unkept";
 
 type Version = NonNullable<Change["Before"]>;
@@ -41,6 +40,12 @@ function what({ Before, After }: Change): string {
   if (!Before) return `created, ${formatBytes(After.Size)}`;
   const sizes = Before.Size === After.Size ? formatBytes(After.Size) : `${formatBytes(Before.Size)} → ${formatBytes(After.Size)}`;
   return Before.Flags === After.Flags ? sizes : `${sizes}, flags ${Before.Flags} → ${After.Flags}`;
+}
+
+/** What the servers say is missing from a history. */
+function Gaps({ past }: { past: Past }): JSX.Element | null {
+  if (past.warnings.length === 0) return null;
+  return <Notice level="warn" title="The history is not complete here">{past.warnings.map((warning) => <p key={warning}>{warning}</p>)}</Notice>;
 }
 
 function Refusal({ text }: { text: string }): JSX.Element {
