@@ -113,7 +113,9 @@ function DeleteDialog<T extends object>({ subject, dc, kind, id, fields }: Pick<
     <Confirm subject={subject} title={`Delete ${name}?`} confirm="Delete" danger writes check={check} onConfirm={confirm}>
       <p>{kind === "tokens" ? "Programs that use this token are refused from now on." : "Whoever was given it loses what it allows, from now on."}</p>
       {kind !== "tokens" && record.Description && <p class="break">{record.Description}</p>}
-      {kind === "policies" ? <pre class="code wrap" tabIndex={0} aria-label="Its rules">{record.Rules || "no rules"}</pre> : <p class="break">It has: {linkNames(record) || "nothing"}</p>}
+      {kind === "policies"
+        ? <details><summary>Its rules</summary><pre class="code wrap" tabIndex={0} aria-label="Its rules">{record.Rules || "none"}</pre></details>
+        : <p class="break">It has: {linkNames(record) || "nothing"}</p>}
     </Confirm>
   );
 }
