@@ -68,16 +68,26 @@ interface HistoryProps {
   onMore: () => void;
 }
 
+/**
+ * The index of the change that opens by itself: the one that led to the key as it was when its history was opened.
+ * The list may be read before that change, and newer ones must not take its place.
+ */
+function useFirstChange(current: RawEntry | undefined, changes: Change[]): number {
+  const upTo = useRef(current?.ModifyIndex);
+  if (changes[0]?.After === null) upTo.current ??= changes[0].Index;
+  const limit = upTo.current ?? Infinity;
+  const found = changes.find(({ First }) => First.Index <= limit);
+  return found ? Math.min(found.Index, limit) : (changes.at(-1)?.Index ?? 0);
+}
+
 export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps): JSX.Element {
-  // The change that opens by itself stays open when newer ones come.
-  const first = useRef<number>(undefined);
-  first.current = past?.changes.length ? (first.current ?? past.changes[0].Index) : undefined;
+  const first = useFirstChange(current, past?.changes ?? []);
   if (!past) return <Loading what="the history" />;
   const { changes, more } = past;
   if (past.refusal) return <Refusal text={past.refusal} />;
   if (changes.length === 0) return <><Gaps past={past} /><None title="No change of this key is remembered" what="changes of this key" coverage={historyCoverage(entryKey)} /></>;
   // The change that the address names may be older than those in the list.
-  const index = Number(location_.value.query.get("index")) || (first.current as number);
+  const index = Number(location_.value.query.get("index")) || first;
   const columns: Column<Change>[] = [
     {
       id: "when", title: "When, by whom", main: true, width: "minmax(0, 3fr)",

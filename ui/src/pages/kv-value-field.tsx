@@ -57,7 +57,8 @@ export function ValueField({ initial, label, isJson, onChange, focus }: FieldPro
   const [file, setFile] = useState("");
   const field = useRef<HTMLTextAreaElement>(null);
   useEffect(() => {
-    if (focus) field.current?.focus();
+    // Scrolling to the end of a long text would hide the warnings above it.
+    if (focus) field.current?.focus({ preventScroll: true });
   }, []);
 
   const changed = (value: string) => {
