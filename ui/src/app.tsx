@@ -12,10 +12,10 @@ import { type Route, folderPath, paths, placeIn } from "./paths";
 import { datacenter, go, href, isElsewhere, leaving, location_, ownDatacenter, source } from "./router";
 import { loginOpen, theme, token } from "./settings";
 import { helpOpen } from "./shortcuts";
-import { Confirm, Dialog } from "./dialog";
-import { Toasts } from "./toasts";
+import { Dialog, FormDialog } from "./dialog";
+import { Toasts } from "./toast-list";
 import { Button, Command, Link, PageHead, Popup } from "./ui";
-import { Empty, Loading } from "./waiting";
+import { Loading, Placeholder } from "./waiting";
 import { AclPage } from "./pages/acl";
 import { DockerPage } from "./pages/docker";
 import { EventsPage } from "./pages/events";
@@ -113,22 +113,21 @@ export function App(): JSX.Element {
       </main>
       <Jobs />
       <Toasts />
-      {leaving.value && (
-        <Confirm
-          title={leaving.value.title ?? "Leave this page?"}
-          confirm={leaving.value.confirm ?? "Leave"}
-          cancel="Stay"
-          danger
-          onClose={() => { leaving.value = null; }}
-          onConfirm={() => leaving.value?.go()}
-        >
-          <p>{leaving.value.question}</p>
-        </Confirm>
-      )}
+      <Leaving />
       {helpOpen.value && <Help />}
       {loginOpen.value && <LoginDialog onClose={() => { loginOpen.value = false; }} />}
     </>
   );
+}
+
+function Leaving(): JSX.Element | null {
+  if (!leaving.value) return null;
+  const { title = "Leave this page?", confirm = "Leave", question, go: proceed, stay } = leaving.value;
+  const answer = (then?: () => void) => () => {
+    leaving.value = null;
+    then?.();
+  };
+  return <FormDialog title={title} submit={confirm} cancel="Stay" danger check="nothing-shown" run={answer(proceed)} onClose={answer(stay)}><p>{question}</p></FormDialog>;
 }
 
 /** Each is a link, so that it can be opened beside this one. */
@@ -152,9 +151,9 @@ function Page({ route }: { route: Route }): JSX.Element {
     return (
       <>
         <PageHead title="Unknown datacenter" />
-        <Empty title={`There is no datacenter ${dc}`}>
+        <Placeholder title={`There is no datacenter ${dc}`}>
           <p>Known here: {known.map((name) => <Link key={name} to={paths.overview(name)}>{name}</Link>)}</p>
-        </Empty>
+        </Placeholder>
       </>
     );
   }
@@ -181,7 +180,7 @@ function Page({ route }: { route: Route }): JSX.Element {
     case "missing": return (
       <>
         <PageHead title="Not found" />
-        <Empty title="There is no such page"><p><Link to={paths.overview(known[0] ?? ownDatacenter)}>Overview</Link></p></Empty>
+        <Placeholder title="There is no such page"><p><Link to={paths.overview(known[0] ?? ownDatacenter)}>Overview</Link></p></Placeholder>
       </>
     );
   }

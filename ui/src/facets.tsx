@@ -1,11 +1,13 @@
 // The filters of lists under Consul's names, kept in the address: `status`, `kind`, `check`, `source`, `access` narrow
 // a list, `searchproperty` says what the search looks at. Values of one filter are alternatives, filters add up.
+import { computed } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
+import { wordFor } from "./health";
 import { Icon } from "./icons";
 import { location_, setQueries, setQuery } from "./router";
 import { FilterBox } from "./filter-box";
 import { Button, Popup } from "./ui";
-import { Empty } from "./waiting";
+import { Placeholder } from "./waiting";
 
 export interface Facet {
   /** Of the address. */
@@ -21,11 +23,14 @@ const FEW = 3;
 
 const NARROWING = ["status", "kind", "check", "source", "access"];
 
+/** A value of the address as the rows show it. */
+const labelOf = (name: string, value: string) => (name === "status" ? wordFor(value) : value);
+
+/** Parsed once, because a list asks for each of its instances. */
+const choices = computed(() => new Map([...location_.value.query].map(([name, text]) => [name, text ? text.split(",") : null])));
+
 /** The values that the address asks for; null: all. */
-export function chosenOf(name: string): string[] | null {
-  const text = location_.value.query.get(name);
-  return text ? text.split(",") : null;
-}
+export const chosenOf = (name: string): string[] | null => choices.value.get(name) ?? null;
 
 /** Whether a row with these values passes the filter of that name. */
 export function passes(name: string, ...values: string[]): boolean {
@@ -36,10 +41,9 @@ export function passes(name: string, ...values: string[]): boolean {
 /** The text that the search looks at: all properties, or those that the address names. */
 export function searchText(properties: Record<string, string[]>): string {
   const wanted = chosenOf("searchproperty");
-  return Object.entries(properties)
-    .filter(([name]) => !wanted || wanted.includes(name))
-    .flatMap(([, texts]) => texts)
-    .join(" ");
+  let text = "";
+  for (const name in properties) if (properties[name].length > 0 && (!wanted || wanted.includes(name))) text += `${properties[name].join(" ")} `;
+  return text;
 }
 
 function toggle(facet: Omit<Facet, "present">, value: string, all: boolean): void {
@@ -59,7 +63,7 @@ function Menu({ facet, all = false }: { facet: Omit<Facet, "present">; all?: boo
         {facet.values.map((value) => (
           <label class="check" key={value}>
             <input type="checkbox" checked={chosen ? chosen.includes(value) : all} onChange={() => toggle(facet, value, all)} />
-            {value}
+            {labelOf(facet.name, value)}
           </label>
         ))}
       </fieldset>
@@ -102,8 +106,8 @@ function Facets({ facets, properties = [] }: { facets: Facet[]; properties?: str
       {chips.length > 0 && (
         <span class="marks chips" role="group" aria-label="Active filters">
           {chips.map(({ facet, value }) => (
-            <button key={`${facet.name} ${value}`} type="button" class="badge tag chip" title={`Remove the filter ${facet.title}: ${value}`} onClick={() => removeChip(facet.name, value)}>
-              {facet.title}: {value} <Icon name="bad" /><span class="sr-only">(remove)</span>
+            <button key={`${facet.name} ${value}`} type="button" class="badge tag chip" title={`Remove the filter ${facet.title}: ${labelOf(facet.name, value)}`} onClick={() => removeChip(facet.name, value)}>
+              {facet.title}: {labelOf(facet.name, value)} <Icon name="bad" /><span class="sr-only">(remove)</span>
             </button>
           ))}
           {chips.length > 1 && <button type="button" class="badge tag chip" onClick={clearFacets}>Remove all</button>}
@@ -124,12 +128,12 @@ function clearFacets(): void {
 /** An empty list because of a filter: names it and offers to drop it. */
 export function NothingFound({ what }: { what: string }): JSX.Element {
   const search = location_.value.query.get("filter") ?? "";
-  const narrowed = NARROWING.filter((name) => chosenOf(name)).map((name) => `${name} ${chosenOf(name)?.join(" or ")}`);
+  const narrowed = NARROWING.filter((name) => chosenOf(name)).map((name) => `${name} ${chosenOf(name)?.map((value) => labelOf(name, value)).join(" or ")}`);
   const only = search ? chosenOf("searchproperty") : null;
   const why = [search && `“${search}”${only ? ` in ${only.join(", ")}` : ""}`, ...narrowed].filter(Boolean);
   return (
-    <Empty title={`No ${what} match ${why.join(" and ")}`}>
+    <Placeholder title={`No ${what} match ${why.join(" and ")}`}>
       <Button onClick={() => setQueries({ filter: "", searchproperty: "", ...Object.fromEntries(NARROWING.map((name) => [name, ""])) })}>Clear the filter</Button>
-    </Empty>
+    </Placeholder>
   );
 }

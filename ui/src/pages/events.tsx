@@ -3,11 +3,12 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { call } from "../api";
 import { asText, fromBase64, hexDump } from "../bytes";
+import { coverageOf } from "../coverage";
 import { feed } from "../feed";
 import { plural } from "../format";
 import { useLive } from "../live";
 import { type Column, DataTable } from "../table";
-import { Confirm, Dialog } from "../dialog";
+import { Dialog, FormDialog } from "../dialog";
 import { toast } from "../toasts";
 import { Button, CopyButton, PageHead } from "../ui";
 import { None, Waiting } from "../waiting";
@@ -41,7 +42,7 @@ export function EventsPage(): JSX.Element {
         <Button icon="event" kind="primary" writes onClick={() => setFiring(true)}>Fire an event</Button>
       </PageHead>
       {live.at.value === 0 ? <Waiting what="the events" error={live.error.value} /> : events.length === 0 ? (
-        <None title="No user event was seen by this agent" what="user events" hidden={live.partial.value}><p>Programs fire them with <code>pyconsul event -name=…</code>; agents keep the last 256.</p></None>
+        <None title="No user event was seen by this agent" what="user events" coverage={coverageOf(live)}><p>Programs fire them with <code>pyconsul event -name=…</code>; agents keep the last 256.</p></None>
       ) : <DataTable label="User events, newest first" columns={columns} rows={events} rowKey={({ ID }) => ID} />}
       <h2>Seen in this tab</h2>
       {feed.value.length > 0 && <p><Button kind="small" onClick={() => { feed.value = []; }}>Clear</Button></p>}
@@ -69,12 +70,13 @@ function FireDialog({ onClose, onDone }: { onClose: () => void; onDone: () => vo
     await call("PUT", `event/fire/${encodeURIComponent(event)}`, { body: payload });
     toast(`Fired ${event}`);
     onDone();
+    onClose();
   };
   return (
-    <Confirm title="Fire an event" confirm="Fire" writes disabled={event === ""} onConfirm={fire} onClose={onClose}>
+    <FormDialog title="Fire an event" submit="Fire" writes disabled={event === ""} check="nothing-shown" run={fire} onClose={onClose}>
       <label class="field"><span>Name</span><input value={name} onInput={({ currentTarget }) => setName(currentTarget.value)} autocomplete="off" spellcheck={false} /></label>
       <label class="field"><span>Payload (some hundred bytes)</span><textarea rows={3} value={payload} onInput={({ currentTarget }) => setPayload(currentTarget.value)} spellcheck={false} /></label>
       <p class="hint">Every agent of the datacenter gets it, and may run what it was configured to run.</p>
-    </Confirm>
+    </FormDialog>
   );
 }

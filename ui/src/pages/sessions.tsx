@@ -1,8 +1,9 @@
 // Sessions and locks: who holds what, for how long, and how to end it.
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import { partly } from "../api";
 import { useChanged } from "../changed";
+import { coverageOf } from "../coverage";
+import { useSubject } from "../dialog";
 import { ListTools, NothingFound, searchText } from "../facets";
 import { matcher } from "../filter";
 import { formatDuration, formatNanos, plural } from "../format";
@@ -28,7 +29,7 @@ export function SessionsPage({ dc }: { dc: string }): JSX.Element {
       <PageHead title="Sessions and locks" count={live.at.value ? plural(sessions.length, "session") : undefined} />
       <ListTools label="Filter sessions" shown={shown.length} total={sessions.length} properties={["Name", "ID", "Node", "Keys", "Behavior"]} />
       {live.at.value === 0 ? <Waiting what="the sessions" error={live.error.value} /> : sessions.length === 0 ? (
-        <None title="There are no sessions" what="sessions" hidden={live.partial.value}><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></None>
+        <None title="There are no sessions" what="sessions" coverage={coverageOf(live)}><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></None>
       ) : shown.length === 0 ? <NothingFound what="sessions" /> : (
         <>
           <SessionTable dc={dc} sessions={shown} readAt={live.at.value} refresh={live.refresh} changed={changed} />
@@ -41,7 +42,7 @@ export function SessionsPage({ dc }: { dc: string }): JSX.Element {
 }
 
 export function SessionTable({ dc, sessions, readAt, refresh, changed }: { dc: string; sessions: Session[]; readAt: number; refresh: () => void; changed?: ReadonlySet<string> }): JSX.Element {
-  const [ending, setEnding] = useState<Session | null>(null);
+  const [ending, askToEnd] = useSubject<Session>();
   const columns: Column<Session>[] = [
     {
       id: "Name", title: "Session", main: true, width: "minmax(0, 2fr)", sort: (a, b) => compareText(sessionName(a), sessionName(b)),
@@ -67,12 +68,12 @@ export function SessionTable({ dc, sessions, readAt, refresh, changed }: { dc: s
     { id: "ttl", title: "TTL", width: "4.5rem", wideOnly: true, render: ({ TTL }) => formatDuration(TTL) || "none" },
     { id: "behavior", title: "At its end", width: "7.5rem", render: ({ Behavior }) => (Behavior === "delete" ? "keys deleted" : "keys released") },
     { id: "delay", title: "Lock delay", width: "6rem", numeric: true, wideOnly: true, render: ({ LockDelay }) => formatNanos(LockDelay) },
-    { id: "actions", title: "", width: "7rem", render: (session) => <Button kind="small" writes={["session:write", session.Node]} onClick={() => setEnding(session)}>Invalidate<span class="sr-only"> {sessionName(session)}</span></Button> },
+    { id: "actions", title: "", width: "7rem", render: (session) => <Button kind="small" writes={["session:write", session.Node]} onClick={() => askToEnd(session)}>Invalidate<span class="sr-only"> {sessionName(session)}</span></Button> },
   ];
   return (
     <>
       <DataTable label="Sessions" columns={columns} rows={sessions} rowKey={({ ID }) => ID} defaultSort="Node:asc" changed={changed} />
-      {ending && <EndSession session={ending} onClose={() => setEnding(null)} onDone={refresh} />}
+      {ending && <EndSession subject={ending} onDone={refresh} />}
     </>
   );
 }
