@@ -129,3 +129,17 @@ def test_a_service_without_instances_lists_its_proxies(tab: BrowserTab, agent: A
     expect(page.get_by_text("This service has no instance. These are its proxies.")).to_be_visible()
     page.get_by_role("link", name="db-proxy").click()
     expect(page.locator(".checks .card")).to_contain_text("critical")
+
+
+def test_a_token_for_dockers_folder_is_told_that_all_engines_are_gone(tab: BrowserTab, agent: AgentProcess) -> None:
+    put_many(agent, [{"Verb": "delete-tree", "Key": "docker/nodes/"}])
+    try:
+        page = open_as(tab, token_with(agent, reads("docker/")), "dc1/docker")
+        expect(page.locator("#docker-problems li").filter(has_text="is not registered")).to_have_count(3)
+        expect(tab.open("dc1/overview").get_by_text("0 of 3 engines")).to_be_visible()
+        tab.open(f"dc1/docker/networks/{NETWORK}")
+        expect(page.get_by_role("table")).to_have_count(3)
+        assert "disconnect --force" not in tab.main_text()
+    finally:
+        for address in ENGINES[:2]:
+            register_engine(agent, address)

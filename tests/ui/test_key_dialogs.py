@@ -143,3 +143,16 @@ def test_a_comparison_of_long_values_marks_only_changed_lines_or_says_that_it_is
     expect(page.get_by_text("Too many lines differ")).to_have_count(2 * is_rough)
     marked_text = "".join(page.get_by_label("After the change").locator(".diff-new").all_inner_texts())
     assert marked_text.count("+ ") == (2500 if is_rough else 2)
+
+
+@pytest.mark.parametrize("is_new", [False, True], ids=["Save", "Create"])
+def test_cancel_is_disabled_while_a_value_is_written(site: BrowserTab, agent: AgentProcess, is_new: bool) -> None:
+    put(agent, "back/key", b"before")
+    page = site.open("dc1/kv/back/create?name=new" if is_new else "dc1/kv/back/key/edit")
+    if not is_new:
+        page.get_by_role("button", name="Edit", exact=True).click()
+    page.get_by_role("textbox", name="Value").fill("typed")
+    with site.held_back("**/v1/kv/back/*?*cas=*"):
+        page.get_by_role("button", name="Create the key" if is_new else "Save", exact=True).click()
+        expect(page.get_by_role("button", name="Cancel")).to_be_disabled()
+    expect(page.locator(".toast")).to_contain_text("Created" if is_new else "Saved")

@@ -82,3 +82,16 @@ def test_the_only_administrator_cannot_lose_the_permission_through_a_role_or_pol
     site.open(f"dc1/acls/policies/{policy['ID']}").get_by_label("Name").fill("renamed")
     save(page)
     expect(page.get_by_text("Saved", exact=True)).to_be_visible()
+
+
+def test_an_administrator_that_expires_does_not_stand_in_for_the_last_one_that_does_not(site, agent):
+    expiring = write(agent, "acl/token", {"Policies": [{"Name": "global-management"}], "ExpirationTTL": "1h"})
+    page = open_as(site, expiring["SecretID"], f"dc1/acls/tokens/{own_id(agent)}")
+    page.get_by_role("button", name="Delete").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(page.get_by_role("dialog")).to_contain_text(REFUSED)
+    assert site.writes == []
+
+    site.open(f"dc1/acls/tokens/{expiring['AccessorID']}")
+    remove_and_save(page, "global-management")
+    expect(page.get_by_text("Saved", exact=True)).to_be_visible()

@@ -9,10 +9,20 @@ from typing import Any
 import pytest
 
 from pyconsul.gossip.member import LEFT
-from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for, wan_members, whole_cluster
+from tests.kit.processes import (
+    MANAGEMENT,
+    AgentProcess,
+    Cluster,
+    acl_flags,
+    call_api,
+    wait_for,
+    wan_members,
+    whole_cluster,
+)
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
 from tests.ui.site_under_test import BrowserTab
+from tests.ui.with_acls import open_as, token_with
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -143,3 +153,32 @@ def test_the_services_of_a_server_that_has_left_are_not_lost(browser: Any, clust
         go_to(page, "Services")
         expect(page.locator("[data-row]")).to_have_text(["consul"])
         expect(notice_of(page, leaving)).to_have_count(0)
+
+
+def test_a_tab_at_a_client_agent_does_not_call_the_services_of_a_server_that_has_left_critical(
+    browser: Any, cluster: Cluster
+) -> None:
+    server, _, leaving = cluster.agents
+    with BrowserTab(browser, cluster.start_client(9).http_url, DESKTOP) as site:
+        page = site.open("dc1/services")
+        expect(billing_row(page)).to_contain_text("passing")
+        call_api(leaving, "PUT", "/v1/agent/leave")
+        wait_until_removed(leaving, server)
+        expect(notice_of(page, leaving)).to_contain_text("has left, or was removed")
+        expect(billing_row(page)).to_have_count(0)
+
+
+@pytest.mark.access_control
+def test_a_token_that_may_not_read_the_servers_service_also_sees_what_is_lost(browser: Any, tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 3, ["-ui", *acl_flags()], failover=True, token=MANAGEMENT) as cluster:
+        watched, _, dead = cluster.agents
+        call_api(dead, "PUT", "/v1/agent/service/register", {"Name": "billing"})
+        secret = token_with(watched, 'service "billing" { policy = "read" } node_prefix "" { policy = "read" }')
+        with BrowserTab(browser, watched.http_url, DESKTOP) as site:
+            page = open_as(site, secret, "dc1/services")
+            expect(billing_row(page)).to_contain_text("passing")
+            dead.kill9()
+            wait_until_removed(dead, watched)
+            expect(billing_row(page)).to_contain_text("1 lost")
+            go_to(page, "Overview")
+            expect(page.locator(".figures").filter(has_text="Voters")).to_contain_text("of 2 servers")

@@ -17,6 +17,7 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = [pytest.mark.slow, pytest.mark.access_control]
 
 NO_TOKEN = "Requests carry no token."
+ASKS_BEFORE_RELOAD = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))"
 
 
 @pytest.fixture(scope="module")
@@ -62,11 +63,35 @@ def test_a_switch_ends_the_old_login_in_other_tabs_and_their_forms_keep_their_te
     page = site.open("dc1/acls/policies/create")
     log_in(page, MANAGEMENT, keep=True)
     page.get_by_label("Name").fill("half-written")
-    log_in(another_tab(site), weak, keep=True)
-    expect(page.locator("#account")).to_have_text("Log in")
+    log_in(another_tab(site), weak)
+    expect(page.get_by_text("Log in here to get back what you had typed")).to_be_visible()
     assert MANAGEMENT not in page.evaluate(STORED)
+    assert page.evaluate(ASKS_BEFORE_RELOAD)
     log_in(page, MANAGEMENT)
     expect(page.get_by_label("Name")).to_have_value("half-written")
+
+
+def test_other_tabs_go_on_with_a_new_kept_token_and_with_their_import(site, agent):
+    page, successor = site.open("dc1/kv/secret/"), token_with(agent, 'key_prefix "" { policy = "write" }')
+    log_in(page, MANAGEMENT, keep=True)
+    page.get_by_role("button", name="Import").click()
+    page.get_by_label("or its text").fill("[]")
+    log_in(another_tab(site), successor, keep=True)
+    expect(page.get_by_text("Logged in with the token of another tab")).to_be_visible()
+    expect(page.get_by_label("or its text")).to_have_value("[]")
+    assert MANAGEMENT not in page.evaluate(STORED)
+    page.reload()
+    expect(page.locator("#account")).to_have_text("Logged in")
+
+
+def test_the_form_offers_to_keep_the_token_that_is_kept_already(site, weak):
+    page = site.open("settings")
+    log_in(page, MANAGEMENT, keep=True)
+    page.locator("#account").click()
+    page.get_by_role("button", name="Use another token").click()
+    for secret in (weak, MANAGEMENT):
+        page.get_by_label("Secret ID").fill(secret)
+        expect(page.get_by_label("Keep it in this browser")).to_be_checked(checked=secret == MANAGEMENT)
 
 
 def test_a_switch_leaves_no_name_draft_or_offer_to_undo(site, agent, weak):
@@ -158,7 +183,7 @@ def test_a_draft_that_does_not_fit_into_the_storage_stays_until_a_reload_which_a
     expect(page.get_by_role("dialog")).to_contain_text("only until this page is reloaded")
     page.get_by_role("button", name="Leave", exact=True).click()
     expect(page.locator("h1")).to_contain_text("Events")
-    assert page.evaluate("!dispatchEvent(new Event('beforeunload', { cancelable: true }))")
+    assert page.evaluate(ASKS_BEFORE_RELOAD)
     page.go_back()
     page.get_by_role("button", name="Go on editing").click()
     expect(page.get_by_role("textbox", name="Value of")).to_have_value("y" * 2000)

@@ -165,3 +165,14 @@ def test_the_recommended_command_leads_to_all_keys_of_a_large_deletion(site: Bro
     assert whole is not None, printed
     run(whole[0], "-yes")
     assert stored(agent) == before
+
+
+def test_deleting_a_changed_key_all_the_same_warns_of_its_new_value(site: BrowserTab, agent: AgentProcess) -> None:
+    fill(agent, 2)
+    page = open_as(site, MANAGEMENT, FOLDER)
+    delete = prepare(page, "Delete", 2)
+    expect(page.get_by_role("dialog")).to_contain_text("2 keys")
+    put(agent, "back/old/0001", LONG)
+    delete.click()
+    page.get_by_label("all the same").check()
+    assert exported(page, "the present value") == {"back/old/0001": LONG}

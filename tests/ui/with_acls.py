@@ -42,9 +42,9 @@ def log_in(page: Any, secret: str, *, keep: bool = False) -> None:
     dialog = page.get_by_role("dialog")
     if dialog.get_by_role("heading").inner_text() == "Logged in":
         dialog.get_by_role("button", name="Use another token").click()
-    dialog.get_by_label("Keep it in this browser").set_checked(keep)
     dialog.get_by_label("Secret ID").fill(secret)
-    page.keyboard.press("Enter")
+    dialog.get_by_label("Keep it in this browser").set_checked(keep)
+    dialog.get_by_label("Secret ID").press("Enter")
     dialog.wait_for(state="detached")
     page.locator(".toast", has_text=re.compile("Logged in|The token is set")).last.wait_for()
 

@@ -18,11 +18,11 @@ const read = async <T>(path: string) => (await call<T>("GET", `acl/${path}`)).da
 const linked = <T extends Link>(all: T[], links: Link[] = []) =>
   all.filter((each) => links.some(({ ID, Name }) => (ID ? ID === each.ID : Name.toLowerCase() === each.Name.toLowerCase())));
 
-/** Throws if the change takes acl:write from the token of this page, and no other token has it afterwards. */
+/** Throws if the change takes acl:write from the last token that has it, or from the last such token that never expires. */
 export async function checkAdministratorRemains({ kind, id, after }: AclChange): Promise<void> {
   const { data: own, status } = await call<Token>("GET", "acl/token/self", { accept: [403] });
   // A recovery token is not listed, and no change affects it.
-  if (status === 403 || (kind === "tokens" && id !== own.AccessorID)) return;
+  if (status === 403 || (kind === "tokens" && id !== own.AccessorID && !own.ExpirationTime)) return;
   const [roles, policies] = await Promise.all([read<Role[]>("roles"), read<Policy[]>("policies")]);
   const changed = <T extends Token | Role | Policy>(of: AclKind, all: T[]): T[] =>
     all.flatMap((each) => (of !== kind || ("AccessorID" in each ? each.AccessorID : each.ID) !== id ? each : after ? { ...each, ...after } : []));
@@ -39,13 +39,13 @@ export async function checkAdministratorRemains({ kind, id, after }: AclChange):
     return given.includes("write") && !given.includes("deny");
   };
   const [rolesAfter, policiesAfter] = [changed("roles", roles), changed("policies", policies)];
-  const anyRemains = async (tokens: Token[]) => {
-    for (const token of changed("tokens", tokens)) {
-      const expired = token.ExpirationTime && Date.parse(token.ExpirationTime) < Date.now();
-      if (!expired && (await isAdministrator(token, rolesAfter, policiesAfter))) return true;
-    }
+  const hasAny = async (tokens: Token[], allRoles: Role[], allPolicies: Policy[]) => {
+    for (const token of tokens) if (await isAdministrator(token, allRoles, allPolicies)) return true;
     return false;
   };
-  if ((await anyRemains([own])) || !(await isAdministrator(own, roles, policies)) || (await anyRemains(await read<Token[]>("tokens")))) return;
-  throw new Error("Nothing was done: this would leave no token that may change tokens and policies. First give another token the policy global-management.");
+  const losesAll = async (tokens: Token[]) => !(await hasAny(changed("tokens", tokens), rolesAfter, policiesAfter)) && hasAny(tokens, roles, policies);
+  if (!own.ExpirationTime && !(await losesAll([own]))) return;
+  const valid = (await read<Token[]>("tokens")).filter(({ ExpirationTime }) => !ExpirationTime || Date.parse(ExpirationTime) > Date.now());
+  if (!(await losesAll(valid.filter(({ ExpirationTime }) => !ExpirationTime))) && !(await losesAll(valid))) return;
+  throw new Error("Nothing was done: this would leave no token that may change tokens and policies for good. First give global-management to another token that never expires.");
 }

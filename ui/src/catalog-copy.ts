@@ -2,7 +2,7 @@
 import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { partly } from "./api";
-import { type Catalog, type CatalogNode, type CheckRow, type NodeRow, SERVERS, type ServiceRow, catalogOf, nodeOf } from "./health";
+import { type Catalog, type CatalogNode, type CheckRow, type NodeRow, SERVERS, type ServiceRow, catalogOf, isUnreachable, nodeOf } from "./health";
 import { useLive } from "./live";
 
 interface Row {
@@ -31,7 +31,7 @@ interface NodeRows {
 
 interface Copy {
   catalog: Catalog;
-  /** The servers that have vanished from the catalog while this tab was open, as they were last. */
+  /** The latest servers and unreachable nodes that have vanished from the catalog while this tab was open, as they were last. */
   departed: CatalogNode[];
 }
 
@@ -40,10 +40,15 @@ interface FollowedCopy extends Copy {
   nodes: Map<string, NodeRows>;
 }
 
+const DEPARTED_MAX = 100;
+
 /** `before`: the last copy, unless the token may have lost the permission to read some of it. */
 function copyOf(catalog: Catalog, before: Copy | undefined): Copy {
   const servers = before?.catalog.services.get(SERVERS)?.instances.map(({ node }) => node) ?? [];
-  return { catalog, departed: [...servers, ...(before?.departed ?? [])].filter(({ Node }) => catalog.nodes.every((node) => node.Node !== Node)) };
+  // A token that may not read the servers' service cannot tell them from other nodes.
+  const unreachable = before?.catalog.nodes.filter(({ checks }) => isUnreachable(checks)) ?? [];
+  const present = new Set(catalog.nodes.map(({ Node }) => Node));
+  return { catalog, departed: [...servers, ...unreachable, ...(before?.departed ?? [])].filter(({ Node }) => !present.has(Node)).slice(0, DEPARTED_MAX) };
 }
 
 /** Changes `old` in place. It is returned itself if no row changed, so that nothing is drawn again. */

@@ -84,7 +84,7 @@ export interface Docker {
   hasKeys: boolean;
   /** Of the keys. Unless they are complete, a missing one is no problem. */
   coverage: Coverage;
-  /** Of `engines`, and so of `silentHosts`. If none is registered here, they may be in a folder that has not been found. */
+  /** Of `engines`, and so of `silentHosts`. */
   engineCoverage: Coverage;
 }
 
@@ -294,9 +294,9 @@ export function startLookingForDocker(): void {
 
 /**
  * While no engine is registered where the page reads, looks for them elsewhere: at once, after so many ms, and then ever more rarely.
- * Returns the coverage of that search.
+ * Returns the coverage of that search, which is complete for a token that may read the engines' usual `folder`.
  */
-function useLocating(wanted: boolean, everyMs: number): Coverage {
+function useLocating(wanted: boolean, everyMs: number, folder: string): Coverage {
   const [looked, setLooked] = useState(false);
   const chosen = chosenPrefix.value;
   useEffect(() => {
@@ -315,8 +315,8 @@ function useLocating(wanted: boolean, everyMs: number): Coverage {
     return () => clearInterval(timer);
   }, [wanted, chosen, token.value]);
   if (!wanted) return "complete";
-  const mayReadAll = may("key:read", "");
-  return !looked || mayReadAll === undefined ? "unchecked" : mayReadAll ? "complete" : "hidden";
+  const mayRead = may("key:read", folder);
+  return !looked || mayRead === undefined ? "unchecked" : mayRead ? "complete" : "hidden";
 }
 
 export interface LiveDocker {
@@ -337,7 +337,7 @@ export function useDocker(locateEveryMs: number): LiveDocker {
   const coverage = live.partial.value || apart.partial.value ? "hidden" : "complete";
   const decoded = useMemo(() => decodeDocker([...(entries ?? []), ...(engines ?? [])], prefix, ofEngines, coverage), [entries, engines, prefix, ofEngines, coverage]);
   const isRead = there !== null && (!there || live.at.value > 0) && (!isApart || apart.at.value > 0);
-  const engineCoverage = coverageOf(coverage, useLocating(isRead && decoded.engines.length === 0, locateEveryMs));
+  const engineCoverage = coverageOf(coverage, useLocating(isRead && decoded.engines.length === 0, locateEveryMs, ofEngines));
   const docker = useMemo(() => ({ ...decoded, engineCoverage }), [decoded, engineCoverage]);
   if (live.next.value) return { docker: null, error: new Error(`${prefix} has more than ${formatNumber(KEYS_MAX)} keys.`) };
   return isRead ? { docker, error: null } : { docker: null, error: live.error.value ?? apart.error.value ?? known.error };

@@ -11,8 +11,8 @@ import { typedFields } from "./typed";
 interface Logout {
   time: string;
   secrets: string[];
-  /** Another login follows, so open forms keep their text. */
-  replaced: boolean;
+  /** If another login follows, open forms keep their text. This is then its token if the browser keeps that, and else "". */
+  next?: string;
 }
 
 /** Open tabs are told which tokens were logged out, so that a tab with another token can go on. */
@@ -26,7 +26,7 @@ export const leavesKeptToken = (): boolean => isApart() && load(local, TOKEN) !=
 
 export function logOut(): void {
   if (!leavesKeptToken()) {
-    endInOtherTabs(tokensInUse(), false);
+    endInOtherTabs(tokensInUse());
     save(local, TOKEN, "");
   }
   endInThisTab(LOGGED_OUT);
@@ -37,7 +37,7 @@ export function logIn(secret: string, keep: boolean, message: string): void {
   const ending = tokensInUse().filter((each) => each !== secret);
   save(local, TOKEN, keep ? secret : "");
   if (ending.length > 0) {
-    endInOtherTabs(ending, true);
+    endInOtherTabs(ending, keep ? secret : "");
     return endInThisTab({ token: secret, message, typed: typedFields });
   }
   save(session, TOKEN, secret);
@@ -55,11 +55,11 @@ export function logInThisTab(secret: string, message: string): void {
 
 const tokensInUse = () => [token.peek(), load(local, TOKEN)].filter(Boolean);
 
-function endInOtherTabs(secrets: string[], replaced: boolean): void {
+function endInOtherTabs(secrets: string[], next?: string): void {
   const time = String(Date.now());
   save(local, RECENT, "");
   save(local, LAST_LOGOUT, time);
-  channel.postMessage({ time, secrets, replaced } satisfies Logout);
+  channel.postMessage({ time, secrets, next } satisfies Logout);
 }
 
 function endInThisTab(next: Omit<Handover, "stopped" | "lastLogout">, lastLogout = load(local, LAST_LOGOUT)): void {
@@ -77,8 +77,12 @@ function reload(handover?: Handover): void {
   reloadWith(handover);
 }
 
-channel.onmessage = ({ data: { time, secrets, replaced } }: MessageEvent<Logout>) => {
-  if (secrets.includes(token.peek())) return endInThisTab({ ...LOGGED_OUT, typed: replaced ? typedFields : undefined }, time);
+channel.onmessage = ({ data: { time, secrets, next } }: MessageEvent<Logout>) => {
+  if (secrets.includes(token.peek())) {
+    if (next === undefined) return endInThisTab(LOGGED_OUT, time);
+    const message = next ? "Logged in with the token of another tab" : "Logged out by a login in another tab";
+    return endInThisTab({ token: next, message, typed: typedFields }, time);
+  }
   seen = time;
   save(session, LAST_LOGOUT, time);
 };

@@ -8,7 +8,7 @@ export interface LostServer {
   name: string;
   /** As "has failed, and was removed". */
   phrase: string;
-  /** With the instances that this tab last saw on it; undefined if it saw none. */
+  /** With the instances that this tab last saw on it; undefined if it saw none, or if the server may have left on purpose. */
   node?: CatalogNode;
 }
 
@@ -39,7 +39,7 @@ export function useLosses(registered: NodeRow[] | undefined, departed = NONE): L
     // Members are polled, so one that is still listed as alive may have died since.
     const isDead = member.Status === FAILED || fate === REMOVED || (seenFailing && (member.Status === ALIVE || fate === LEFT_OR_REMOVED));
     if (!isDead && !(fate === LEFT_OR_REMOVED && lacksServers(members ?? []))) return [];
-    return { name: member.Name, phrase: fatePhrase(isDead ? REMOVED : fate), node: last && asLost(last) };
+    return { name: member.Name, phrase: fatePhrase(isDead ? REMOVED : fate), node: last && isDead ? asLost(last) : undefined };
   });
   return { servers, coverage: servers.length > 0 ? "lost" : live.at.value > 0 ? "complete" : "unchecked" };
 }

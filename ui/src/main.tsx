@@ -9,6 +9,7 @@ import { startRouter } from "./router";
 import { afterLogout, handover } from "./settings";
 import { startShortcuts } from "./shortcuts";
 import { toast } from "./toasts";
+import { awaitsLogin } from "./typed";
 
 startBidiIsolation();
 startRouter();
@@ -20,5 +21,6 @@ const root = document.getElementById("app") as HTMLElement;
 root.replaceChildren(); // the words for browsers that cannot run this
 render(<App />, root);
 if (afterLogout || handover) toast(handover?.message ?? "Logged out");
+if (awaitsLogin()) toast("Log in here to get back what you had typed.", "bad");
 if (handover?.token) void chooseAgain();
 if (handover?.stopped) toast(`The logout has stopped unfinished work: ${handover.stopped}. Look at what is left, and repeat it for those keys.`, "bad");

@@ -94,7 +94,7 @@ export function useServers(): Servers {
     members.data.value?.find(({ Tags }) => Tags.id === ID)?.Name ?? catalog?.nodes.find((node) => node.ID === ID)?.Node ?? Address;
   const known = listed.map((server) => (server.Node === UNNAMED ? { ...server, Node: nameOf(server) } : server));
   return {
-    servers: known.length > 0 ? known : (members.data.value ?? []).filter(isServer).map(asServer),
+    servers: known.length > 0 ? known : (members.data.value ?? []).filter((member) => isServer(member) && member.Status !== LEFT).map(asServer),
     loaded: members.at.value > 0 && (refused || raft.at.value > 0 || leaderlessSince.value !== null),
     error: raft.error.value ?? members.error.value,
     warnings: raft.warnings.value,

@@ -15,13 +15,13 @@ let toastId = 0;
 const TOAST_MS = 6000;
 const TOAST_ACTION_MS = 30_000;
 
-/** An action is offered as long as this is seen, and then in the list of what happened in this tab. */
-export function toast(text: string, level: Level = "ok", action?: Action): void {
+/** An action is offered as long as this is seen, and then in the list of what happened in this tab. `brief`: it is rarely wanted. */
+export function toast(text: string, level: Level = "ok", action?: Action, brief = !action): void {
   const id = ++toastId;
   if (action) tell(text, action);
   toasts.value = [...toasts.value.slice(-3), { id, text, level, action }];
   // A failure stays until it is dismissed: nobody may be looking at this tab.
-  if (level !== "bad") setTimeout(() => dismiss(id), action ? TOAST_ACTION_MS : TOAST_MS);
+  if (level !== "bad") setTimeout(() => dismiss(id), brief ? TOAST_MS : TOAST_ACTION_MS);
 }
 
 export function dismiss(id: number): void {

@@ -2,13 +2,18 @@
 // drawn anew when its token is refused, and loaded anew when that is replaced.
 import { computed, signal } from "@preact/signals";
 import { location_ } from "./router";
-import { handover } from "./settings";
+import { handover, token } from "./settings";
 
 /** By the field's name. `structuredClone` must be able to copy the values. */
 export const typedFields = new Map<string, unknown>();
 computed(() => location_.value.path).subscribe(() => typedFields.clear());
 handover?.typed?.forEach((value, name) => typedFields.set(name, value));
 const edits = signal(0);
+
+/** Whether the page holds text from an ended login. Without a token, the form that would show it may be hidden. */
+export const awaitsLogin = (): boolean => !token.peek() && !!handover?.typed?.size && typedFields.size > 0;
+
+window.addEventListener("beforeunload", (event) => awaitsLogin() && event.preventDefault());
 
 /** Like `useState`. The name must be unique on its page. */
 export function useTyped<T>(name: string, initial: T): [T, (value: T) => void] {

@@ -114,7 +114,7 @@ export function BulkDialog({ dc, subject }: { dc: string; subject: Subject<Selec
       {entries === null ? error === undefined && <><Loading what="the keys" />{read >= PAGE_SIZE && <p>{plural(read, "key")} so far</p>}</> : (
         <>
           <p>
-            {!single ? <>This concerns <strong>{plural(entries.length, "key")}</strong>{only && <> that begin with <code class="break">{only}</code></>}.</>
+            {!single ? <>This concerns <strong>{plural(entries.length, "key")}</strong>{only && <> below <code class="break">{only}</code></>}.</>
               : entries[0] ? <>This {{ delete: "deletes", move: "moves", copy: "copies" }[kind]} the key <code class="break">{only}</code> ({formatBytes(valueSize(entries[0].Value))}).</>
                 : <>The key <code class="break">{only}</code> does not exist any more.</>}
           </p>

@@ -9,7 +9,7 @@ import { folderPath, keyPath } from "../paths";
 import { go, location_, setGuard } from "../router";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
-import { Link, Notice, PageHead } from "../ui";
+import { Button, Link, Notice, PageHead } from "../ui";
 import { Crumbs } from "./kv-crumbs";
 import { type Draft, ValueField } from "./kv-value-field";
 
@@ -46,9 +46,11 @@ export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   }, [key]);
 
   const create = async () => {
+    const page = location_.peek().path;
     if (!(await putKey(key, value ?? EMPTY, "0", 0))) return setExists(key);
+    toast(`Created ${key}`, "ok", undoing({ step: { kind: "write", target: { Key: key, Value: toBase64(value ?? EMPTY), Flags: "0" } } }), true);
+    if (location_.peek().path !== page) return;
     setGuard(null);
-    toast(`Created ${key}`, "ok", undoing({ step: { kind: "write", target: { Key: key, Value: toBase64(value ?? EMPTY), Flags: "0" } } }));
     go(folder ? folderPath(dc, key) : keyPath(dc, key));
   };
   const steps = { check: "by-the-write" as const, run: create, writes: true, disabled: name === "" || problem !== "" || value === null };
@@ -64,7 +66,7 @@ export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       <div class="panel" onKeyDown={shortcut}>
         <ActionForm
           {...steps} action={action} submit={folder ? "Create the folder" : "Create the key"}
-          buttons={<Link class="button plain" to={folderPath(dc, prefix)}>Cancel</Link>}
+          buttons={<Button disabled={action.busy} onClick={() => go(folderPath(dc, prefix))}>Cancel</Button>}
         >
           <label class="field">
             <span>Name{prefix && <>, below <code class="break">{prefix}</code></>}</span>

@@ -17,6 +17,7 @@ import { createPath, folderPath, keyPath, paths } from "../paths";
 import { visited } from "../places";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
+import { useTyped } from "../typed";
 import { Badge, Button, CopyButton, Link, PageHead } from "../ui";
 import { Loading, None, Waiting } from "../waiting";
 import { BulkDialog, type Selection } from "./kv-bulk";
@@ -64,7 +65,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   const onPage = paged ? " on this page" : "";
   const [selected, setSelected] = useState<Set<string>>(new Set());
   const [selection, ask] = useSubject<Selection>();
-  const [importing, setImporting] = useState(false);
+  const [importing, setImporting] = useTyped("importing", false);
   const [exported, setExported] = useState<string[] | null>(null);
   const details = useDetails(names.data.value);
   const filter = query.get("filter") ?? "";

@@ -142,11 +142,11 @@ function ChangeView({ entryKey, index, current }: { entryKey: string; index: num
     <section class="panel" aria-label="Values of this change">
       <h2>{change.After ? (change.Before ? "Changed" : "Created") : "Deleted"} {whenByWhom(change)}</h2>
       {(Before?.Withheld || After?.Withheld) && <Refusal text={read.warnings[0]} />}
+      {current && <Unkept lost={[current]} />}
       <div class="sides">
         <Side title="Before" version={Before} without="new" texts={texts} of={change} current={current} replaces={seen.current} />
         <Side title="After" version={After} without="gone" texts={texts} of={change} current={current} replaces={seen.current} />
       </div>
-      {current && <Unkept lost={[current]} />}
     </section>
   );
 }

@@ -10,6 +10,7 @@ import { startJob } from "../jobs";
 import { type Imported, isSame, looksPlain, nameProblem, readExport } from "../kv";
 import { pagesOfKeys } from "../listing";
 import { type Step, lostBy } from "../steps";
+import { useTyped } from "../typed";
 import { Notice } from "../ui";
 import { KeyChanges, KeyNames } from "./kv-diff";
 import { Unkept } from "./kv-unkept";
@@ -44,8 +45,13 @@ async function previewOf(text: string, folder: string, signal: AbortSignal): Pro
 }
 
 export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () => void }): JSX.Element {
-  const [text, setText] = useState("");
-  const [folder, setFolder] = useState("");
+  const [text, setText] = useTyped("import", "");
+  const [folder, setFolder] = useTyped("import below", "");
+  const close = () => {
+    setText("");
+    setFolder("");
+    onClose();
+  };
   const [checked, setChecked] = useState<Preview>();
   const [overwrite, setOverwrite] = useState(false);
   const action = useAction();
@@ -74,13 +80,13 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
     return content;
   };
   const run = async () => {
-    await startJob({ verb: "Import", past: "Imported", steps, success: `Imported ${plural(steps.length, "key")}`, onSuccess: onClose });
+    await startJob({ verb: "Import", past: "Imported", steps, success: `Imported ${plural(steps.length, "key")}`, onSuccess: close });
     setChecked(undefined); // After a failure, the text stays, and needs a new preview.
   };
 
   return (
     <FormDialog
-      wide title="Import keys" onClose={onClose} action={action}
+      wide title="Import keys" onClose={close} action={action}
       {...(preview
         ? { submit: `Import ${plural(steps.length, "key")}`, writes: true, disabled: steps.length === 0, check: "by-the-write", run }
         : { submit: "Check", disabled: text === "", ...checking(() => text) })}

@@ -4,9 +4,10 @@ import { useState } from "preact/hooks";
 import { FormDialog } from "../dialog";
 import { formatNumber, plural } from "../format";
 import { type Job, jobs } from "../jobs";
-import { type Failed, type Step, keyOf } from "../steps";
+import { type Failed, type Step, keyOf, lostBy } from "../steps";
 import { Notice } from "../ui";
 import { KeyChanges, KeyNames } from "./kv-diff";
+import { Unkept } from "./kv-unkept";
 
 export function Jobs(): JSX.Element | null {
   const job = jobs.value.find(({ shown }) => shown.value);
@@ -43,6 +44,7 @@ function JobDialog({ job }: { job: Job }): JSX.Element {
                 <input type="checkbox" checked={withChanged} onChange={(event) => setWithChanged(event.currentTarget.checked)} />
                 {verb} {changed.length === 1 ? "this key" : "these keys"} all the same
               </label>
+              {withChanged && <Unkept lost={lostBy(changed.map(({ renewed }) => renewed))} forgets={!!job.plan.finalWork} />}
             </>
           )}
           {[...byReason(failed)].map(([why, steps]) => (

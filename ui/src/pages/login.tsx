@@ -69,7 +69,8 @@ function KeptToken(): JSX.Element {
 
 function LoginForm({ onClose }: { onClose: () => void }): JSX.Element {
   const [secret, setSecret] = useState("");
-  const [keep, setKeep] = useState(false);
+  const [chosen, setKeep] = useState<boolean>();
+  const keep = chosen ?? (secret !== "" && secret === load(local, TOKEN));
   let checked = true;
   const check = async () => {
     // Word processors and chats add such characters, and a request cannot carry them.

@@ -231,7 +231,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       <h2>Servers</h2>
       <dl class="figures">
         <Figure term="Leader" value={leader.value ? (leadingNode?.Node ?? leader.value) : "none"} detail={leader.value || "this agent knows of none"} />
-        <Figure term="Voters" value={String(servers.filter(({ Voter }) => Voter).length)} detail={`of ${plural(servers.length, "server")}`} />
+        {servers.length > 0 && <Figure term="Voters" value={String(servers.filter(({ Voter }) => Voter).length)} detail={`of ${plural(servers.length, "server")}`} />}
         <Figure term="Term" value={term === undefined ? "–" : String(term)} detail="of the election" />
         <Figure term="Commit index" value={stats.commit_index ? formatNumber(Number(stats.commit_index)) : tip > 0 ? formatNumber(tip) : "–"} detail={commitDetail(stats)} />
         <Figure term="Data age" value={dataAge(members.at.value)} detail={`read from ${self.data.value?.Config.NodeName ?? window.location.host}`} />
