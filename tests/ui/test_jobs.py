@@ -293,6 +293,7 @@ def test_a_second_enter_does_not_stop_a_move_that_shows_its_progress(site: Brows
     start.click()
     expect(page.get_by_role("progressbar")).to_be_visible()
     expect(page.locator("dialog :focus")).to_have_count(1)
+    wait_for("the second transaction is held", lambda: page.title() and held)  # Only a call lets routes be handled.
     page.keyboard.press("Enter")
     held[0].continue_()
     expect_finished(page, agent, "Move")

@@ -140,7 +140,7 @@ def test_a_tab_says_that_a_logout_in_another_tab_has_stopped_its_move(site: Brow
 
 def test_a_reloaded_tab_keeps_its_token_when_the_browser_keeps_another(site: BrowserTab, agent: AgentProcess) -> None:
     page = site.open("dc1/kv/secret/key/edit")
-    log_in(page, token_with(agent, RULES), keep=True)
+    log_in(page, token_with(agent, RULES))
     log_in(another_tab(site), MANAGEMENT, keep=True)
     page.reload()
     expect(page.get_by_text("You may not see this key")).to_be_visible()

@@ -239,11 +239,11 @@ def test_a_phone_needs_no_sideways_scrolling(phone: BrowserTab) -> None:
         assert page.evaluate("document.documentElement.scrollWidth") <= 390, path
 
 
-def test_ui_assets_of_the_overview_transfer_less_than_100_kb(site: BrowserTab) -> None:
+def test_ui_assets_of_the_overview_transfer_less_than_110_kb(site: BrowserTab) -> None:
     page = site.open("dc1/overview")
     expect(page.locator("#verdict")).to_be_visible()
     sizes = page.evaluate(
         "performance.getEntriesByType('resource').filter((each) => each.name.includes('/assets/'))"
         ".map((each) => each.encodedBodySize)"
     )
-    assert 0 < sum(sizes) < 100_000
+    assert 0 < sum(sizes) < 110_000

@@ -256,7 +256,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
               </p>
               <dl class="card-facts">
                 <dt>Address</dt><dd>{server.Address}</dd>
-                <dt>Log</dt><dd>{isLeader ? `index ${formatNumber(server.LastIndex)}` : server.LastIndex === 0 ? "unknown" : lag === 0 ? "up to date" : `${plural(lag, "entry", "entries")} behind`}</dd>
+                <dt>Log</dt><dd>{server.LastIndex === 0 ? "unknown" : isLeader ? `index ${formatNumber(server.LastIndex)}` : lag === 0 ? "up to date" : `${plural(lag, "entry", "entries")} behind`}</dd>
                 <dt>Last contact</dt><dd>{isLeader ? "it leads" : contact ? `${shortDuration(contact)} ago` : "unknown"}</dd>
                 <dt>Version</dt><dd>{member ? versionOf(member) : "–"}</dd>
                 {judged?.Problems && <><dt>Health</dt><dd>{problemOf(judged)}</dd></>}
