@@ -52,6 +52,7 @@ LIMITS = {
     "state.history.key_history.OPEN_MAX": 8 * ENTRIES,
     "state.history.key_history.PAGE_BYTES": BYTES // 2,
     "state.changes.recent_changes.RECENT_BYTES_MAX": BYTES,
+    "state.service_names.CACHE_BYTES_MAX": BYTES,
     "telemetry.metrics.RECENT_INTERVALS": 2,
     "telemetry.metrics.RETAINED_MAX": ENTRIES,
 }
