@@ -118,7 +118,7 @@ class Deployment:
         return Position(chosen.address, chosen.call("GET", "/v1/status/leader").partition(":")[0])
 
     def move_to(self, place: str) -> Position:
-        """An agent cannot be told which server to use, so the leadership moves."""
+        """An agent cannot be told which server to use, so the leadership moves, or else the agent restarts."""
         deadline, answer = time.monotonic() + MOVE_SECONDS_MAX, b""
         while not (found := self.position()).is_at(place):
             if time.monotonic() > deadline:
@@ -128,7 +128,10 @@ class Deployment:
             members: list[dict[str, Any]] = server.call("GET", "/v1/operator/raft/configuration")["Servers"]
             to = next(each for each in members if found._replace(leader=each["Address"].split(":")[0]).is_at(place))
             # A transfer is refused until the server is a voter.
-            _, answer = server.request("POST", f"/v1/operator/raft/transfer-leader?id={to['ID']}", timeout=30.0)
+            status, answer = server.request("POST", f"/v1/operator/raft/transfer-leader?id={to['ID']}", timeout=30.0)
+            if status == 404:  # Consul 1.12.9 has no such endpoint.
+                self.agent.kill()
+                self.agent.start()
             time.sleep(SETTLE_SECONDS)
             self.peer.wait_for_write(self.agent)
         return found
