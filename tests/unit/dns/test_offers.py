@@ -10,7 +10,7 @@ from pyconsul.dns import search, zone
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.state.fsm.commands import Deregister, PreparedQuerySet, Register
-from tests.unit.dns.test_zone_answers import INSTANCES, WebZone
+from tests.unit.dns.web_zone import INSTANCES, WebZone
 
 ADDRESSES = (
     "10.1.0.1",
