@@ -14,7 +14,7 @@ INNER_LIMITS = {
     "gossip.stream_bytes", "gossip.streams", "grpc.request_bytes", "grpc.streams", "history_searches",
     "identity_provider_requests", "name_lookups", "queued_input_bytes", "requests_without_leader", "rpc.large_replies",
     "rpc.requests", "rpc.streams", "rpc.unsent_bytes", "threads.certificates", "threads.check_files",
-    "threads.compress", "threads.docker_networks", "threads.gossip_streams", "threads.history", "threads.policies",
+    "threads.docker_networks", "threads.gossip_streams", "threads.history", "threads.policies",
     "threads.shared", "threads.small_files", "threads.snapshot_archives", "top.measurements",
 }  # fmt: skip
 """The manual leaves these out: an operator can neither set them nor plan for them, and the log names their effect."""
