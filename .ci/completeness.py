@@ -1,7 +1,5 @@
 """Fails if a test has not run, unless ``allowed-skips.toml`` says why. It reads the records of ``outcomes.py``."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -3,8 +3,6 @@
 A file beside it, with the suffix ``.failures``, gets the first and last lines of each failure's message.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -7,8 +7,6 @@ because its tests share fixtures; so none of them may have such a marker. A test
 A collection error, a crashed worker or an internal error of pytest fails the run.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

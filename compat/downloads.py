@@ -4,8 +4,6 @@
 all of them are there. With ``--older-consuls``, it also gets the versions of Consul that only ``.ci/explore`` runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import os

@@ -3,8 +3,6 @@
 A missing tool or a failed download raises SkipTest. A build that fails after its downloads is an error.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -4,8 +4,6 @@ The file is a shell script with a Python and an archive behind it (``start.sh``)
 (``unpack.py``); all others only look whether they are there. docs/decisions/0017-one-file.md has the reasons.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import io

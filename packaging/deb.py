@@ -1,7 +1,5 @@
 """Makes ``dist/pyconsul_VERSION_ARCHITECTURE.deb``: the program with its own Python, for any Debian and Ubuntu."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 They are read as archives: nothing is installed, and none of their programs runs.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

@@ -4,8 +4,6 @@ Python and its libraries are conda-forge's, which run with glibc 2.17; all else 
 that, and what is for one kind of processor can be fetched on another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

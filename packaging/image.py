@@ -3,8 +3,6 @@
 It needs no engine, no registry of images and no root. docs/decisions/0020-container-image.md has the reasons.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import io

@@ -4,8 +4,6 @@ Wheels often lack those of the libraries that are linked into them. These come f
 libraries, which ``pins/notices.txt`` names.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Writes all files of a folder into one, for ``unpack.py`` to read. For the Python that the folder holds."""
 
-from __future__ import annotations
-
 import marshal
 import os
 import sys

@@ -3,8 +3,6 @@
 A service that does not start or stop is no reason to leave a package half installed: systemctl says why.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 FUNCTIONS = """\

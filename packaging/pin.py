@@ -3,8 +3,6 @@
 It needs apt and Debian's keys. Build the program after that, and run its tests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The public Python API in Markdown, for docs/reference/python.md (packaging/reference.py)."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator
 from functools import cached_property

@@ -4,8 +4,6 @@ Each page begins with text that is written by hand. All that follows ``MARKER`` 
 The optional argument is another folder with these pages.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from pathlib import Path

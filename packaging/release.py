@@ -4,8 +4,6 @@ Everything happens in a checkout of its own. Only when all steps have succeeded 
 commits: the release, and the beginning of the next version. The files for users are in dist/VERSION.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import hashlib

@@ -1,7 +1,5 @@
 """Makes a folder with all files of an installation at their places below ``/``: for packages, and for the container."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Makes ``dist/pyconsul-VERSION-BUILD.ARCHITECTURE.rpm``: as the package for Debian, for Red Hat, SUSE and others."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import subprocess

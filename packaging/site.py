@@ -3,8 +3,6 @@
 The navigation follows the index, docs/README.md. The pages are plain Markdown, readable without the site.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

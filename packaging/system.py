@@ -1,7 +1,5 @@
 """The container image's files beside the program: glibc, BusyBox, and the tools that Consul's image has."""
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import re

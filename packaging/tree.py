@@ -4,8 +4,6 @@
 they are.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import struct

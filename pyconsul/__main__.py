@@ -1,7 +1,5 @@
 """Runs the command line interface for ``python -m pyconsul``."""
 
-from __future__ import annotations
-
 import sys
 
 from pyconsul_cli.main import main

@@ -30,8 +30,6 @@ PyconsulError
     └── LogConflictError   usually not a bug: a manual recovery has left servers with different committed entries
 """
 
-from __future__ import annotations
-
 
 class PyconsulError(Exception):
     """The base class of pyconsul's own errors, apart from a few internal ones such as ``StartError``.

@@ -5,8 +5,6 @@ released pyconsul versions, and so are part of the protocols. They are deliberat
 fails if one of pyconsul's own messages stops matching.
 """
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.errors import (

@@ -1,7 +1,5 @@
 """Flags and look-ups that the commands for tokens, policies and roles share."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CommandError, Context, failing, to_bytes
 from pyconsul_cli.output import to_json

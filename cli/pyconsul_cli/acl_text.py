@@ -1,7 +1,5 @@
 """Formats ACL records for the commands: as blocks of text, or as JSON with the fields in Consul's order."""
 
-from __future__ import annotations
-
 from pyconsul_cli.output import to_json
 from pyconsul_cli.terminal import one_line
 

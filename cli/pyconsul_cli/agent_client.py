@@ -1,7 +1,5 @@
 """The HTTP client that commands use to reach an agent. It keeps its last response so that errors can be explained."""
 
-from __future__ import annotations
-
 from pyconsul.client.http.client import Client
 
 TYPE_CHECKING = False

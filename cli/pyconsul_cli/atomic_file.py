@@ -1,7 +1,5 @@
 """Writes secret files atomically: under a temporary name, which is renamed on success and deleted on failure."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

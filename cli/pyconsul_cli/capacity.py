@@ -1,7 +1,5 @@
 """Reports for ``doctor`` the servers that run short of disk, memory or quota, and which data takes the most space."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from operator import itemgetter
 from typing import Any

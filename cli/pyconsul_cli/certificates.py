@@ -1,7 +1,5 @@
 """Creates CAs and certificates: ECDSA on P-256, SHA-256. Imported only by the commands that need it."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import os

@@ -1,7 +1,5 @@
 """Starts and terminates the child processes of ``lock`` and ``watch``."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

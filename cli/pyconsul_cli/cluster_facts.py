@@ -1,7 +1,5 @@
 """Gathers the facts about a cluster that the checks of ``pyconsul doctor`` share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 The script is static: no program runs while the user types.
 """
 
-from __future__ import annotations
-
 import os
 
 from pyconsul_cli.command import to_bytes

@@ -1,7 +1,5 @@
 """The notes of ``doctor`` on nodes and services that have critical checks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyconsul.client.http.client import Client

@@ -4,8 +4,6 @@ DNS queries have the permissions of an HTTP request without a token: those of th
 anonymous token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from pyconsul.acl.resolver import ANONYMOUS_ID

@@ -1,7 +1,5 @@
 """Tells the user how to install an optional dependency when a command needs one that is missing."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """Reads the servers' health summary, and puts it into the sentences with which ``pyconsul health`` begins."""
 
-from __future__ import annotations
-
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.model.healthy import is_healthy

@@ -1,7 +1,5 @@
 """Help texts, generated from the declarations that parse the flags. Imported only when help is needed."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import CliCommand
 from pyconsul_cli.registry import COMMANDS, GROUPS, synopsis

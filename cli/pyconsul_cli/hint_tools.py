@@ -1,7 +1,5 @@
 """Helpers for error hints and ``doctor``: requests with a short timeout, and command lines for the user to copy."""
 
-from __future__ import annotations
-
 from pyconsul.client.http.client import Client
 from pyconsul_cli.terminal import INDENT
 

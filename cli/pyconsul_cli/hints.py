@@ -7,8 +7,6 @@ A hint's indented lines are commands to copy. Building a hint may query the agen
 fails, there is a more general hint or none, and the command's outcome is the same.
 """
 
-from __future__ import annotations
-
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.codec.go_flags import DURATION, UINT, FlagError, FlagValueError, UnknownFlagError

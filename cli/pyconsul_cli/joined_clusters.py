@@ -4,8 +4,6 @@ The leader adds each server of its datacenter to Raft as soon as it joins, unles
 or does not answer.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Any

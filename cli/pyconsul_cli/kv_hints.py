@@ -4,8 +4,6 @@ The hints query the agent with the command's ACL token, so they reveal only what
 raises ClientError.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

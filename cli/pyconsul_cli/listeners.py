@@ -1,7 +1,5 @@
 """Determines which of an agent's listening sockets other hosts can reach, for the security checks of ``doctor``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 Table cells may hold untrusted text, so their line breaks are escaped and cannot start a new row.
 """
 
-from __future__ import annotations
-
 from pyconsul.codec.quote import escaped
 from pyconsul_cli.terminal import one_line
 

@@ -5,8 +5,6 @@ except for an environment that the launcher script has saved. If ``/proc`` is mi
 with the changed values.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

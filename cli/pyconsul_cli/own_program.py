@@ -1,7 +1,5 @@
 """Finds the command line that runs this installation of pyconsul, for child processes and systemd units."""
 
-from __future__ import annotations
-
 import os
 import sys
 

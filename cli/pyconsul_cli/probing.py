@@ -1,7 +1,5 @@
 """Probes an agent for ``pyconsul doctor``: its settings, what its ports allow without a token, and its certificates."""
 
-from __future__ import annotations
-
 import datetime
 import ssl
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Progress reports: one updating line on a terminal, otherwise a line now and then."""
 
-from __future__ import annotations
-
 import time
 
 from pyconsul.system.windows import IS_WINDOWS

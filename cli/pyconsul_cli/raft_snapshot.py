@@ -1,7 +1,5 @@
 """Reads a server's own snapshot, a file of ``raft/snapshots/``, for ``snapshot inspect``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

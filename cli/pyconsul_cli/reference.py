@@ -1,7 +1,5 @@
 """Renders all commands and their flags as Markdown, which packaging/reference.py puts into docs/reference/cli.md."""
 
-from __future__ import annotations
-
 import sys
 
 from pyconsul_cli.command import CLIENT_FLAGS, SERVER_FLAGS, CliCommand

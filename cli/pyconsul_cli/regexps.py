@@ -3,8 +3,6 @@
 Import this module lazily: its regex library takes longer to load than a whole command takes to run.
 """
 
-from __future__ import annotations
-
 from pyconsul.codec.pattern import Pattern
 from pyconsul.errors import DecodeError
 from pyconsul_cli.command import CommandError

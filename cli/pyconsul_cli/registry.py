@@ -1,7 +1,5 @@
 """All commands by name, each with its module and its synopsis. A module is imported only when it is used."""
 
-from __future__ import annotations
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul_cli.command import CliCommand

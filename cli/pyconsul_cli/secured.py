@@ -5,8 +5,6 @@
 ``renew`` and ``set_gossip_key`` replace, and those of removed hosts.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The templates of the files that ``pyconsul secure`` generates for a host. Their paths are those on the host."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The hint for an HTTP connection that was refused because the cluster is secured, and serves only HTTPS."""
 
-from __future__ import annotations
-
 import os
 from itertools import chain
 from pathlib import Path

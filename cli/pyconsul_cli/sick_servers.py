@@ -1,7 +1,5 @@
 """Reports for ``doctor`` the servers that have failed, or that are sick: running, but too slow or unable to serve."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Verifies snapshot files, and reports the number and size of their records for ``snapshot inspect``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from io import BufferedReader

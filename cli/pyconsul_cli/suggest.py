@@ -1,7 +1,5 @@
 """ "Did you mean" suggestions for mistyped commands."""
 
-from __future__ import annotations
-
 from pyconsul_cli.registry import COMMANDS, GROUPS
 
 TYPE_CHECKING = False

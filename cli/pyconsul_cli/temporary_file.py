@@ -1,7 +1,5 @@
 """Anonymous temporary files, such as for snapshots, whose IO errors are reported as a CommandError."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Terminal output: wraps text to the width, and escapes control characters in untrusted text."""
 
-from __future__ import annotations
-
 import os
 
 from pyconsul.codec.quote import escaped

@@ -1,7 +1,5 @@
 """Formats the result of comparing the servers' replicated state, for ``operator raft verify`` and ``doctor``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import PurePath
 from typing import Any

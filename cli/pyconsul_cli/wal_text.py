@@ -1,7 +1,5 @@
 """Prints the write-ahead log of a data directory: one line per file, per problem and, optionally, per record."""
 
-from __future__ import annotations
-
 from pyconsul.errors import StorageError
 from pyconsul.storage.inspect import ProblemFound, RecordFound, SegmentFound, SnapshotFound, inspect
 from pyconsul_cli.command import CommandError, Context

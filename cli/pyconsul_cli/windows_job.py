@@ -1,7 +1,5 @@
 """Child processes on Windows, which has no signals: a job object ends a child together with its descendants."""
 
-from __future__ import annotations
-
 import ctypes
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Runs a benchmark. It prints Markdown tables, and its progress to standard error."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import resource

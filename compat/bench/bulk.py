@@ -4,8 +4,6 @@ Each program runs its own command line against its own single server, and the pr
 client writes a key 20 times a second, to show how long the work makes others wait.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

@@ -1,7 +1,5 @@
 """The chart of a run."""
 
-from __future__ import annotations
-
 from compat.bench.results import Results
 
 

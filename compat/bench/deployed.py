@@ -6,8 +6,6 @@ is the leader, and while it is a follower. A ratio is pyconsul's rate divided by
 Needs ``wrk``, ``dnsperf`` and ``ss``.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import http.client

@@ -1,7 +1,5 @@
 """Servers and a client agent as deployed: with mutual TLS, gossip encryption, ACLs and a limited token."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

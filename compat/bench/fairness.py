@@ -1,7 +1,5 @@
 """The latency of a quiet client while another one floods the server, and the throughput of that flood."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

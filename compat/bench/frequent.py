@@ -3,8 +3,6 @@
 The second says more on a busy machine, and shows the price of a change when it is compared with a release.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@
 medians of both rates, and of their difference in a round, with its quartiles.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from pathlib import Path

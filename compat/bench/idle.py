@@ -3,8 +3,6 @@
 All programs run at the same time, with their default timing. CPU time and wake-ups are those of all threads.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """Load from outside: ``wrk`` and ``dnsperf`` for plain rates, a small asyncio client for what they cannot do."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import os

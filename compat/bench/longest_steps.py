@@ -6,8 +6,6 @@ that other programs hardly count. Requests with a step that is too long are repe
 machine may have caused it. Ends with 1 if any is too long each time.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import http.client

@@ -1,7 +1,5 @@
 """The rows that docs/performance.md shows of requests straight at servers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 

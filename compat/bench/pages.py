@@ -4,8 +4,6 @@ The keys are spread over 500 folders. Each size has the median time of a request
 CPU time for it, in milliseconds.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import http.client

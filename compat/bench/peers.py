@@ -1,7 +1,5 @@
 """Servers to measure: how each is started, where it answers, how its URLs look. All on 127.x addresses of this run."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -3,8 +3,6 @@
 Needs ``wrk`` and ``dnsperf``, and ``etcd`` for the comparison with it.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The results of any benchmark: tables of measurements, as Markdown and as JSON."""
 
-from __future__ import annotations
-
 import os
 import platform
 import statistics

@@ -1,7 +1,5 @@
 """The rows of the table: what is measured, and in which unit."""
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

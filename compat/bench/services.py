@@ -1,7 +1,5 @@
 """A catalog of equally large services that benchmarks register, and the rows for one of 20,000 instances."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

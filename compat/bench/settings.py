@@ -1,7 +1,5 @@
 """What each group of measurements is given, and what it returns."""
 
-from __future__ import annotations
-
 Values = dict[str, float]
 """Measured values by row name."""
 

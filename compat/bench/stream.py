@@ -5,8 +5,6 @@ run fails if one does not get it. CPU time is the server's, less what it takes m
 ``--limits`` shows many streams, and streams that are never read.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

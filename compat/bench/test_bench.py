@@ -1,7 +1,5 @@
 """The benchmarks in their smallest form, so that they keep working. This says nothing about speed."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess

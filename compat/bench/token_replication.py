@@ -3,8 +3,6 @@
 Each datacenter has one server. A step is an iteration of its event loop; the figures may be 2 ms too high.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import re

@@ -1,7 +1,5 @@
 """Waits until agents have reached a state, or have finished their work."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 

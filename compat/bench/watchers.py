@@ -3,8 +3,6 @@
 They do as little as they can, since they share the processors with the server: they only search for the new value.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import time

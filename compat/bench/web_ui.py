@@ -4,8 +4,6 @@ Needs Chromium and the extra ``ui-test``. The nodes are registered in the catalo
 pool.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -3,8 +3,6 @@
 py-consul and python-consul2 are both called ``consul`` and have the same interface as far as this goes.
 """
 
-from __future__ import annotations
-
 import base64
 import sys
 import threading

@@ -4,8 +4,6 @@ Consul answers some mistakes of callers with 500 and a text; that is part of the
 answer without such a text, a status that is not described, a dropped connection, a traceback.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import subprocess

@@ -3,8 +3,6 @@
 Names begin with who may read them: ``open-`` everybody, ``team-`` the narrow tokens, ``secret-`` only the broad ones.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The cells of tokens × requests × routes, and what a federation answers in each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext

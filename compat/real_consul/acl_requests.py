@@ -3,8 +3,6 @@
 ``$name`` stands for an ID that ``rights_data.seed`` returns; ``$token`` for the number of the token that asks.
 """
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

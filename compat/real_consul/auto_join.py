@@ -1,7 +1,5 @@
 """What Consul and pyconsul log about the same entries of ``retry_join``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import ExitStack

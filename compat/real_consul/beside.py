@@ -6,8 +6,6 @@ Both are single servers with the same name and the management token of variation
 end they are as they were before.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import sys

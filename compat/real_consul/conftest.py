@@ -1,7 +1,5 @@
 """A real Consul beside our agents."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial

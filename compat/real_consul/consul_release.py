@@ -4,8 +4,6 @@ pyconsul speaks the protocols of 1.16.1, but nothing here builds that version: i
 licence is not a free one. So the live tests run beside 1.12.9, unless the variable CONSUL names a program of 1.16.1.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

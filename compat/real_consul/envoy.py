@@ -1,7 +1,5 @@
 """Real Envoy proxies that a client agent of Consul configures, and applications behind them."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import threading

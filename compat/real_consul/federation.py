@@ -4,8 +4,6 @@ dc1 is the primary. dc2 asks it about tokens, dc3 replicates them. Each has one 
 where the servers are ours, also a client agent of ours.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import selectors

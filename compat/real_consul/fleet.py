@@ -1,7 +1,5 @@
 """Client agents of Consul with services in the mesh."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Reads the declarations of structs in Consul's source."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lets responses of Consul 1.12 be compared with pyconsul's, which have the fields of 1.16.1."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Random sequences of registrations and config entries for a small mesh."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Servers with client agents of Consul, all with TLS, ACLs and a gossip key, for ``pyconsul migrate -agents``."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import subprocess

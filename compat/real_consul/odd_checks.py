@@ -4,8 +4,6 @@ No case needs a resolver: names other than ``localhost`` go to a proxy, and ``0.
 loopback for the rules about proxies.
 """
 
-from __future__ import annotations
-
 import gzip
 import socket
 import struct

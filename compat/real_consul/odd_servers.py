@@ -1,7 +1,5 @@
 """Servers and proxies on loopback that respond as a case says, and note what they receive."""
 
-from __future__ import annotations
-
 import re
 import selectors
 import socket

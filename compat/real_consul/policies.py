@@ -7,8 +7,6 @@ servers with the management token of variations.py, the first with ``default_pol
 ``"allow"``. They are used by nobody else: in the end the first is as it was before, the second has the snapshot.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Asks an agent of Consul for the configuration of a proxy, as Envoy does: gRPC, with the incremental form of xDS."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Iterator

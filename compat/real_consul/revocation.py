@@ -1,7 +1,5 @@
 """Takes rights away while reads wait, are cached or are subscribed to, on every route; then changes the data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial

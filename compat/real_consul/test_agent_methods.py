@@ -1,7 +1,5 @@
 """``consul_calls/methods.txt`` has each method that a client agent of Consul 1.16.1 calls."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

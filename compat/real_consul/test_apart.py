@@ -1,7 +1,5 @@
 """Our cluster stays apart from one of Consul, or says that it has not."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path

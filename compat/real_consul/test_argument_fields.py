@@ -4,8 +4,6 @@ Every method is called with arguments that note which of their fields are looked
 declares is one of these, or Consul's own handler of the read does not use it either, or ``IGNORED`` has the reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Consul and pyconsul read entries of cloud auto-join alike, and find the same instances."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

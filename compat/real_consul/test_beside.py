@@ -1,7 +1,5 @@
 """Both beside each other: their programs share locks, and their servers do not take each other for peers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Consul and pyconsul run the same checks: the status is the same, and so is what the servers receive."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

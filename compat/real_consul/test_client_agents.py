@@ -1,7 +1,5 @@
 """Client agents of Consul use our servers as theirs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Consul's own command line gets from pyconsul's agents what it gets from Consul's."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

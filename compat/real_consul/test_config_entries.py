@@ -1,7 +1,5 @@
 """Config entries mean the same as with a real Consul, for some hundred sets of them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

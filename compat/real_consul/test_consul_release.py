@@ -1,7 +1,5 @@
 """Which program counts as Consul, and what happens without one."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """DNS gives Consul's records for a table of names, datacenters and address settings, at servers and client agents."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack

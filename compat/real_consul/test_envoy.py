@@ -3,8 +3,6 @@
 The soak tests run the same scenarios on Consul's servers, as a control.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial

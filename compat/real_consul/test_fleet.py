@@ -4,8 +4,6 @@ Go's clock cannot be shifted. So the servers' clock is set back by nearly the li
 they sign ends LEFT_S later, and the agents renew it as fast as their rate limit allows.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """``pyconsul migrate -agents``: client agents of Consul get other servers, while programs hold locks and wait."""
 
-from __future__ import annotations
-
 import random
 import re
 import sys

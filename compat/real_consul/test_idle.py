@@ -1,7 +1,5 @@
 """An idle agent of Consul calls our servers no more often than Consul's, and writes nothing."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """docs/compatibility.md lists every endpoint and command that only pyconsul has, or only Consul 1.16.1."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

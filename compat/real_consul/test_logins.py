@@ -1,7 +1,5 @@
 """The forms of auth methods and logins that the unit tests expect are those of Consul."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ Consul maintains its tables of links write by write, so they depend on the order
 a view differs, Consul restores its own snapshot, which rebuilds them from the same state. Then it has to agree.
 """
 
-from __future__ import annotations
-
 import json
 import select
 from collections import Counter

@@ -1,7 +1,5 @@
 """The declared metrics, beside those that a server of Consul exports."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from fnmatch import fnmatchcase

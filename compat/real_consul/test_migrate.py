@@ -1,7 +1,5 @@
 """``pyconsul migrate`` between Consul and our servers, both ways, while programs write."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable

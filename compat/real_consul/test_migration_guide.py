@@ -1,7 +1,5 @@
 """docs/tutorial/replace-consul.md shows what ``pyconsul migrate`` prints when it moves a cluster of Consul."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Snapshots, client agents and datacenters of Consul before 1.11, with legacy tokens and intentions with IDs."""
 
-from __future__ import annotations
-
 import io
 import json
 import subprocess

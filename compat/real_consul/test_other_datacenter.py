@@ -1,7 +1,5 @@
 """Consul and pyconsul as neighbours: each answers for the other's datacenter as that one does itself."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -8,8 +8,6 @@ replicates tokens, and one does not. The figures in compat/README.md are from
     python3 dev.py test -s -m soak compat/real_consul/test_permissions.py
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 pyconsul also refuses a policy with a restriction that has no effect.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import closing

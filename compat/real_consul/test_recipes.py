@@ -1,7 +1,5 @@
 """The recipes of the Python client work with Consul's agents, which have no streams."""
 
-from __future__ import annotations
-
 import pytest
 
 import pyconsul

@@ -1,7 +1,5 @@
 """``limits.request_limits`` refuses the same requests as Consul 1.16.1, with the same statuses, texts and labels."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Whatever is asked in many variations, by HTTP and DNS, pyconsul answers as Consul does."""
 
-from __future__ import annotations
-
 import json
 import re
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """A snapshot of one is restored by the other, which then says the same."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

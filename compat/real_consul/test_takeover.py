@@ -1,7 +1,5 @@
 """Agents that are started on the data directory of a real Consul."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack

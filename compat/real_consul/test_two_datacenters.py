@@ -1,7 +1,5 @@
 """Two datacenters with one set of rights, of Consul and of ours, each once the primary; over TLS with all checks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Commands and logs name the features of Consul's mesh that pyconsul's servers lack."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The handlers of watches get from pyconsul what they get from Consul: in the configuration, and from the command."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

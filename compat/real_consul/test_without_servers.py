@@ -3,8 +3,6 @@
 The result must be the table in without_servers.md, beside this file. Each cell that differs is explained there.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

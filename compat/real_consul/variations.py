@@ -4,8 +4,6 @@ Each is a scenario as in recordings/FORMAT.md, without what is expected: a real 
 server's name, ``${NS}`` the same as ``${ns}`` in capital letters.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import random

@@ -8,8 +8,6 @@ neither see each other nor need an empty server. See recordings/FORMAT.md for th
 Exit status: 0 when every scenario held, 1 when one did not, 2 for wrong usage. Standard library only.
 """
 
-from __future__ import annotations
-
 import argparse
 import concurrent.futures
 import json

@@ -3,8 +3,6 @@
 The format of what is compared: recordings/FORMAT.md. Standard library only, as all that ``conform.py`` is made of.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """One recorded scenario in progress: its requests are sent, and their answers compared or, in a recording, kept."""
 
-from __future__ import annotations
-
 import base64
 import concurrent.futures
 import contextlib

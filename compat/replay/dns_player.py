@@ -1,7 +1,5 @@
 """Asks recorded DNS questions and compares the answers. The format is in recordings/FORMAT.md, "DNS"."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re

@@ -1,7 +1,5 @@
 """Plays recorded conversations in tests: which scenarios a set-up can show, and what of each differs."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import itertools
 import json

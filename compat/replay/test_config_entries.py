@@ -1,7 +1,5 @@
 """Config entries lead requests where they lead with Consul 1.16.1, and say the same of proxies."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What the judge of recordings lets pass, and what it does not."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import closing

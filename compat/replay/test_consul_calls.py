@@ -1,7 +1,5 @@
 """Calls of client agents are answered as a server of Consul 1.16.1 answers them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

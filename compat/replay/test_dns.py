@@ -1,7 +1,5 @@
 """Asks agents the DNS questions that were recorded with Consul 1.16.1."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from pathlib import Path

@@ -4,8 +4,6 @@ By default in this process, over a store in memory: every scenario that one serv
 and lock-delays are marked slow. Whole agents and clusters are asked with ``compat/replay/conform.py`` itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable, Iterator

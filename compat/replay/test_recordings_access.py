@@ -1,7 +1,5 @@
 """Plays the conversations about access control, recorded from Consul 1.16.1, against real agents."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import json
 from collections.abc import Iterator

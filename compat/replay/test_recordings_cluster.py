@@ -4,8 +4,6 @@ By default the files that do not wait for much; the slow run plays all of them, 
 a lost quorum, a configured HTTP layer, development mode.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

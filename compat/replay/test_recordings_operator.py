@@ -1,7 +1,5 @@
 """Plays the conversations about autopilot, Raft peers and keys, recorded from Consul 1.16.1, against real agents."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

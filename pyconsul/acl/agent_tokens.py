@@ -1,7 +1,5 @@
 """The ACL tokens that an agent is configured with, and the permissions of its recovery token."""
 
-from __future__ import annotations
-
 import hmac
 from functools import cache
 

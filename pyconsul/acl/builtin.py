@@ -1,7 +1,5 @@
 """The built-in policies of every cluster."""
 
-from __future__ import annotations
-
 from pyconsul.acl.rules import parse_rules
 from pyconsul.model.acl import Policy
 

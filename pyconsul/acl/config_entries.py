@@ -1,7 +1,5 @@
 """The ACL permissions that are needed to read and write each kind of config entry."""
 
-from __future__ import annotations
-
 from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING
 
 _SERVICE_KINDS = ("service-defaults", "service-resolver", "service-router", "service-splitter")

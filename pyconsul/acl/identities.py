@@ -1,7 +1,5 @@
 """The synthetic policies of service and node identities."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Auth methods of type ``jwt``: their configuration, claim validation and claim mappings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Auth methods of type ``kubernetes``, with which a pod logs in by presenting its service account token."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote

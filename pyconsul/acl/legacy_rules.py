@@ -1,7 +1,5 @@
 """Translates the rules of legacy tokens, which Consul had up to 1.10. In their syntax, every name is a prefix."""
 
-from __future__ import annotations
-
 from pyconsul.acl.rules import NAMED, UNNAMED, blocks_in, levels_in, parse_document, rules_in
 from pyconsul.codec.quote import quote
 

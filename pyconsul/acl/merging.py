@@ -9,8 +9,6 @@ The order is deny, write, list, read. Two kinds of rules yield to any other:
 A policy that cannot be parsed might deny what others allow. So a token with such a policy is denied everything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pyconsul.model.acl import FOLLOWS, UNREADABLE, Rule

@@ -11,8 +11,6 @@ But a level with capital letters restricts access even where Consul ignores it: 
 these quirks.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache

@@ -4,8 +4,6 @@ Terraform, Helm and converters from HCL send a single item in place of a list, n
 objects in place of maps.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from decimal import Decimal
 from typing import Any

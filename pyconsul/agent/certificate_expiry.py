@@ -1,7 +1,5 @@
 """Warns in the log, once a day, of certificates that expire soon: after that, agents cannot connect to each other."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable

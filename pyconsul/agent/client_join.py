@@ -1,7 +1,5 @@
 """Uses a client agent's ``retry_join`` at its start, and again to find servers whenever it has lost all of them."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """The network coordinates that an agent reports and sends to the servers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

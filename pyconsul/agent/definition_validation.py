@@ -3,8 +3,6 @@
 The rules of the HTTP API apply, and some that Consul has only for files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

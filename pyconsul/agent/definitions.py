@@ -3,8 +3,6 @@
 They follow the rules of the HTTP API. Keys may be written with or without underscores.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Starts the DNS interface with the agent's configuration."""
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.agent.ipv6_loopback import log_unavailable

@@ -1,7 +1,5 @@
 """Sets the gauges of the process, of gossip and, on a server, of Raft and the state."""
 
-from __future__ import annotations
-
 import gc
 import os
 import resource

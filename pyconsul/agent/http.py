@@ -1,7 +1,5 @@
 """Serves the HTTP API and the web UI with the agent's configuration."""
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.agent.http_listeners import HttpListeners

@@ -1,7 +1,5 @@
 """Opens the listeners of the HTTP API: HTTP, HTTPS and Unix sockets."""
 
-from __future__ import annotations
-
 import grp
 import logging
 import os

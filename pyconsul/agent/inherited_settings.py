@@ -4,8 +4,6 @@ The agent that receives a request applies its own size limits and ``translate_wa
 servers' higher limits, and warns if only the servers translate addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

@@ -3,8 +3,6 @@
 Nothing is reported on a host without IPv6.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 

@@ -4,8 +4,6 @@ An entry of ``retry_join`` is a plain address or a lookup: an auto-join entry su
 client agents find servers again after an outage is in client_join.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """Logs why there is no leader, and the remedy."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

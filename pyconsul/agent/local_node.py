@@ -1,7 +1,5 @@
 """How an agent registers its own node in the catalog."""
 
-from __future__ import annotations
-
 from pyconsul.codec.fields import a_map
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.model.catalog import Node

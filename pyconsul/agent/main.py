@@ -7,8 +7,6 @@
    limit, and the exit code is ``FAIL_STOP``, or 1 if the retries to join are exhausted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

@@ -4,8 +4,6 @@ It is a UUID in lower case. A new one is stored, so that the node keeps it after
 stored.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from pathlib import Path

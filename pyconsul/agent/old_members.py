@@ -1,7 +1,5 @@
 """Warns of members whose release is too old to run in one cluster with this version."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Agent operations: members, statistics, join, force-leave, user events and the keyring."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from functools import cached_property

@@ -7,8 +7,6 @@ locks these keys, so they are deleted with it.
 With ``disable_remote_exec`` off, anybody who can write keys and fire events can run commands as the agent's user.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from base64 import b64decode

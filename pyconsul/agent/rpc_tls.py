@@ -1,7 +1,5 @@
 """Applies ``tls.internal_rpc`` to the connections between agents."""
 
-from __future__ import annotations
-
 import re
 import ssl
 

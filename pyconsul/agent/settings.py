@@ -1,7 +1,5 @@
 """Translates the agent's configuration into the settings of each layer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from logging import Logger
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each interval uses a new socket, so that host names are resolved again, and no reconnect logic is needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

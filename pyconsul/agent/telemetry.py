@@ -1,7 +1,5 @@
 """The metrics of an agent. At the end of each interval, the gauges are set and the interval is sent to the sinks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -1,7 +1,5 @@
 """Mounts the web UI on the HTTP API, if it is enabled."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Handles user events: runs a remote exec job, or buffers the event for the HTTP API."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable
 

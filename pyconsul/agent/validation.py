@@ -3,8 +3,6 @@
 Startup, reload, ``pyconsul.Server`` and the command ``validate`` all use these checks, so they agree.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A server's WAN pool, which the servers of all datacenters join."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable

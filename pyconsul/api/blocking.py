@@ -1,7 +1,5 @@
 """Lets API handlers respond later: when a blocking query ends, after an asynchronous step, or from a coroutine."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import aclosing

@@ -3,8 +3,6 @@
 HTTP clients get JSON. An RPC call may ask for MessagePack, so that no JSON has to be parsed to build the RPC reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 For a small request, a task with its future and its turns of the event loop costs more than the request's own work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

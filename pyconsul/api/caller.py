@@ -3,8 +3,6 @@
 The origin decides which default token and settings apply, and how errors are worded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

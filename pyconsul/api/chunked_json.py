@@ -5,8 +5,6 @@ type. It yields b"" after each step of work that has no output. If there is more
 The set of records is fixed at the start, but related data that is looked up for each record may be newer.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any

@@ -9,8 +9,6 @@ A browser sends requests for any page that somebody opens, also to addresses tha
 Pages can neither set nor omit these headers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from pyconsul.config.runtime_config import RuntimeConfig

@@ -1,7 +1,5 @@
 """Applies the load meter and the request limits to DNS questions."""
 
-from __future__ import annotations
-
 from pyconsul.api.context import Api
 from pyconsul.api.load_meter import DNS, UNKNOWN_ROUTE, RequestLabel
 from pyconsul.api.request_limits import READ, RequestLimits

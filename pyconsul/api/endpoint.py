@@ -7,8 +7,6 @@ first), a missing key, name or ID at the end of the path (400), a namespace or p
 add an endpoint.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from functools import partial
 from inspect import iscoroutinefunction

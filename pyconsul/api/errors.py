@@ -1,7 +1,5 @@
 """Maps exceptions to status codes and error texts. See docs/reference/http/conventions.md, "Errors"."""
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.errors import (

@@ -1,7 +1,5 @@
 """Defines the rules by which an endpoint's requests are forwarded to a server, the leader or another datacenter."""
 
-from __future__ import annotations
-
 import msgspec
 
 

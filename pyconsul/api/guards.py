@@ -4,8 +4,6 @@ An endpoint declares either a permission and the ``resource`` that it applies to
 return lists use the guard ``filtered``, and leave it to the ACL filter to remove what the token may not read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.acl.rules import UNNAMED

@@ -1,7 +1,5 @@
 """Queues searches of the key history per client, so that clients take turns at the thread that runs them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Hashable

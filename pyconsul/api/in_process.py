@@ -1,7 +1,5 @@
 """In-process requests: the agent calls its own API without a connection."""
 
-from __future__ import annotations
-
 from pyconsul.api.app import App
 from pyconsul.api.blocking import buffered, response_of
 from pyconsul.net.http.request import Request

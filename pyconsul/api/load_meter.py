@@ -3,8 +3,6 @@
 Counting happens only during a measurement. At other times, each entry point only tests ``LoadMeter.is_on``.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """``/v1/openapi.json``: an OpenAPI 3.1 description of this API. Consul has no such endpoint."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any

@@ -4,8 +4,6 @@ Such an optimistic write saves a round trip. The leader checks that the authoriz
 docs/design/clients.md, "Writes at a follower".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.acl.resolver import ResolvedToken

@@ -3,8 +3,6 @@
 See docs/reference/http/conventions.md, "Parameters of reads".
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 import msgspec

@@ -5,8 +5,6 @@ unchanged, and if the rest of the state that they read still allows the write. S
 follower".
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.acl.resolver import ResolvedToken, Resolver

@@ -1,7 +1,5 @@
 """Parses and caches the query strings of URLs. See docs/reference/http/conventions.md, "Query strings"."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Collection

@@ -4,8 +4,6 @@ The budget is needed because an expression may have thousands of comparisons, an
 records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import islice
 from time import thread_time

@@ -1,7 +1,5 @@
 """Enforces ``limits.request_limits``, the reads and writes per second that a server accepts from all its clients."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections import Counter

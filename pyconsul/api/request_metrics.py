@@ -4,8 +4,6 @@ Responses are flushed together at the end of an iteration of the event loop. The
 consecutive requests with the same endpoint and arrival time are recorded as one sample with a count.
 """
 
-from __future__ import annotations
-
 from pyconsul.api.endpoint import Endpoint, Read
 from pyconsul.net.http.outbox import FinishedRequests
 from pyconsul.telemetry.metrics import Count, Metrics, Sample

@@ -3,8 +3,6 @@
 A client agent sends them along with each request that it forwards.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 import msgspec

@@ -1,7 +1,5 @@
 """Finds the route for a path."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pyconsul.api.endpoint import Route

@@ -1,7 +1,5 @@
 """The routes of all endpoint modules."""
 
-from __future__ import annotations
-
 from pyconsul.api import openapi
 from pyconsul.api.acl import authorize, bootstrap, logins, policies, readable_keys, roles, tokens
 from pyconsul.api.agent import checks, control, events, host, metrics, monitor, profiles, services

@@ -4,8 +4,6 @@ A result is valid until the next log entry is applied or a snapshot is restored.
 tokens are checked, and headers are added, for each request (state_query.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Hashable
 from contextlib import aclosing

@@ -3,8 +3,6 @@
 Starting and cancelling a timer of the event loop costs as much as serving a small response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Reports warnings about a successful request, to the log and to the client."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The client's operations on ACL tokens and policies. docs/reference/access-control.md describes the rules."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from pyconsul.client.http.error_texts import UNKNOWN_TOKEN

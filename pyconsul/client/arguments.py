@@ -1,7 +1,5 @@
 """Rejects a string or a dict where a list is expected, since iterating would silently yield letters or keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Protocol
 

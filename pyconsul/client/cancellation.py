@@ -1,7 +1,5 @@
 """Lets a cleanup finish although its task is cancelled, which asyncio signals once and AnyIO at every await."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Callable, Collection, Coroutine

@@ -9,8 +9,6 @@ counts only on a straight line of descent: each ancestor has forked once, had no
 process that leaves has no child. ``_Standing`` lists the cases. In doubt, a process leaves the cleanup to the TTL.
 """
 
-from __future__ import annotations
-
 import io
 import mmap
 import os

@@ -5,8 +5,6 @@ An agent limits the connections of one address, and all programs of a host share
 registrations alive.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator

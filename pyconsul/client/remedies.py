@@ -1,7 +1,5 @@
 """Hints for errors, as exception notes that tracebacks and logs print below the error."""
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.client.http import error_texts

@@ -1,7 +1,5 @@
 """Requests to agents, with failover and retries while that is safe."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Sessions, which hold locks and expire when their owner is gone."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress

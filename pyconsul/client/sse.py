@@ -1,7 +1,5 @@
 """A parser for Server-Sent Events (``text/event-stream``), without IO."""
 
-from __future__ import annotations
-
 from codecs import BOM_UTF8
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Transactions: several KV operations that are applied atomically."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ Only the first in a line contends for the lock at the servers. The others need n
 causes one attempt to acquire the lock, not one for each waiter.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import OrderedDict

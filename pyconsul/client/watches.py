@@ -1,7 +1,5 @@
 """Keeps track of a client's running watches, so that closing the client ends them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 

@@ -1,7 +1,5 @@
 """Decodes standard, padded base64 as Go does, including Go's error message with the offset of the first error."""
 
-from __future__ import annotations
-
 import binascii
 
 from pyconsul.errors import DecodeError

@@ -4,8 +4,6 @@ In FIPS mode, Red Hat's ``hashlib`` uses OpenSSL's BLAKE2b, which has only one d
 sizes, so they need Python's built-in implementation.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 

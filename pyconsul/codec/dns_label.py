@@ -1,7 +1,5 @@
 """Checks whether a name is a valid DNS label. Other names are allowed, but cannot be discovered over DNS."""
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.codec.quote import quote

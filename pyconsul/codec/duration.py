@@ -1,7 +1,5 @@
 """Converts between Go-style durations (``1m30s``) and nanoseconds. docs/reference/http/conventions.md, "Durations"."""
 
-from __future__ import annotations
-
 from pyconsul.codec import go_numbers
 from pyconsul.errors import DecodeError
 

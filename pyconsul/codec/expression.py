@@ -3,8 +3,6 @@
 White space is part of the grammar: words such as ``and`` need it on both sides, also next to a parenthesis.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import NamedTuple, Union

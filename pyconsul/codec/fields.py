@@ -6,8 +6,6 @@ configuration files. ``field_table`` derives MessagePack and protobuf from the s
 All readers raise DecodeError with the messages of Go's decoder.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable

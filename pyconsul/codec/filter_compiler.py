@@ -1,7 +1,5 @@
 """Compiles filter expressions to predicates. Imported lazily, with the first filter (filters.py)."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Any
 

@@ -3,8 +3,6 @@
 The selectors and their operators are derived from the record's field table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 

@@ -7,8 +7,6 @@ last value wins; lists and maps accumulate. Error messages are Go's, because scr
 Cheap to import on purpose (no ``re``, ``typing``, ``dataclasses``): every command imports it.
 """
 
-from __future__ import annotations
-
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.go_numbers import RangeError, parse_bool, parse_duration, parse_int, parse_int_literal, parse_uint
 from pyconsul.codec.quote import quote

@@ -4,8 +4,6 @@ Order matters in lists, but not in maps or among the fields of a struct. A struc
 a missing value hashes as the zero value.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ Python's decoder quickly finds the position; this module finds Go's message for 
 command line uses it.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import accumulate
 from json import JSONDecodeError

@@ -4,8 +4,6 @@ Clients and scripts see these messages (``strconv.Atoi: parsing "two": invalid s
 function raises ValueError. Imports next to nothing, because every command imports it.
 """
 
-from __future__ import annotations
-
 from pyconsul.codec.quote import quote
 
 INT64_MAX = (1 << 63) - 1

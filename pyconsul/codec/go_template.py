@@ -4,8 +4,6 @@ It has pipelines, parentheses, variables, fields, ``if``, ``with``, ``range``, c
 ``BUILTINS``. Values are strings, integers, booleans, tuples (Go's slices), and objects with a ``field`` method.
 """
 
-from __future__ import annotations
-
 import codecs
 import operator
 import re

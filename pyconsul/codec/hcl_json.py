@@ -7,8 +7,6 @@ Consul's parser also ends an object at a missing comma or at the end of the text
 an error here, unless the caller passes ``drops`` to get Consul's result.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Any, NoReturn

@@ -1,7 +1,5 @@
 """The types of parsed HCL that plain JSON values cannot express."""
 
-from __future__ import annotations
-
 
 class HclBlocks(list[dict[str, object]]):
     """The list of all HCL blocks with the same key. A single ``ports { ... }`` is a list with one item."""

@@ -1,7 +1,5 @@
 """Joins and splits ``host:port`` addresses, with the brackets that IPv6 addresses need."""
 
-from __future__ import annotations
-
 
 def join_host_port(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

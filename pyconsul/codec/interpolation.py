@@ -1,7 +1,5 @@
 """Interpolates ``${…}`` in prepared query templates. docs/reference/http/prepared-queries.md, "Templates"."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

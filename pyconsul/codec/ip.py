@@ -1,7 +1,5 @@
 """Parses IP addresses as Go does, which treats an IPv4-mapped IPv6 address as IPv4."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
 

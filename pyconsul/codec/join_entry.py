@@ -3,8 +3,6 @@
 Such an entry is either ``provider=aws tag_key=a …``, as in go-discover, or ``exec=…``. Both may contain secrets.
 """
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.codec.quote import quote

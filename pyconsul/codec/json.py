@@ -5,8 +5,6 @@ response for markup; or indented by four spaces with a final line feed. Decoding
 read, field names are case-insensitive, and invalid UTF-8 becomes U+FFFD.
 """
 
-from __future__ import annotations
-
 import json as _json
 import re
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Comments and trailing commas are rejected. ``hcl_json`` is the lenient parser, for input that may also be HCL.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, NoReturn
 

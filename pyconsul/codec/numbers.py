@@ -3,8 +3,6 @@
 Invalid input raises DecodeError, a client error.
 """
 
-from __future__ import annotations
-
 from pyconsul.codec import go_numbers
 from pyconsul.errors import DecodeError
 

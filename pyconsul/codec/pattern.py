@@ -3,8 +3,6 @@
 Use this for every pattern from a client or a peer: Python's ``re`` backtracks, and may take hours for a short text.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING
 

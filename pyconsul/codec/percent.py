@@ -1,7 +1,5 @@
 """Decodes, validates and applies the percent-encoding of URL paths and query strings."""
 
-from __future__ import annotations
-
 import re
 from binascii import a2b_qp
 

@@ -1,7 +1,5 @@
 """Encodes profiles for ``go tool pprof``: the protobuf message Profile, gzipped."""
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

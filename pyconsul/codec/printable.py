@@ -4,8 +4,6 @@ Python's and Go's own tests for printable characters also refuse every character
 tables. This list is fixed, so that a key works with every interpreter.
 """
 
-from __future__ import annotations
-
 import re
 
 find_unprintable = re.compile(

@@ -1,7 +1,5 @@
 """Encodes Protocol Buffers messages from tables: each field's name in the record, its number, and its kind."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable
 from typing import Any

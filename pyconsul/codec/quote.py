@@ -1,7 +1,5 @@
 """Quotes strings for error messages, like Go's ``%q``. Imports nothing, because every command imports it."""
 
-from __future__ import annotations
-
 _AS_IN_GO = {
     r"\'": "'", r"\x07": r"\a", r"\x08": r"\b", r"\x0b": r"\v", r"\x0c": r"\f",
     **{rf"\x{digit}": rf"\u00{digit}" for digit in "89a"},

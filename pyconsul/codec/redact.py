@@ -1,7 +1,5 @@
 """Redacts the secrets of a configuration wherever it is echoed: in errors, in the log, in ``agent/self``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 In memory they are nanoseconds since 1970.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta, timezone
 

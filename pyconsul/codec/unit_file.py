@@ -1,7 +1,5 @@
 """Quotes and splits command lines of systemd unit files, whose rules differ from a shell's: systemd.service(5)."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Sequence

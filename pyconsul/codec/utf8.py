@@ -3,8 +3,6 @@
 Libraries and MessagePack return such bytes as surrogates in a ``str``, which cannot be stored or encoded as JSON.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Validates UUID strings, and derives deterministic UUIDs from other strings."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -3,8 +3,6 @@
 Address templates such as ``{{ GetPrivateIP }}`` are expanded by the ``templates`` package.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Sequence
 

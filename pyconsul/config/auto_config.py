@@ -1,7 +1,5 @@
 """Authorizes the ``auto_config`` requests of Consul's client agents, by their intro tokens (JWTs)."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -4,8 +4,6 @@
 key. This module computes the fields that depend on several keys or on the host.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import math
 import socket

@@ -1,7 +1,5 @@
 """Parses and validates the configuration of the built-in Connect CA, from ``connect.ca_config`` or the HTTP API."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any

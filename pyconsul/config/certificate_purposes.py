@@ -4,8 +4,6 @@ OpenSSL checks the purpose of each certificate in a chain, and Python cannot tur
 ``nsCertType`` and the key usage of a leaf, and treats ``anyExtendedKeyUsage`` as valid for every purpose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Validates the complete configuration, with Consul's order and messages. Raises ConfigError for the first error."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

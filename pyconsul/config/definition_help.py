@@ -3,8 +3,6 @@
 The keys themselves derive from the field tables in ``pyconsul.model``, which the HTTP API and the RPCs share.
 """
 
-from __future__ import annotations
-
 DEFINITION_HELP = {
     "check.alias_node": (
         "Makes this an alias check that mirrors the health of the node with this name, or of `alias_service` on that "

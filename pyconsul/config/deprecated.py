@@ -1,7 +1,5 @@
 """Deprecated configuration keys, and their replacements."""
 
-from __future__ import annotations
-
 from pyconsul.config.schema import Tree, look_up, put
 
 MOVED = {

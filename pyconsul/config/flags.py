@@ -3,8 +3,6 @@
 Almost every flag sets a configuration key and is declared with that key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyconsul.codec.go_flags import BOOL, INT, PAIRS, STRING, STRINGS, Flag, FlagSet, ParsedFlags

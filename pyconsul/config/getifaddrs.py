@@ -1,7 +1,5 @@
 """Lists the addresses of the host's network interfaces, by calling the C library's ``getifaddrs`` with ctypes."""
 
-from __future__ import annotations
-
 import ctypes
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Represents the IP address of a network interface, and classifies it as private or public."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import msgspec

@@ -1,7 +1,5 @@
 """The IP addresses of this host's network interfaces, and its default routes."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Iterable, Sequence

@@ -3,8 +3,6 @@
 The hints are derived from the error's text, so they also work for a reload, whose error comes over HTTP.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from difflib import get_close_matches

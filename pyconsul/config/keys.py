@@ -5,8 +5,6 @@ definitions of services and checks, keys that only contribute to a field (addres
 keys that are not supported (from ``unserved``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import msgspec

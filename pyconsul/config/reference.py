@@ -3,8 +3,6 @@
 packaging/reference.py puts the output into docs/reference/configuration.md.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import sys
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Compares a reloaded configuration with the running one."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.config.checks import LOG_LEVELS

@@ -5,8 +5,6 @@ with normalized key names, which hold only what was set. ``merge`` combines two 
 in the ``keys`` module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sized
 
 import msgspec

@@ -4,9 +4,7 @@ A field made by ``setting`` is a configuration key. Its type, default, flag and 
 and ``values`` fills it.
 """
 
-from __future__ import annotations
-
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -29,14 +27,14 @@ from pyconsul.config.schema import (
 )
 
 _KINDS = {
-    "str": STRING,
-    "bool": BOOL,
-    "int": INT,
-    "float": FLOAT,
-    "tuple[str, ...]": STRINGS,
-    "Mapping[str, str]": MAP,
-    "Mapping[str, float]": DURATIONS,
-    "Mapping[str, Any]": ANY,
+    str: STRING,
+    bool: BOOL,
+    int: INT,
+    float: FLOAT,
+    tuple[str, ...]: STRINGS,
+    Mapping[str, str]: MAP,
+    Mapping[str, float]: DURATIONS,
+    Mapping[str, Any]: ANY,
 }
 _UNSET: dict[str, object] = {
     STRING: "", BOOL: False, INT: 0, FLOAT: 0.0, DURATION: 0.0, STRINGS: (), MAP: {}, DURATIONS: {}, ANY: {},
@@ -74,7 +72,6 @@ def keys_of(section: type[msgspec.Struct]) -> dict[str, Key]:
     """Returns the configuration key of each field that the section declares with ``setting``, by field name."""
     found = {}
     for name, given in _settings(section):
-        # Annotations are not evaluated in these classes, so a field's type is looked up by its source text.
         kind = DURATION if name.endswith("_seconds") else _KINDS[section.__annotations__[name]]
         found[name] = msgspec.structs.replace(given.key, kind=kind)
     return found

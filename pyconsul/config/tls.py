@@ -1,7 +1,5 @@
 """Builds and validates the TLS settings for internal RPC, HTTPS and gRPC, which inherit from ``tls.defaults``."""
 
-from __future__ import annotations
-
 import shlex
 import stat
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Creates the TLS contexts that the configuration describes. Errors have Consul's messages."""
 
-from __future__ import annotations
-
 import ssl
 import stat
 import warnings

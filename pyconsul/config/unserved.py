@@ -1,7 +1,5 @@
 """Consul's configuration keys that pyconsul parses and validates but does not implement, each with the reason."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.config.schema import (

@@ -4,8 +4,6 @@ These names may be in any datacenter, but ``Zone``, which builds the reply, does
 therefore gives an empty result at first, and the reply is built again when all results have arrived.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 
 from pyconsul.dns.names import QUERY, ParsedName

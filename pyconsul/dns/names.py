@@ -1,7 +1,5 @@
 """Parses DNS names such as ``web.service.dc1.consul``. See "Names" in docs/reference/dns.md."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import NamedTuple

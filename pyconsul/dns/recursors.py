@@ -1,7 +1,5 @@
 """Forwards questions about names outside the zone to upstream DNS servers, the recursors."""
 
-from __future__ import annotations
-
 import asyncio
 
 from pyconsul.codec.host_port import split_host_port

@@ -3,8 +3,6 @@
 Responses about nodes of this datacenter are cached as bytes, until any node or the token's permissions change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine

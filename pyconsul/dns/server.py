@@ -3,8 +3,6 @@
 The event loop reads a limited number of datagrams in each iteration, so a flood cannot delay Raft's heartbeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

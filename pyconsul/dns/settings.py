@@ -1,7 +1,5 @@
 """Settings of the DNS interface, as client agents send them to servers with a question."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -3,8 +3,6 @@
 The kernel would choose the source address by its routes, and resolvers drop such answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

@@ -1,7 +1,5 @@
 """An inconsistency in Docker's keys: a description for users, and the changes that repair it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -5,8 +5,6 @@ consists of a 4-byte block and an 8-byte repeat count. A block covers 32 numbers
 number.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 

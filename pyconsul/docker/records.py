@@ -1,7 +1,5 @@
 """The JSON records that Docker engines keep in the KV store, reduced to the fields that the consistency checks need."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

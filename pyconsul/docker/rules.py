@@ -7,8 +7,6 @@ Data that an engine still needs is not damage: the endpoints of a host that is d
 cannot be read, nothing that may depend on it is considered unused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from itertools import batched, islice
 

@@ -13,8 +13,6 @@ The keys below ``docker/network/v1.0/`` hold JSON:
 - ``ipam/default/data/GlobalDefault/SUBNET/``: a pool's addresses in use (numberset.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

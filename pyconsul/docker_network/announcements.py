@@ -4,8 +4,6 @@ These refresh stale caches: other hosts may still send the address's traffic to 
 have cached its previous MAC address.
 """
 
-from __future__ import annotations
-
 import struct
 from ipaddress import IPv4Address, IPv6Address, ip_address
 

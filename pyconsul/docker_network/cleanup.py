@@ -1,7 +1,5 @@
 """Removes the plugin's overlay networks and its socket from this host. The other hosts keep their networks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

@@ -4,8 +4,6 @@ It finds containers that could not start or cannot resolve all names, and Compos
 declaration.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

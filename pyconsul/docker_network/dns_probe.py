@@ -1,7 +1,5 @@
 """Probes DNS from the network namespaces of this host's containers."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The ID of a network's IPv4 pool is the network's VNI. The ID of an IPv6 pool is 
 that pool without identifying the network. No call includes a network's name.
 """
 
-from __future__ import annotations
-
 import asyncio
 from ipaddress import IPv4Interface, ip_network
 from typing import Any

@@ -7,8 +7,6 @@ directly.
 Listing the host's resolvers in daemon.json would not be enough, because Docker keeps that list until it is restarted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 A systemd unit starts the plugin before the Docker Engine, and daemon.json makes the plugin the containers' DNS server.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ The plugin cannot ask the Docker Engine for this mapping: a starting engine requ
 answers any API request.
 """
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from threading import Lock

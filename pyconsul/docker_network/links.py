@@ -1,7 +1,5 @@
 """Netlink helpers for network devices and namespaces. All of them block, so they run in a dedicated thread."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterator

@@ -10,8 +10,6 @@ for other hosts of the LAN, and for all containers if ``-resolve`` is off. The i
 if the administrator has chosen servers in daemon.json.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

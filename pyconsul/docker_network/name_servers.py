@@ -1,7 +1,5 @@
 """Runs a name server for each overlay network on this host, and one for the host and its other containers."""
 
-from __future__ import annotations
-
 import logging
 import socket
 from functools import partial

@@ -3,8 +3,6 @@
 Their kernels answer, so it works whichever version of the plugin they run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

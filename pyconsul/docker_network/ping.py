@@ -3,8 +3,6 @@
 The pings travel through a VXLAN network that contains only the hosts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Iterable, Sequence

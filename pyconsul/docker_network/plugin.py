@@ -1,7 +1,5 @@
 """Serves Docker's plugin protocol on a Unix socket. Each call is ``POST /CALL``, with JSON in both directions."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -5,8 +5,6 @@ container's addresses, so that they are known even while Docker does not answer.
 LinkError, but ``delete_fdb_entry`` also passes on NetlinkError.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """Keeps this host's record in the KV store, locked by a session, unless another host uses the same node name."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.docker_network.agent_store import AgentStore

@@ -4,8 +4,6 @@ After ``systemctl stop docker``, systemd still listens on the socket. The engine
 whatever its name, holds the listening socket. A stopping engine closes the socket first.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from itertools import islice

@@ -4,8 +4,6 @@ The interface is what this package exports, and it may still change. ``GossipCor
 ``pool/`` drives it with sockets, a timer and files. docs/examples/gossip_peer.py shows how to use the pool.
 """
 
-from __future__ import annotations
-
 from pyconsul.system.lazy_exports import lazy_exports
 
 TYPE_CHECKING = False

@@ -1,7 +1,5 @@
 """Admission checks for nodes that peers announce: memberlist's alive and merge delegates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from pyconsul.codec.utf8 import valid_text

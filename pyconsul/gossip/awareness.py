@@ -4,8 +4,6 @@ Missing nacks, and accusations that the member has to refute, suggest that its o
 Acks lower the score again.
 """
 
-from __future__ import annotations
-
 
 class Awareness:
     """This member's health score, which stretches its probes. It ranges from 0 (healthy) to ``multiplier_max`` - 1."""

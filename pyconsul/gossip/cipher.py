@@ -1,7 +1,5 @@
 """AES-GCM with one key. A separate module, because its library is slow to import and many clusters do not encrypt."""
 
-from __future__ import annotations
-
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 

@@ -4,8 +4,6 @@ Each member adjusts its coordinate when a probe is acked directly. Sources: Viva
 adjustment and gravity of "Network Coordinates in the Wild" (Ledlie et al. 2007).
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Sequence

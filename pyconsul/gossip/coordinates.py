@@ -1,7 +1,5 @@
 """The coordinate cache: this member's network coordinate, and those of members that acked a probe."""
 
-from __future__ import annotations
-
 from pyconsul.gossip.coordinate import CoordinateClient, VivaldiCoordinate, decode_coordinate
 from pyconsul.system.clock import Random
 

@@ -3,8 +3,6 @@
 The driver calls a method with the time, carries out ``effects()`` in order, and calls ``tick`` at ``deadline()``.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

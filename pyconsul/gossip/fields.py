@@ -3,8 +3,6 @@
 Missing keys and nil mean the zero value of a field. Unknown keys are ignored. Keys are written in ascending order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, ClassVar, NamedTuple, Self
 

@@ -1,7 +1,5 @@
 """The filters that select which members answer a Serf query: lists of names, and regular expressions for tags."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyconsul.codec.pattern import Pattern

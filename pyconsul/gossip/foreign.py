@@ -16,8 +16,6 @@ pyconsul's agents hide their members from a cluster of Consul as follows (core.p
   recognized.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from pyconsul.errors import DecodeError

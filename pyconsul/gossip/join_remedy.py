@@ -1,7 +1,5 @@
 """Suggests a fix for a join that reached the wrong pool or port, based on the error text of pyconsul or Consul."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A message is ``version ‖ nonce 12 ‖ ciphertext ‖ tag 16``. Version 0 pads 
 version 1 does not. Error messages never contain keys.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Lamport's logical clock (1978): orders messages without relying on the members' wall clocks."""
 
-from __future__ import annotations
-
 
 class LamportClock:
     """A logical clock. ``time`` is the timestamp for the next message, and starts at 1."""

@@ -7,8 +7,6 @@ of Consul's agents byte for byte.
 Both directions take linear time. They call ``pause`` about every thousand codes, to let other threads run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.errors import DecodeError, OverBudgetError

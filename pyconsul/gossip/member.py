@@ -1,7 +1,5 @@
 """A member as SWIM tracks it (``SwimNode``, mutable) and as Serf exposes it (``Member``, immutable)."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import msgspec

@@ -16,8 +16,6 @@ left. For equal times there are three rules:
    overtaken looks like an old one.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member

@@ -1,7 +1,5 @@
 """The members by name and by role, so that finding the servers does not mean searching thousands of members."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pyconsul.gossip.member import Member

@@ -4,8 +4,6 @@ There can be thousands of new members, for example after a partition, and handli
 else.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 

@@ -3,8 +3,6 @@
 packet.py has the layers around messages in datagrams, stream_codec.py those on streams.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """The counters and samples of one gossip pool."""
 
-from __future__ import annotations
-
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Count, Metrics, Sample
 

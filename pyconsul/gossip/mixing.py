@@ -8,8 +8,6 @@ The pool is mixed as long as such a list includes both a server of Consul and th
 with the pool, like the push/pull interval. See docs/design/gossip.md, "Clusters of Consul stay apart".
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable, Iterable, Sequence

@@ -5,8 +5,6 @@ extension types, and return strings as ``bytes``. Text is UTF-8 and not validate
 surrogate escapes.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

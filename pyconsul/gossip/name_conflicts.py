@@ -4,8 +4,6 @@ A rival is not a member, so the failure detector does not probe it. This module 
 responding. The servers are informed, so that each can report the conflict. See docs/design/gossip.md, "Name conflicts".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

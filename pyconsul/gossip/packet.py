@@ -4,8 +4,6 @@ Any input gives messages or a DecodeError. Each layer is removed only once and i
 few bytes cause a lot of work.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Sequence
 

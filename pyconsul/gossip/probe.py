@@ -3,8 +3,6 @@
 Source: SWIM section 3.1, Lifeguard's nacks, and docs/design/gossip.md, "Probing".
 """
 
-from __future__ import annotations
-
 from pyconsul.gossip.context import GossipContext, OpenStream, Timer
 from pyconsul.gossip.member import NAME_MAX, SwimNode
 from pyconsul.gossip.messages import Ack, Dead, IndirectPing, Nack, Ping, Suspect

@@ -4,8 +4,6 @@ Members respond to queries about name conflicts and keys. All others, including 
 rebroadcast, and acked if the sender asks for that.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.codec.duration import SECOND

@@ -1,7 +1,5 @@
 """The transmit-limited queue of broadcasts. Each is piggybacked on a limited number of outgoing datagrams."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, insort
 from collections.abc import Callable

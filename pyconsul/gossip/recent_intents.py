@@ -1,7 +1,5 @@
 """Serf's recent intents: join and leave intents that arrive before the alive message of their node."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.gossip.member import NAME_MAX

@@ -4,8 +4,6 @@ An agent joins through the first member that answers. If all agents restart duri
 on its own side. Without further attempts, the two sides would stay separate for ever.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -4,8 +4,6 @@ This module keeps the members, and carries out what intents, push/pulls and SWIM
 member's status are in member_status.py, user events in user_events.py, and queries in queries.py.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Serf's settings, and the fields that queries, name conflicts and address changes use without importing serf.py."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

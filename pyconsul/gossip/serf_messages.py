@@ -1,7 +1,5 @@
 """The messages of Serf, carried as memberlist user messages: one type byte, then one map."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, ClassVar
 

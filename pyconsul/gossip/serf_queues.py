@@ -1,7 +1,5 @@
 """Serf's broadcast queues, in order of priority: intents, queries, events."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from pyconsul.gossip.queue import BroadcastQueue

@@ -3,8 +3,6 @@
 The file itself is handled by pyconsul/gossip/pool/snapshot_file.py.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 

@@ -6,8 +6,6 @@ Long messages take long. A thread that handles them passes ``pause``, which is c
 other threads run.
 """
 
-from __future__ import annotations
-
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.lzw import Pause, decompress, no_pause
 from pyconsul.gossip.messages import ACK as ACK_TYPE

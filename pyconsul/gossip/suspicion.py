@@ -1,7 +1,5 @@
 """How long a suspected member has time to refute: the more members confirm the suspicion, the less (Lifeguard)."""
 
-from __future__ import annotations
-
 import math
 
 from pyconsul.gossip.timings import Timings

@@ -15,8 +15,6 @@ An accepted claim is rebroadcast (queue.py), and replaces a queued one about the
 passed on as their original bytes, because members compare bytes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Intervals, timeouts and limits of gossip, in seconds unless noted."""
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -4,8 +4,6 @@ Events are delivered in the order of their arrival. A member that has missed eve
 long as the peer still has them in its buffer. In a pool of five agents, about one delivery in a thousand is that late.
 """
 
-from __future__ import annotations
-
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import CallerError
 from pyconsul.gossip.context import GossipContext, GossipEvent

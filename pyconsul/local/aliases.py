@@ -1,7 +1,5 @@
 """Tracks which alias checks of local services need updating, so that a change does not re-evaluate all of them."""
 
-from __future__ import annotations
-
 
 class AliasTracker:
     """An index of alias checks by the service that they mirror, with a record of which ones need updating."""

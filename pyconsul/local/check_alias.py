@@ -1,7 +1,5 @@
 """Computes the results of alias checks, which mirror the worst check of a service or node. It does no IO."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pyconsul.local.definitions import CheckDefinition, StatusAndOutput

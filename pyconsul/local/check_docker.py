@@ -1,7 +1,5 @@
 """Docker checks: run a program inside a container, through the Engine's exec API. Its exit code is the status."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import TYPE_CHECKING

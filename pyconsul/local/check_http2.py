@@ -1,7 +1,5 @@
 """Checks over HTTP/2: the gRPC health checking protocol, and H2PING."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """OS service checks: whether a systemd unit is active."""
 
-from __future__ import annotations
-
 from pyconsul.local.check_script import run_program
 from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING

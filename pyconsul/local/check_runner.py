@@ -5,8 +5,6 @@ out. At the agent's start, most checks also run once right away, which is called
 (docs/design/agent-services.md).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -6,8 +6,6 @@ timeout. A run lasts until its output is closed. A check starts no new run while
 has not ended (``_KilledRun``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack

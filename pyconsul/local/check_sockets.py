@@ -1,7 +1,5 @@
 """TCP and UDP checks: whether anything listens at the address."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

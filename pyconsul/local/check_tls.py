@@ -1,7 +1,5 @@
 """Chooses the CAs and client certificate for checks: the system's, or the agent's (``enable_agent_tls_for_checks``)."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import replace

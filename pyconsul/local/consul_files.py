@@ -3,8 +3,6 @@
 Consul's files are in the same directories as pyconsul's, but lack the suffix ``.json``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

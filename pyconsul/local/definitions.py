@@ -1,7 +1,5 @@
 """The checks of this agent: how they are defined, validated, and stored. docs/reference/http/checks.md."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.errors import InvalidError

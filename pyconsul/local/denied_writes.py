@@ -4,8 +4,6 @@ A service and its agent have a token each. When one of them is deleted, the othe
 instance that is dead or gone. The other token never registers or changes a service itself.
 """
 
-from __future__ import annotations
-
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import Node, Service
 from pyconsul.state.fsm.commands import Deregister, Register

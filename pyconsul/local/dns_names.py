@@ -1,7 +1,5 @@
 """Warns of service names and tags that are not discoverable over DNS."""
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.codec.dns_label import dns_label_warning

@@ -1,7 +1,5 @@
 """Negotiates the version of the Docker Engine API. Unversioned paths are deprecated."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import msgspec

@@ -3,8 +3,6 @@
 An event's filters are regular expressions, whose cost is limited (docs/decisions/0011-regular-expressions.md).
 """
 
-from __future__ import annotations
-
 import uuid
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping

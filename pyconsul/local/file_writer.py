@@ -1,7 +1,5 @@
 """Writes the files of services and checks in the background, in the order of the changes, and retries what fails."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

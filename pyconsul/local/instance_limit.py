@@ -3,8 +3,6 @@
 The leader would refuse them too, but only after the agent has accepted and stored them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence, Set
 

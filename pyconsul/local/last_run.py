@@ -1,7 +1,5 @@
 """Determines how long the agent was down, which decides whether the stored statuses of its checks can be trusted."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import itertools

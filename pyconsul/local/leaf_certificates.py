@@ -5,8 +5,6 @@ has not been requested for ``UNUSED_SECONDS``. If the servers refuse its token, 
 is requested again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

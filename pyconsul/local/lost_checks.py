@@ -8,8 +8,6 @@ Maintenance mode needs no stand-in, because everything but its reason can be res
 disk, an empty file is enough to preserve it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 

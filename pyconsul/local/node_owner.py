@@ -17,8 +17,6 @@ catalog:
   before.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 

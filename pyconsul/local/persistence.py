@@ -13,8 +13,6 @@ know what was lost. A damaged check file no longer tells the check's service. So
 ``checks/owners/``, named after the hashes of the check ID and the service ID.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

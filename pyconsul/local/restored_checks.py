@@ -3,8 +3,6 @@
 See "What survives a restart" in docs/design/agent-services.md.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import partial

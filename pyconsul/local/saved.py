@@ -1,7 +1,5 @@
 """The records in which the agent stores its services and checks (persistence.py)."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.local.definitions import CheckDefinition

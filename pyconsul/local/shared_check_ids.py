@@ -1,7 +1,5 @@
 """Warns of checks that share an ID. A node keeps only one of them, so that a dead service may pass."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from pyconsul.codec.quote import quote, shortened

@@ -1,7 +1,5 @@
 """Finds the IDs that differ only in case. The agent tells them apart, but they share one row of the catalog."""
 
-from __future__ import annotations
-
 
 class Spellings:
     """A set of IDs that can look up all of its members that equal a given ID apart from case."""

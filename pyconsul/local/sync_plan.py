@@ -6,8 +6,6 @@ of an instance waits for its successor: a healthy instance of the same service t
 This module does no IO. See "The order of writes" in docs/design/agent-services.md.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Set
 from enum import IntEnum

@@ -4,8 +4,6 @@ The delays are random, and most grow with the cluster, so that the agents do not
 module does no IO. See "Retries" in docs/design/agent-services.md.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Tracks why this agent's services and checks do not reach the catalog, for metrics, warnings and ``doctor``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 LASTING_SECONDS = 60.0

@@ -1,7 +1,5 @@
 """A heap of timers, one per check. No IO."""
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 
 

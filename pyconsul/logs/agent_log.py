@@ -4,8 +4,6 @@ All code logs with Python's ``logging``, below the logger ``agent``. One thread 
 terminal never blocks the event loop. If it cannot keep up, or a write fails, lines are dropped and counted.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

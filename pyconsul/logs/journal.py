@@ -1,7 +1,5 @@
 """Formats log lines for systemd's journal, which reads each line's priority from a prefix. See sd-daemon(3)."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Log files with rotation by age and size."""
 
-from __future__ import annotations
-
 import math
 import os
 from pathlib import Path

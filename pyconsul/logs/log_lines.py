@@ -4,8 +4,6 @@ Key-value pairs are passed as ``logger.info("Join completed", extra={"pairs": {"
 a user, so what is unprintable is escaped, and further lines of a record are indented.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Writes log lines to an output that may fail for a while, such as a file on a full disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 from bisect import bisect_right

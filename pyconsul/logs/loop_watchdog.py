@@ -9,8 +9,6 @@ While the loop is nearly idle, the ticks are suspended. The kernel's profiling t
 time, requests the next tick as soon as the process does some work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -3,8 +3,6 @@
 A node is a router, a splitter or a resolver. Each resolver leads to a target: a service subset in a datacenter or peer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import floor
 from struct import Struct

@@ -1,7 +1,5 @@
 """Decodes, validates and serializes config entries of all kinds."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.errors import CallerError, DecodeError, InvalidError

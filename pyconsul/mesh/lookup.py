@@ -1,7 +1,5 @@
 """The lookup function through which the mesh's computations read config entries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ downstream service's override for it, that service's upstream defaults, the upst
 in ``proxy-defaults``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 The kinds are in docs/reference/http/catalog.md, "Kinds of services". Each rule stands here with its error message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -6,7 +6,4 @@ The encodings for JSON, snapshot archives, MessagePack RPC and protobuf are deri
 Import from the modules: ``catalog``, ``kv``, ``session``, ``acl``, ``ca``, ``prepared_query``, ``autopilot``,
 ``config_entry`` and ``txn`` have the records (such as ``Service``) and their tables (``SERVICE``). This file imports
 nothing, so that commands start fast.
-
-Modules with records do not import ``annotations`` from ``__future__``, because msgspec would then have to compile every
-annotation when an agent starts.
 """

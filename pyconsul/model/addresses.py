@@ -1,7 +1,5 @@
 """Chooses among the tagged addresses of nodes and services, by address family and for ``translate_wan_addrs``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Any

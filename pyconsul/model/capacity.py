@@ -1,7 +1,5 @@
 """Records that describe how large a server's state is, and whether its quota and its disk allow it to grow."""
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -1,7 +1,5 @@
 """An empty check definition as Consul serializes it: its fields in their order, with zero values."""
 
-from __future__ import annotations
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any

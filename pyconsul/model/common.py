@@ -1,7 +1,5 @@
 """Field declarations and field types that the tables of several records share, such as Raft indexes and times."""
 
-from __future__ import annotations
-
 from pyconsul.codec.fields import ANY, TEXT, UNSIGNED, Field, Kind, binary
 from pyconsul.codec.times import format_time, pack_time, parse_time, unpack_time
 

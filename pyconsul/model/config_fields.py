@@ -6,8 +6,6 @@ list, and ``{type}`` is a map with arbitrary keys. An empty or zero value counts
 and for numbers marked with ``!``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import isfinite
 from typing import Any

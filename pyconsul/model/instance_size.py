@@ -4,8 +4,6 @@ In a health response and in a snapshot, each check has a copy of its service's n
 a product, and a registration of 1 MB could stand for a response of gigabytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The fields of a member of the gossip pool in JSON."""
 
-from __future__ import annotations
-
 from pyconsul.codec.fields import INTEGER, TEXT, TEXT_MAP, Field
 
 MEMBER = (

@@ -1,7 +1,5 @@
 """The fields of a service's ``Proxy`` object. It is stored in JSON form, so there is no record class for it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.codec.field_table import NOT_IN_PROTOBUF

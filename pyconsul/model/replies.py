@@ -3,8 +3,6 @@
 These objects need tables because some of their fields have different types in JSON and in MessagePack.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.codec.fields import ANY, BYTES, DURATION, list_of, nested

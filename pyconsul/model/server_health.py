@@ -1,7 +1,5 @@
 """The health of one server, as it reports it: whether it can serve fresh reads, and whether it can store entries."""
 
-from __future__ import annotations
-
 import msgspec
 
 NO_LEADER, BEHIND, OUT_OF_SERVICE = "no-leader", "behind", "out-of-service"

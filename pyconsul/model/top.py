@@ -4,8 +4,6 @@ Servers exchange the report in the same JSON form that the endpoint returns. doc
 the fields.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 KEY, SERVICE, NODE = "key", "service", "node"

@@ -1,7 +1,5 @@
 """How an undo of many keys is divided into writes. The command ``kv undo`` must know that as well as the servers."""
 
-from __future__ import annotations
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

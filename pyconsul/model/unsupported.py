@@ -4,8 +4,6 @@ Such config entries and services are accepted, except for writes of intentions w
 the warnings of writes, restores and ``migrate``, and a list on the compatibility page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

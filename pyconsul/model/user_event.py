@@ -1,7 +1,5 @@
 """Consul's format for user events in Serf: the name ``consul:event:NAME`` and a MessagePack map."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.codec.field_table import (

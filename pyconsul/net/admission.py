@@ -1,7 +1,5 @@
 """Admission control for a port: limits connections per address, and refuses all while file descriptors are short."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -5,8 +5,6 @@ working peers send or read a whole message within moments. The time limit applie
 ``expire``: the server port does, while the HTTP server has its own timeouts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 BYTES_MAX = 128 * 1024 * 1024

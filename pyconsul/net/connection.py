@@ -1,7 +1,5 @@
 """A connection with message frames. The frames of one event loop iteration are sent together."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque

@@ -1,7 +1,5 @@
 """Connects to a server port, with error messages like Consul's."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

@@ -3,8 +3,6 @@
 Only the bytes that the socket does not accept at once go through the transport's buffer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 

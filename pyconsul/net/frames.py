@@ -4,8 +4,6 @@ The length is big-endian and does not include itself. Only pyconsul's own protoc
 share the port, have their own framing after the first byte.
 """
 
-from __future__ import annotations
-
 from pyconsul.errors import DecodeError
 
 TLS_PROTOCOL = 3

@@ -1,7 +1,5 @@
 """TCP keepalive: detects a peer that vanished without closing, after a power loss or when a firewall drops the flow."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 

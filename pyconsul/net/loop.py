@@ -1,7 +1,5 @@
 """Selects the event loop for agents: uvloop if it is installed, and otherwise asyncio's own."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future

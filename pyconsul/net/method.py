@@ -1,7 +1,5 @@
 """Declares a method of pyconsul's own RPC: the types of argument and result, and the format that introduced it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 from typing import Any, cast, get_args

@@ -3,8 +3,6 @@
 All of pyconsul's clients that support proxies use this module. See docs/reference/outbound-http.md.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from contextlib import suppress

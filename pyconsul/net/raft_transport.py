@@ -8,8 +8,6 @@ timeouts. A new one starts without that backoff. So a stalled connection is repl
 Stalls are detected only on Linux.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -3,8 +3,6 @@
 Only Linux supports this. On other systems no limit is set, and no data is reported as unacknowledged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -5,8 +5,6 @@ their data is only queued, which costs little more than the system call. Writes 
 cost falls into the time slice that causes them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Makes connections to server ports come from ``bind_addr``, or else from the address that the system chooses."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """Short TCP connections for gossip, with one message in each direction."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

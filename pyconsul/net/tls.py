@@ -4,8 +4,6 @@ A step of a handshake takes up to a millisecond of CPU time. asyncio would do th
 iteration of the event loop. Here they are queued in time slices (``system/time_slices.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

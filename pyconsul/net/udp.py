@@ -1,7 +1,5 @@
 """A UDP socket for gossip. Received datagrams are passed to a callback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

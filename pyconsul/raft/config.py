@@ -1,7 +1,5 @@
 """The settings of the Raft core, and the changes to the cluster's membership, which Raft calls its configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

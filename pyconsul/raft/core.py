@@ -7,8 +7,6 @@ messages each. The fields, the queries on them and the changes of role are in st
 few fields may be set, such as ``unsaved_votes``, ``keeps_leader`` and ``check_remaining``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

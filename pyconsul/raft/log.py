@@ -13,8 +13,6 @@ Entries up to ``applying`` were given to the driver for applying.
 ``commit`` may be above ``stable``: a majority of other servers has those entries (Raft dissertation, section 10.2.1).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable, Sequence

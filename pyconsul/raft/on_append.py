@@ -3,8 +3,6 @@
 See the Raft dissertation, sections 3.5 and 10.2.
 """
 
-from __future__ import annotations
-
 from pyconsul.errors import PeerError
 from pyconsul.raft import on_commit, on_config, on_read, on_snapshot
 from pyconsul.raft.config import configurations_in, decode_configuration

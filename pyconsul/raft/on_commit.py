@@ -1,7 +1,5 @@
 """Advances the leader's commit index, and continues a leadership transfer or removal that waits for it."""
 
-from __future__ import annotations
-
 from pyconsul.raft.messages import TimeoutNow
 from pyconsul.raft.progress import Progress
 from pyconsul.raft.state import RaftState

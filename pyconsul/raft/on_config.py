@@ -3,8 +3,6 @@
 See the Raft dissertation, chapter 4 and section 3.10.
 """
 
-from __future__ import annotations
-
 from pyconsul.errors import CallerError, RetryError
 from pyconsul.raft import on_commit, on_read, on_vote
 from pyconsul.raft.config import AddVoter, MembershipChange, changed, encode_configuration

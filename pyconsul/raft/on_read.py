@@ -4,8 +4,6 @@ A round is a number that every append message carries and every reply repeats. W
 no leader of a later term can have existed when round r began. Heartbeats and pending reads start new rounds.
 """
 
-from __future__ import annotations
-
 from pyconsul.raft.messages import ReadIndexReply, ReadIndexRequest, ReadState
 from pyconsul.raft.pending import SentRequest, SharedRound
 from pyconsul.raft.progress import Progress

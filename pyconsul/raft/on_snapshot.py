@@ -4,8 +4,6 @@ The core asks the driver to send one chunk at a time, and continues where the fo
 transfer survives lost messages, and a newer snapshot. Heartbeats continue meanwhile.
 """
 
-from __future__ import annotations
-
 from pyconsul.errors import PeerError
 from pyconsul.raft import on_commit, on_config
 from pyconsul.raft.config import Configurations, configurations_in

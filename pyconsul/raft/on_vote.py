@@ -1,7 +1,5 @@
 """Runs elections: requests, grants and counts pre-votes and votes (Raft dissertation, sections 3.4, 3.6.1 and 9.6)."""
 
-from __future__ import annotations
-
 from pyconsul.raft import on_read
 from pyconsul.raft.messages import ANYTHING, NOTHING, PreVoteReply, PreVoteRequest, VoteReply, VoteRequest
 from pyconsul.raft.pending import Candidacy

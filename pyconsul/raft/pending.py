@@ -1,7 +1,5 @@
 """The work that a server has in progress: proposals, reads, a transfer of leadership, an incoming snapshot."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The leader's view of one follower: what it has, what is in flight, and what to send next."""
 
-from __future__ import annotations
-
 from collections import deque
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """Majority arithmetic for elections, commits and heartbeat rounds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import Enum
 

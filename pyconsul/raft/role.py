@@ -16,8 +16,6 @@ The transitions, with the sections of the Raft dissertation:
   to a vote request that is ignored because a leader is alive (4.2.3).
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -10,8 +10,6 @@ What always holds:
     noop_index        the leader's first own entry: commit_index >= noop_index means an entry of this term is committed
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from pyconsul.raft.config import (

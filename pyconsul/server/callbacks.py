@@ -1,7 +1,5 @@
 """Runs the callbacks of requests, so that a bug in one callback cannot stop replication."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Collects network coordinates and writes them in batches, so that many agents cause few log entries."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The members of the LAN pool as a server sees them: which are servers, and what the catalog should say about each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, Member

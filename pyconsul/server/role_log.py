@@ -1,7 +1,5 @@
 """Logs this server's Raft role, the leader and the configuration in Consul's words, and reacts to a new leader."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

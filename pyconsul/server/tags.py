@@ -4,8 +4,6 @@ Other modules add tags: ``format`` and ``pyconsul`` (formats.py), ``sync_refused
 ``translate_wan_addrs``, ``kv_max_value_size`` and ``txn_max_req_len`` if they are enabled or raised.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ Every request resolves a token, so results are cached until that token, or any p
 cached longer: tokens with the same policies share one, and most changes concern other policies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Autopilot's replicated configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyconsul.model.autopilot import AutopilotConfig

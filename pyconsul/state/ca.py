@@ -1,7 +1,5 @@
 """The Connect CA's table: at most one row, with the configuration and all roots."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -10,8 +10,6 @@ that depend on ACLs are therefore keyed by ``Store.catalog_scope``, or by a weak
 No local version changes with responses from remote datacenters: api/cache/agent_cache.py is for those.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Hashable
 

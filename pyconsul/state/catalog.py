@@ -4,8 +4,6 @@ Names and IDs are case-insensitive and keep the spelling with which their row wa
 which index: docs/reference/http/catalog.md. Writes are in registration.py.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from functools import partial

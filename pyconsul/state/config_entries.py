@@ -1,7 +1,5 @@
 """Stores the service mesh's config entries by kind and name."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import islice

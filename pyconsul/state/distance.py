@@ -1,7 +1,5 @@
 """Sorts catalog records by the round-trip time to their nodes, as estimated from network coordinates."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 

@@ -3,8 +3,6 @@
 The state machine has no clock. It records these effects, and the server handles them after each entry.
 """
 
-from __future__ import annotations
-
 from typing import Any, Union
 
 import msgspec

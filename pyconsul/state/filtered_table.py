@@ -1,7 +1,5 @@
 """A filtered view of a table, for ACL filtering."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator
 
 from pyconsul.state.table import Rows, Table

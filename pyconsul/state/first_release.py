@@ -3,8 +3,6 @@
 Its log entries keep their original meaning, so that a replay yields the state that clients saw acknowledged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyconsul.codec.quote import quote

@@ -1,7 +1,5 @@
 """Records from Consul's snapshots that pyconsul does not serve. They are written back when a snapshot is saved."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -1,7 +1,5 @@
 """The links between gateways and services, derived from config entries and the catalog (docs/design/gateways.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 

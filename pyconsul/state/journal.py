@@ -5,8 +5,6 @@ order. The journal covers keys, tombstones, the index table and every ``Table``,
 or the timeline. Other commands run without it, such as those for a single key, which cannot fail after a first change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ docs/reference/http/sessions.md, "Locks". Every write has the index of its log e
 can keep them.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence

@@ -3,8 +3,6 @@
 The search jumps over the contents of folders, and over keys that the ACL token may not read.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 

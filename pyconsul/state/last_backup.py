@@ -1,7 +1,5 @@
 """Tracks the time of the last backup in a KV key, which outlives the snapshot agent until an operator deletes it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

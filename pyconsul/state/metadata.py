@@ -1,7 +1,5 @@
 """Validates node and service metadata, and the metadata filters of prepared queries."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 

@@ -1,7 +1,5 @@
 """The table of prepared queries, with lookup by ID, name and template."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.errors import ApplyError

@@ -1,7 +1,5 @@
 """Renders prepared query templates. A template is one stored query that answers all names with a common prefix."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

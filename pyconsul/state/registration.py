@@ -4,8 +4,6 @@ The methods change the tables directly. ``register`` may raise ApplyError halfwa
 to undo that. Rules: docs/reference/http/catalog.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

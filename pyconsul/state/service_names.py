@@ -5,8 +5,6 @@ the old name until they are written again. A token that may read all these names
 So it can share its results with all other such tokens (``Store.for_service``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import NamedTuple
 

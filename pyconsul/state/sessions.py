@@ -3,8 +3,6 @@
 Rules: docs/reference/http/sessions.md. TTLs and lock-delays are handled by the server (effects.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from itertools import islice
 

@@ -4,8 +4,6 @@ A registration gives each check its service's own name and list of tags. A snaps
 and so would the memory of a server that has loaded it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

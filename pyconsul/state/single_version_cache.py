@@ -1,7 +1,5 @@
 """A cache for values that all become outdated at once, such as lists of keys, which any write of a key outdates."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from pyconsul.state.cache import Cache

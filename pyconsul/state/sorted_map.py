@@ -4,8 +4,6 @@ The names are divided into blocks of up to 1,024. Taking a consistent slice, rem
 inner blocks as a whole. A block that is part of a slice is copy-on-write.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain

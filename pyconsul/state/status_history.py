@@ -14,8 +14,6 @@ compares those rows with the catalog, so neither a rollback nor an intermediate 
 from the entry's audit header. The entries into which the deregistration of a large node is split have no such header.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from struct import Struct
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """A sorted table of immutable rows with secondary indexes. Used for most records, but not for keys (kv.py)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import Any, Protocol
 from weakref import ref

@@ -4,8 +4,6 @@ A tombstone is the deleted key or prefix, and the index of the delete. A later d
 command in the log removes it some time later. Rules: docs/reference/http/keys.md, "Index of key reads".
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Serializes IO on small files with several writers, such as persisted services or the gossip keyring."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

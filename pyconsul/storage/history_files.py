@@ -4,8 +4,6 @@ Snapshots also contain these pages, so the files are never synced and are delete
 ``Guard``, because an error here must not stop writes to the Raft log.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

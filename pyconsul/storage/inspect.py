@@ -1,7 +1,5 @@
 """Dumps a log for ``pyconsul debug wal DIR``. Changes and locks nothing, and continues after corruption."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Union

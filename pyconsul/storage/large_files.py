@@ -3,8 +3,6 @@
 An fsync of the log waits for all of the disk's pending IO, and 100 MB at once would delay it by 0.1 s or more.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import IO
 

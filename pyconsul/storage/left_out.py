@@ -5,8 +5,6 @@ complete Raft directory, ``diverged/left-out-TERM-INDEX``, named after the serve
 operator deletes it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress

@@ -8,8 +8,6 @@ without a complete batch, continues after the last batch or the newest snapshot,
 safe only for a single server: in a cluster, the other servers rely on the votes and entries that are lost.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from zlib import crc32
 

@@ -1,7 +1,5 @@
 """``raft/peers.json``: recovers a cluster that has permanently lost quorum (docs/reference/recovery.md)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

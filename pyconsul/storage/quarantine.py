@@ -5,8 +5,6 @@ of the diverged state. All methods block and may raise StorageError. Such an err
 stop a running server.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

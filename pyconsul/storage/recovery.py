@@ -26,8 +26,6 @@ Before anything but temporary files is changed, this module and raft_storage.py 
 The file ``accept-loss`` (log_end.py) waives the last of these checks, and the one against ``log-end``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -4,8 +4,6 @@ XFS and tmpfs reserve no blocks. On btrfs, ``f_bfree`` may exceed ``f_bavail``, 
 difference.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from functools import lru_cache

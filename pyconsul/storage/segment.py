@@ -7,8 +7,6 @@ written only after the one before it was synced, so only the last batch of the l
 tests/unit/storage/test_segment.py pins the layout.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ Because the list is stored, the operator can remove the setting again. A server 
 snapshot and drops its log up to there, so that servers that join later get the snapshot rather than the entry.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from pathlib import Path

@@ -3,8 +3,6 @@
 The file is sent to other servers unchanged, so that they can verify the original checksum.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import struct

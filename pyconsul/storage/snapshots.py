@@ -5,8 +5,6 @@ The newest two snapshots and any pinned by ``hold`` are retained, unless ``drop_
 may run in a different thread from the log: it uses only its own file, and a lock protects the list of snapshots.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Saves memory by keeping only the disk location of large log entries, whose data is rarely read again."""
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from pyconsul.errors import CorruptionError

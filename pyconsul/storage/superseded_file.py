@@ -3,8 +3,6 @@
 Only version 0.7.0 writes it. Later versions obey it, so that an upgrade does not start a second cluster.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pyconsul.errors import SupersededError

@@ -3,8 +3,6 @@
 Operators may write such files by hand, so they are decoded by codec/text.py.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pyconsul.codec.text import decode_text

@@ -3,8 +3,6 @@
 Each ``append`` writes one batch and syncs it. Memory is updated only after the sync, so a failed write changes nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from pathlib import Path

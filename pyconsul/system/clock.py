@@ -1,7 +1,5 @@
 """Clock and randomness as injected dependencies, so that tests and the simulator can replace them."""
 
-from __future__ import annotations
-
 import random as _random
 import time as _time
 import uuid

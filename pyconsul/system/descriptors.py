@@ -6,8 +6,6 @@ servers, and below that a reserve for inbound connections from other agents. API
 any connection whose descriptor ``is_reserved``.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """A portable ``fsync`` that makes written data durable, even on macOS."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

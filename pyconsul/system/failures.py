@@ -1,7 +1,5 @@
 """Confines an unexpected exception to the request, connection or callback in which it happened, and logs it."""
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ However long such a delay is, it uses up at most one step of a timeout, and the 
 queue runs before the timer fires. So a busy agent does not blame its peers for its own backlog.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ nor acquire an inherited mutex, which another thread may have held during the fo
 process IDs, because servers that fork in C, such as uWSGI, may run none of Python's fork hooks.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

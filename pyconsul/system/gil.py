@@ -4,8 +4,6 @@ Python takes the GIL from a thread only if that has held it for 5 ms without a b
 each iteration, but takes it back before a waiting thread has woken up. That thread can starve for hundreds of steps.
 """
 
-from __future__ import annotations
-
 import asyncio
 from time import monotonic, sleep
 

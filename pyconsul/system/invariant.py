@@ -1,7 +1,5 @@
 """An assertion that stays on in production (``assert`` vanishes under ``python -O``)."""
 
-from __future__ import annotations
-
 from pyconsul.errors import InvariantError
 
 

@@ -4,8 +4,6 @@ docs/reference/limits.md lists the limits that an operator can set or plan for. 
 enough.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from time import monotonic

@@ -4,8 +4,6 @@
 logs/log_lines.py formats the line.
 """
 
-from __future__ import annotations
-
 
 def pairs(**values: object) -> dict[str, object]:
     """Returns the ``extra`` argument that attaches key-value pairs to a log record. Exceptions become their text."""

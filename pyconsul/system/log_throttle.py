@@ -1,7 +1,5 @@
 """Decides whether a message that could repeat endlessly is logged: only once, or once per interval."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from math import inf
 

@@ -1,7 +1,5 @@
 """Detects missing loopback addresses. Linux has all of 127.0.0.0/8, but macOS has only 127.0.0.1 by default."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterable

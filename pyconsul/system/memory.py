@@ -1,7 +1,5 @@
 """Reads this process's memory usage and memory limit from Linux's ``/proc`` and cgroup files."""
 
-from __future__ import annotations
-
 import mmap
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A limit on memory that several owners share, and that is freed only when the last of them lets go."""
 
-from __future__ import annotations
-
 
 class MemoryBudget:
     """A number of bytes, of which ``used`` are reserved."""

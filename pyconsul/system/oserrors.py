@@ -1,7 +1,5 @@
 """Operating system errors, worded as Go does: ``open x: no such file or directory``."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -5,8 +5,6 @@ The event loop's own pipe support is unsuitable. uvloop gives the child sockets,
 thread's file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 

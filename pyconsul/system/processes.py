@@ -1,7 +1,5 @@
 """Runs child processes: script checks, watch handlers and remote exec."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

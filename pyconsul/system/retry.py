@@ -1,7 +1,5 @@
 """How long to wait before the next attempt: exponential backoff with a cap and jitter."""
 
-from __future__ import annotations
-
 import os
 import random as _random
 from typing import TYPE_CHECKING, NamedTuple

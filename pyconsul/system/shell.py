@@ -1,7 +1,5 @@
 """Chooses the shell that runs the child command of ``pyconsul lock`` and the handlers of watches."""
 
-from __future__ import annotations
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping

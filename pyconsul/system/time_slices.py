@@ -11,8 +11,6 @@ A "large step" is a part of a long job, such as one chunk of a large response, t
 waits for one with ``TimeSlices.next``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterable, Iterator, Sequence

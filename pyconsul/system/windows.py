@@ -1,7 +1,5 @@
 """What the clients and the commands do differently on Windows. Agents do not run there."""
 
-from __future__ import annotations
-
 import sys
 import time
 

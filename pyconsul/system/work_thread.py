@@ -4,8 +4,6 @@ Each kind of work that can pile up has its own threads, so that it delays no oth
 these threads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Each key of the two tables holds metric names, separated by spaces, in which ``*`` is a wildcard.
 """
 
-from __future__ import annotations
-
 DIFFERENT = {
     "raft.leader.lastContact": (
         "The heartbeat interval is subtracted, because an idle leader of pyconsul contacts its followers less often "

@@ -1,7 +1,5 @@
 """Renders metrics as JSON objects, in Prometheus' text format, as statsd lines, and as the dump of SIGUSR1."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime

@@ -5,8 +5,6 @@ before the key was last evicted, which is at most ``1 / KEPT`` of each measure's
 always has a row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from heapq import nlargest
 

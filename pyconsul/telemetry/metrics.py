@@ -4,8 +4,6 @@ Instrumented code keeps its ``Count`` or ``Sample``, and adds to it once per bat
 sets the gauges and calls ``end_interval`` regularly.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import deque

@@ -5,8 +5,6 @@ that clients cannot exhaust memory through their cardinality.
 A metric that Consul also has keeps Consul's meaning, unit, kind and labels, unless differences.py lists it.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 GAUGE, COUNTER, SAMPLE = "gauge", "counter", "sample"

@@ -1,7 +1,5 @@
 """Applies the ``telemetry`` settings that decide which metrics are exported, and under which names."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyconsul.telemetry.names import GAUGE, Metric

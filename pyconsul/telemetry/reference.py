@@ -1,7 +1,5 @@
 """Generates the Markdown reference of all metrics, which packaging/reference.py puts into docs/reference/metrics.md."""
 
-from __future__ import annotations
-
 import sys
 
 from pyconsul.telemetry.differences import ABSENT, DIFFERENT

@@ -3,8 +3,6 @@
 ``plugin.py`` is the pytest plugin. pytest loads this package in every run, so it imports nothing until it is used.
 """
 
-from __future__ import annotations
-
 from pyconsul.system.lazy_exports import lazy_exports
 
 TYPE_CHECKING = False

@@ -4,8 +4,6 @@ The first argument names a file with the unreachable addresses. The file is read
 takes effect at once. HTTP clients can always reach the agent. The agent exits when its standard input closes.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

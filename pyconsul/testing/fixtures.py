@@ -4,8 +4,6 @@ The ``shared_*`` fixtures have module scope, so tests must leave their clusters 
 active, ``CONSUL_HTTP_ADDR`` points to its first server, and the environment variables for tokens and TLS are unset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

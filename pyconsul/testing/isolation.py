@@ -1,7 +1,5 @@
 """Keeps tests away from the user's own agent, by replacing the environment variables that clients read."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ with pyconsul.testing.cluster() as consul:
     assert consul.client.kv["greeting"] == b"hello"  # the others go on
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The server-only parts of the API for a server in memory, which has a change feed but no peers and no WAN."""
 
-from __future__ import annotations
-
 from typing import Any, NoReturn
 
 from pyconsul.api.context import Api, ServerParts

@@ -1,7 +1,5 @@
 """Runs tests that were written for the in-memory server against an external Consul, as with ``pytest --consul=env``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -4,8 +4,6 @@ While a fixture is in use, ``CONSUL_HTTP_ADDR`` points to its server, so that an
 variables for tokens and TLS are unset. With ``--consul=env``, ``consul_server`` keeps the user's own variables.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

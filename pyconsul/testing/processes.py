@@ -11,8 +11,6 @@ to stdout when the cluster is closed, which pytest shows for failed tests. Every
 says what was expected.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import http.client

@@ -1,7 +1,5 @@
 """Saved histories: what is judged good and bad."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

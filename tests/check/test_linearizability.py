@@ -1,7 +1,5 @@
 """The checker itself: histories that are known to be good and bad, and random ones made good or broken on purpose."""
 
-from __future__ import annotations
-
 import random
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """The checker of streams accepts what a correct server may send, and finds each kind of fault."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Inputs too long to be kept as files: what a client or a peer may send in one piece, chosen to make work."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

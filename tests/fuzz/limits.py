@@ -3,8 +3,6 @@
 Lines are counted instead of seconds, so that a busy machine gives the same result.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tracemalloc
 

@@ -3,8 +3,6 @@
 Most values come from a few ordinary ones, so that commands meet each other's records. The others are extreme.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from functools import cache

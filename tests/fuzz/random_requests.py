@@ -3,8 +3,6 @@
 Whatever command a handler makes of them goes to ``Replicas``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

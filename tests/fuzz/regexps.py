@@ -1,7 +1,5 @@
 """Finds the product's regular expressions, and derives from each the texts that could make it backtrack."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

@@ -1,7 +1,5 @@
 """Inputs that once cost too much, or get deep into a parser: none of them costs much, and none is a surprise."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ Each input is sent whole and in two pieces. Nothing may be logged as an error, n
 plain request on another connection is answered afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -3,8 +3,6 @@
 The states are also compared with those under another PYTHONHASHSEED. TEST_SEED selects other seeds.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

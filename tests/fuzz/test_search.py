@@ -8,8 +8,6 @@ Work inside C code counts as one line, so this search also limits CPU time, gene
 not do, because it cannot see where the program yields to the event loop.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import time

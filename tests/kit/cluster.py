@@ -7,8 +7,6 @@
 Node IDs and election timeouts are the same in each run. Each start of a server gives it a new port.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

@@ -3,8 +3,6 @@
 Messages and saves take a little virtual time, so that timers fire also while a test writes without a pause.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import itertools

@@ -13,8 +13,6 @@ The same state is reached as a client agent does (``forward``), by Consul's RPC 
 Tests construct no ``Api``, ``App`` or ``ForwardedHttp`` themselves, and read headers only with ``headers_of``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Iterable, Mapping

@@ -20,8 +20,6 @@ faults              an agent's ``kill9`` and ``pause``; in tests/support, netns.
 Agents are forked where that is possible (processes_forking.py), so a cluster of its own costs a test little.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

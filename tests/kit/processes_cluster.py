@@ -1,7 +1,5 @@
 """Clusters of processes that hold on a busy machine: patient with a starved server, and synced before a test begins."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

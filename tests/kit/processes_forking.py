@@ -8,8 +8,6 @@ A new interpreter is still started
 - under coverage, on other systems than Linux, and with PYCONSUL_TEST_NO_FORK=1.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

@@ -12,8 +12,6 @@ test or in an async fixture. Work takes no time: no time slice ends by itself, a
 clock. It also stands still during a job of ``run_in_executor``, but not for other threads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import time

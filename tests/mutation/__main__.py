@@ -1,7 +1,5 @@
 """Measures which share of mutmut's mutants a package's own tests kill. Exits with 1 if a score is below the goal."""
 
-from __future__ import annotations
-
 import argparse
 import importlib.metadata
 import os

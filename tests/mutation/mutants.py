@@ -3,8 +3,6 @@
 Not mutated: annotations, decorators, calls of ``logger``, ``len`` and ``isinstance``, and an ``invariant``'s message.
 """
 
-from __future__ import annotations
-
 import difflib
 import textwrap
 from collections import Counter

@@ -6,8 +6,6 @@ the tests that call it. That misses what happens at import, so such mutants get 
 Processes that a test starts do not see the mutant. A test that exceeds its time limit kills it.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib.util
 import json

@@ -1,7 +1,5 @@
 """``doctor`` says that ACLs hide all services from DNS exactly when DNS finds none."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import dns.message

@@ -5,8 +5,6 @@ that began with it, an example with every field set, and what the fields of this
 changed: somebody has such data, or still sends it. A message's lines go once neither of the last two releases sends it.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 from collections.abc import Callable, Iterator, Mapping

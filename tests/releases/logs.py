@@ -11,8 +11,6 @@ end with their node or check, transactions that fail half way, a history of keys
 end with bursts that chance would not produce: a flapping check, and rapid writes while the clock is set back.
 """
 
-from __future__ import annotations
-
 import gzip
 import sys
 from binascii import hexlify, unhexlify

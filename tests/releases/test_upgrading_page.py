@@ -1,7 +1,5 @@
 """The changelog or older-releases.md warns of every setting that an earlier release ignored and this version obeys."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Versions and data formats count up."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from itertools import pairwise

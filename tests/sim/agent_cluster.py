@@ -7,8 +7,6 @@ Run one seed and see its story, with the agents' log:
     python -m tests.sim.agent_cluster SEED [--faults KIND:ROLE,KIND:ROLE] [--bound SECONDS] [--acls]
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """For the tests of the simulators."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

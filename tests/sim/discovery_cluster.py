@@ -6,8 +6,6 @@ Run one seed and see its story, with the agents' log:
     python -m tests.sim.discovery_cluster SEED [--faults KIND:ROLE ...]
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 

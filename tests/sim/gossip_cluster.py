@@ -6,8 +6,6 @@ in the model: reordering within a stream, changed bytes (the codec's tests have 
 speeds.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from collections.abc import Callable, Iterable

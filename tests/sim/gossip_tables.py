@@ -6,8 +6,6 @@ as its lower bound. Serf: an event passed on to k members in each round has reac
 rounds, where loss makes k smaller.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 from collections.abc import Iterator

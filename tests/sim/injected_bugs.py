@@ -7,8 +7,6 @@ the search even if the expected violation follows: a server that has stopped mak
 Any change of the code may make it an ordinary one: then the search begins anew, and prints the seed to note.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 import re

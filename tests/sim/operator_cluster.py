@@ -6,8 +6,6 @@ Run one seed and see its story, with the agents' log:
     python -m tests.sim.operator_cluster SEED [--plan FOUNDING[:MISTAKE] STEP[:MISTAKE] ...]
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The actions of everyday maintenance all at once, with a failing store, slow engines and too few addresses."""
 
-from __future__ import annotations
-
 from tests.sim.overlay_machine import Machine
 from tests.sim.overlay_maintenance import ON_CONTAINERS, OUTAGES, SUBNETS, Maintenance
 

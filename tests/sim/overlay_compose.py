@@ -1,7 +1,5 @@
 """Three simulated Docker hosts run one Compose project, against a model of what its users expect."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from contextlib import suppress
 from typing import NamedTuple

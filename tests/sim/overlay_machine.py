@@ -1,7 +1,5 @@
 """A simulated Docker host whose containers outlast a stop, and whose agent, plugin and engine fail separately."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Everyday actions on three simulated Docker hosts, one at a time, against a model of Docker's own overlay driver."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from copy import deepcopy

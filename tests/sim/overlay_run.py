@@ -1,7 +1,5 @@
 """One run of three simulated Docker hosts: what users do, the disasters, and the invariants."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from itertools import combinations

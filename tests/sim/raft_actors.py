@@ -1,7 +1,5 @@
 """Who acts on the servers of the core's simulator: clients, an operator, and the nemesis."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyconsul.errors import PyconsulError

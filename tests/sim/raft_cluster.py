@@ -11,8 +11,6 @@ Not in the model: bits that flip in memory or on disk, disks that lie about a sy
 Run one seed and see its story:  python -m tests.sim.raft_cluster SEED
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random

@@ -1,7 +1,5 @@
 """What a simulated server of the core's simulator keeps: its state machine, and a disk that outlives it."""
 
-from __future__ import annotations
-
 import hashlib
 
 from pyconsul.raft.messages import NORMAL, Entry, HardState, SnapshotMeta

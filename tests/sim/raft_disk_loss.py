@@ -6,8 +6,6 @@ too. The victim comes back when no election or leader of its forgotten terms is 
 still: nobody could tell it that this leader was replaced.
 """
 
-from __future__ import annotations
-
 import random
 from typing import TYPE_CHECKING
 

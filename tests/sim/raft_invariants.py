@@ -1,7 +1,5 @@
 """What must never be seen of consensus cores. Raises Violation at once."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyconsul.raft.core import Raft, RaftRole

@@ -1,7 +1,5 @@
 """One server of the core's simulator: the core, a driver around it, and its disk, over all its lives."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable

@@ -8,8 +8,6 @@ has no real gossip; ``cores``: the consensus core alone. What was run so far is 
 is cut short (Ctrl-C, SIGTERM).
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -5,8 +5,6 @@ that the server uses, on virtual time), a clock that may run at another speed th
 when the nemesis wants it. What the server gives to threads runs here too, after a delay, as one step.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -10,8 +10,6 @@ Run one seed and see its story:
     python -m tests.sim.server_cluster SEED [--without KIND,KIND] [--seconds N] [--gossip members|hearsay]
 """
 
-from __future__ import annotations
-
 import argparse
 
 from tests.sim.runtime import Violation

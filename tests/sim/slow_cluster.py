@@ -6,8 +6,6 @@ Run one seed and see its story, with the agents' log:
     python -m tests.sim.slow_cluster SEED [--event EVENT]
 """
 
-from __future__ import annotations
-
 import argparse
 
 from tests.sim.agents.all_slow import SlowSimulation

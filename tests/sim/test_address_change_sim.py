@@ -1,7 +1,5 @@
 """Servers that move, and clones (docs/design/gossip.md, "A server at a new address")."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Seeds of whole simulated agents. TEST_SEED selects others. A failure names the command that repeats it."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """A cluster of ours beside one of Consul, whose agents are our core with Consul's merge check."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

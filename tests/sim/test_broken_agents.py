@@ -2,8 +2,6 @@
 that is meant for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Deliberate bugs on the way from a health check to a load balancer. The simulator must find each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

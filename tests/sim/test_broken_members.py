@@ -1,7 +1,5 @@
 """Deliberate bugs in gossip and around it, each of which the simulator of whole servers must find."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

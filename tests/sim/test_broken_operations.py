@@ -1,7 +1,5 @@
 """Deliberate bugs in how a cluster is founded, changed and restored. The simulated operator must find each."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

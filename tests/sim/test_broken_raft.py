@@ -4,8 +4,6 @@ What this guards is the simulator: a checker that has never convicted anybody pr
 rarer accident than a few hundred short seeds bring (patience with a working leader, for one) have unit tests instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

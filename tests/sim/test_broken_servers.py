@@ -4,8 +4,6 @@ What a run is judged by is only worth something if it notices; so every line tha
 got wrong here once.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from functools import partial

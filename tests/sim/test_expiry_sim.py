@@ -3,8 +3,6 @@
 Three servers cross each limit twice while clients read and write, and the leader restarts in between.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Replays the seeds that have ever failed (seeds.toml), and checks that the tests of their scenarios exist."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

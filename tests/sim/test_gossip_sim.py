@@ -4,8 +4,6 @@ TEST_SEED selects other seeds, except for outcomes that are only likely: that a 
 is probed during a short pause, and that all hear of a leave in time.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.gossip.messages import STATE_DEAD, STATE_SUSPECT

@@ -1,7 +1,5 @@
 """How often timers and messages wake agents that get no requests. It decides the CPU time of an idle agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 

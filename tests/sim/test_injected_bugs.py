@@ -1,7 +1,5 @@
 """In each simulator, a deliberate bug counts as found only by its expected violation, never by a mistake in the bug."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

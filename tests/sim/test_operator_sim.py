@@ -1,7 +1,5 @@
 """Plans of the simulated operator. TEST_SEED selects other seeds. A failure names the command that repeats it."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """Docker hosts share networks while plugins and machines die, the store fails, and all of them want the same names."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 TEST_SEED selects another range of seeds.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Whole agents after a recovery with ``peers.json``: no cluster gives way to another, and both raise the alarm."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 

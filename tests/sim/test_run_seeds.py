@@ -1,7 +1,5 @@
 """The program behind ``make sim``."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Scripted scenarios of seeds that have failed (seeds.toml). No random fault is needed to bring them about."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterator

@@ -4,8 +4,6 @@ The process alone, or the machine with what was not synced. It must start again,
 acknowledged; the checker of the simulator looks on.
 """
 
-from __future__ import annotations
-
 import os
 import random
 

@@ -1,7 +1,5 @@
 """Single happenings among members, end to end: gossip, the catalog, Raft."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

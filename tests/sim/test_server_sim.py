@@ -4,8 +4,6 @@ All but the first 2 belong to the slow run, which takes 20 others, too; the soak
 TEST_SEED selects other seeds. A failure names the command that repeats it.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

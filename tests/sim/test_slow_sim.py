@@ -1,7 +1,5 @@
 """Reactions to slowness do no harm where all servers are slow. TEST_SEED selects other seeds."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

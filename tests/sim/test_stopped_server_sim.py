@@ -4,8 +4,6 @@ The holder trusts its session until the TTL has passed, so no contender may get 
 whichever server leads removes the stopped one. TEST_SEED selects other seeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 

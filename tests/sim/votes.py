@@ -1,7 +1,5 @@
 """Who voted for whom: a server votes once in a term, and knows it after a restart (Raft dissertation, section 3.4)."""
 
-from __future__ import annotations
-
 from pyconsul.raft.messages import AnyMessage, VoteReply, VoteRequest
 from tests.sim.runtime import Violation
 

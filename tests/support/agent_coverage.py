@@ -3,8 +3,6 @@
 Tests end their agents with SIGKILL, and coverage.py saves its data only when a process exits by itself.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Which browser the tests of the page drive, how it is started, and in which sizes."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

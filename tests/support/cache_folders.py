@@ -1,7 +1,5 @@
 """Folders with downloads or builds that workers and test runs share."""
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Mocks of clouds on loopback, and an environment in which no real one is asked."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Calls methods as a client agent of Consul does: over yamux, in the older MessagePack."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from typing import Any, Self

@@ -1,7 +1,5 @@
 """A server port with an API in memory behind it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

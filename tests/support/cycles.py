@@ -1,7 +1,5 @@
 """Checks that closed connections leave no reference cycles, which would leak once they are frozen."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

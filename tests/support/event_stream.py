@@ -1,7 +1,5 @@
 """Reads Server-Sent Events for tests, independently of the parser in the Python client."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Three copies of docs/examples/service.py, each at a client agent of three servers with ACLs, under a nemesis."""
 
-from __future__ import annotations
-
 import math
 import random
 import signal

@@ -1,7 +1,5 @@
 """``pyconsul agent`` with the planted fault that its first argument names. Most are set off by SIGUSR2."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import signal

@@ -1,7 +1,5 @@
 """Plants an unexpected exception in a function."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Subscribers of the change feed that behave like Consul's client agents, at servers without sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Histories of real clients: recorded from several threads, saved as lines of JSON, and judged afterwards."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random

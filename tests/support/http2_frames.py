@@ -1,7 +1,5 @@
 """A client's HTTP/2 frames, made by hand."""
 
-from __future__ import annotations
-
 from pyconsul.rpc.wire import http2
 
 REQUEST = [(":method", "POST"), (":scheme", "http"), (":path", "/a/b"), (":authority", "x")]

@@ -1,7 +1,5 @@
 """An HTTPS port with an API in memory behind it, and certificates for it and its clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """An identity provider for auth methods: it signs JWTs and serves its keys."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """A program that writes to a server while something else happens to it."""
 
-from __future__ import annotations
-
 import threading
 
 from pyconsul.client import txn

@@ -5,8 +5,6 @@ pairs of (operations done, state) so that nothing is tried twice. An operation w
 effect at any later time, or never.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from math import inf

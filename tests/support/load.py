@@ -1,7 +1,5 @@
 """Clients that use a cluster while a test changes it. history.py checks afterwards what they saw."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import random

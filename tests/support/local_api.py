@@ -1,7 +1,5 @@
 """Lets tests call the HTTP API of an in-memory server directly, without a socket."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Forms of a jwt auth method's ``Config``, and what Consul makes of them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 USUAL = {"BoundAudiences": ["consul"], "ClaimMappings": {"team": "the-team"}}

@@ -1,7 +1,5 @@
 """Markers for single cases of a parametrized test."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from typing import Any
 

@@ -5,8 +5,6 @@ others have their old content, or zeros. Creations, renames and removals happen 
 simulated: half-written sectors, bytes that change by themselves, and syncs that do nothing.
 """
 
-from __future__ import annotations
-
 import copy
 import errno
 import os

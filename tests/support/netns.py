@@ -3,8 +3,6 @@
 The bridge lives in a namespace of its own, so that nothing of the machine's own network is touched.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

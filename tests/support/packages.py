@@ -1,7 +1,5 @@
 """The files for users, built from the current sources as ``dev.py`` does it, and kept until a source changes."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 A test that binds such an address itself, or takes an ``AddressBlock``, needs no mark.
 """
 
-from __future__ import annotations
-
 import errno
 import sys
 from collections.abc import Generator

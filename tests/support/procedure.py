@@ -7,8 +7,6 @@ At the end of the block, the test must have used each command and each block of 
 If the page shows an output below a command, the command must print it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A real Prometheus, on the address of an agent."""
 
-from __future__ import annotations
-
 import json
 import urllib.error
 import urllib.parse

@@ -13,8 +13,6 @@ The first line of a fenced block says what the reader does with it:
 Other blocks are not run. ``shown_output.is_shown`` says how outputs are compared.
 """
 
-from __future__ import annotations
-
 import codeop
 import io
 import os

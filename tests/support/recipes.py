@@ -1,7 +1,5 @@
 """A use of all recipes by the blocking client, for any kind of server."""
 
-from __future__ import annotations
-
 import queue
 import socket
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A port that stands for an agent that is down."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager

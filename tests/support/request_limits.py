@@ -1,7 +1,5 @@
 """Changes ``limits.request_limits`` of a running agent, also of Consul, and reads its metric."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

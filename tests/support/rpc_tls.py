@@ -1,7 +1,5 @@
 """Agents that call each other over TLS."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 SETTINGS = """

@@ -3,8 +3,6 @@
 It is fixed, so that every run tries the same inputs. To try others, set the environment variable TEST_SEED to a number.
 """
 
-from __future__ import annotations
-
 import os
 
 DEFAULT_SEED = 0

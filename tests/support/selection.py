@@ -3,8 +3,6 @@
 A run that names a path or has ``-k`` includes those tests, unless they are also slow.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A clock for tests."""
 
-from __future__ import annotations
-
 
 class SetClock:
     """A fake clock that stays at the time it is set to."""

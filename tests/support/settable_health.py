@@ -1,7 +1,5 @@
 """A ``HealthApi`` that a test sets."""
 
-from __future__ import annotations
-
 from pyconsul.errors import NoLeaderError
 from pyconsul.server.backend import AlwaysHealthy, ReadMode
 

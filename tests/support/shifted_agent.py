@@ -5,8 +5,6 @@ gossip and the event loop keep the machine's time, so that nobody seems silent a
 the event loop between two looks at the clock sleeps less here. Lifetimes are the real ones.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import sys

@@ -1,7 +1,5 @@
 """The test's end of shifted_agent.py."""
 
-from __future__ import annotations
-
 import mmap
 import sys
 from pathlib import Path

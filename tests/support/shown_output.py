@@ -1,7 +1,5 @@
 """Compares what a command or an example prints with the output that a page of the manual shows for it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

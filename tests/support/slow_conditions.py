@@ -1,7 +1,5 @@
 """What a seed decides: how all servers are slow, and one ordinary event. For real processes and for the simulator."""
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import dataclass

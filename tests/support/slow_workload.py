@@ -1,7 +1,5 @@
 """The applications at one client agent, and the figures of what they get. For real processes and for the simulator."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

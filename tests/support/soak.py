@@ -3,8 +3,6 @@
 It is 1 by default. ``.ci/environment.sh`` sets it for CI's short form.
 """
 
-from __future__ import annotations
-
 import os
 
 

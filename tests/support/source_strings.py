@@ -1,7 +1,5 @@
 """The texts that a program can print, taken from its source."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """What a call costs, counted instead of timed: the same on every machine."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from types import CodeType, FrameType

@@ -16,8 +16,6 @@ value, or with None for a delete. The lines of a history, by their ``kind``:
   (``index``, ``view``), ``change`` (``index``, ``changes``), ``heartbeat`` (``index``), and ``reset`` (``at``).
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass

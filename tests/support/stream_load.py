@@ -1,7 +1,5 @@
 """Writers and followers of ``/v1/stream`` that use a cluster while a test breaks it. stream_history.py checks them."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

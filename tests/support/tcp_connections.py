@@ -1,7 +1,5 @@
 """Reads a process's TCP connections from Linux's /proc, for tests that wait until a child process has connected."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 ESTABLISHED = "01"

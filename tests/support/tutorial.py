@@ -1,7 +1,5 @@
 """The tutorial's three servers, up to the table of members; on loopback or in network namespaces."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Random changes of catalog and ACLs, and restores, at two servers without sockets."""
 
-from __future__ import annotations
-
 import random
 import zlib
 from typing import Any

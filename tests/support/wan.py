@@ -4,8 +4,6 @@ A site is a bridge and a router in a namespace. This machine has a link of its o
 Not every kernel has netem: so a thread carries the packets between the sites.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import random

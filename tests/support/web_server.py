@@ -1,7 +1,5 @@
 """The standard library's HTTP server, for mocks and for services that agents check."""
 
-from __future__ import annotations
-
 import http.server
 import socketserver
 import sys

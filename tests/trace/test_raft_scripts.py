@@ -19,8 +19,6 @@ showed. RECORD=1 writes the output anew; the difference is then to be reviewed l
     log a                  a's entries as index:term
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

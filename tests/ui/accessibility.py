@@ -1,7 +1,5 @@
 """axe-core's rules of WCAG 2.2 A and AA, asked of the page that is open."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

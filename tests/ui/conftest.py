@@ -4,8 +4,6 @@ Set PYCONSUL_TEST_CHROMIUM to use another browser than chromium-headless-shell o
 or without playwright these tests are skipped and say so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every way in which the web UI changes many keys, on the folder back/."""
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """What the clusters of these tests hold."""
 
-from __future__ import annotations
-
 import base64
 import json
 import struct

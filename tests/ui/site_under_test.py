@@ -1,7 +1,5 @@
 """A browser tab with the page in it, and what must never happen there whatever the test does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import TracebackType

@@ -1,7 +1,5 @@
 """No page says that something is absent while it may be hidden, unread or damaged, or advises on that ground."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

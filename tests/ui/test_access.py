@@ -1,7 +1,5 @@
 """The page of a cluster with access control: logging in, what is hidden and not offered, tokens, policies and roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Maintenance, deregistration and force-leave in the web UI: by which agent, with which token, and in a race."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Addresses in tables stay on one line where there is room, and do not take the room that names need."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Auth methods and binding rules in the web UI, and the locality of tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

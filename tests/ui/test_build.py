@@ -1,7 +1,5 @@
 """What is committed in pyconsul/api/ui/dist is what the sources in ui/ give."""
 
-from __future__ import annotations
-
 import gzip
 import shutil
 import subprocess

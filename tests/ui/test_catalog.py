@@ -1,7 +1,5 @@
 """Nodes, services and checks in the page: order, filters, what changes and what goes while it is looked at."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Moving, renaming and deleting keys that somebody else deletes while the dialog is open."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The page of agents that are configured otherwise: another path, refused requests; and its tree of folders."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Saving a key that somebody else has changed or deleted while it was edited."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What the web pages of others can do with an agent that the browser reaches."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Several datacenters in the page of one agent: chosen in its head, each with data of its own."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

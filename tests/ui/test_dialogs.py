@@ -1,7 +1,5 @@
 """A dialog acts on what it showed or not at all, also with late answers and a second writer."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """What Docker damaged is explained, its cure looked at and made; what changes meanwhile is left alone."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

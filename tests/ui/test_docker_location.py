@@ -1,7 +1,5 @@
 """The Docker page finds the engines' keys wherever and whenever they appear, and the damage among them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Docker page with more than one network, with what is wrong in them, and by keyboard alone."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

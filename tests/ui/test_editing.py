@@ -1,7 +1,5 @@
 """What the page keeps for the person who edits: drafts, bookmarks, what changed, what an import would change."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

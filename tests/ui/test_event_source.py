@@ -1,7 +1,5 @@
 """A browser's own EventSource follows ``/v1/stream``."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from contextlib import closing

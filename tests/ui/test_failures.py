@@ -1,7 +1,5 @@
 """The page while servers stop and leaders change: it says so, keeps what it had, and recovers by itself."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The filters of lists and the global search find what they say, and tell how much that is."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote

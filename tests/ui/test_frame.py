@@ -1,7 +1,5 @@
 """The menu and the width of pages on a phone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What hands expect: where typing goes, what a click beside a link does, what is copied, what can be undone later."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

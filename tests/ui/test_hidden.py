@@ -1,7 +1,5 @@
 """What a token may not see is not said to be missing, and what it has read ends with it or its permission."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

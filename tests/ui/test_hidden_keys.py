@@ -1,7 +1,5 @@
 """Keys that a token may not read are not said to be absent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The past of keys in the page: who changed them when, both values of a change, and ways back."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """The modules of the web UI import each other in no circle."""
 
-from __future__ import annotations
-
 import graphlib
 import re
 

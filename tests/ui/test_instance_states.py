@@ -1,7 +1,5 @@
 """Menus, typed filters, counts and links agree with the API's own filters, on a random catalog."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from itertools import product

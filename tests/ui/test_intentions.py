@@ -1,7 +1,5 @@
 """Intentions in the web UI: the lists, checking a connection, and writes that lose nothing and need permission."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

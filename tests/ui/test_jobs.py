@@ -1,7 +1,5 @@
 """Work on many keys that fails half way: its report is true, names every key, and the work can be finished."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

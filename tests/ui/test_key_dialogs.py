@@ -1,7 +1,5 @@
 """The dialogs and buttons of the key pages act on what they showed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

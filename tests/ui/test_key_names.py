@@ -1,7 +1,5 @@
 """Names of keys that the user types, and the name of an export's file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

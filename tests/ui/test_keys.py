@@ -1,7 +1,5 @@
 """Keys and values in the page: every name, exact bytes and flags, many keys at once."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Folders of more than a page. Most tests make pages short, by changing ``page-size`` in the browser's requests."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

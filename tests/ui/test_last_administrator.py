@@ -1,7 +1,5 @@
 """The only administrator cannot lock everybody out, and one of several can step down."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

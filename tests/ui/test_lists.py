@@ -1,7 +1,5 @@
 """Lists of the page: filters in the address, what lights up, what stays over reloads and on the way back."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """The page "Load": who loads the servers, and what takes their memory."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

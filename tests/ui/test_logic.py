@@ -1,7 +1,5 @@
 """The page's own reasoning, run in the browser it is made for: addresses, bytes, JSON, differences, Docker's keys."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

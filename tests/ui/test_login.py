@@ -1,7 +1,5 @@
 """Logging in and out: what the dialog accepts and says, what ends with a login, and what outlives a new one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Autopilot removes a dead server from the catalog with its services. The pages must not take that for good health."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

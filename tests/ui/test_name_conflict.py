@@ -1,7 +1,5 @@
 """Two agents of one name on the overview."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

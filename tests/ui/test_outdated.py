@@ -1,7 +1,5 @@
 """What the pages say while their data cannot be current: without a leader, with servers that hang, or after errors."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What is wrong, and where: the overview, and the states and tags in the lists of nodes and services."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The web UI with a limited token, of an agent that takes no writes from here, and of one without access control."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Accessibility, keyboard, widths."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -4,8 +4,6 @@ They are written to build/screenshots, which Git ignores, or to the folder that 
 people to look at: nothing compares their pixels. Copy one to docs/images only if a page shows it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

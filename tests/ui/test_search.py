@@ -1,7 +1,5 @@
 """The search over everything: reached by keyboard, and with what is rare before what is plenty."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.parse import quote

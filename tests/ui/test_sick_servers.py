@@ -1,7 +1,5 @@
 """A sick server on the overview, and for ``doctor``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

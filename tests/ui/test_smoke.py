@@ -1,7 +1,5 @@
 """What every run of the tests looks at: each page shows what is in the cluster, and follows it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

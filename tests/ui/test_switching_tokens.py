@@ -1,7 +1,5 @@
 """Another token ends the old login as a logout does. Only the text of an open form outlives it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

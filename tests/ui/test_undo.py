@@ -1,7 +1,5 @@
 """Every change of keys can be undone, and Undo destroys nothing that somebody else has written."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Any

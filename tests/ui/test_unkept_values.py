@@ -1,7 +1,5 @@
 """Before a change removes a value that the history of keys will not hold, the page says so and offers its export."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The comparison of the servers' state on the overview."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

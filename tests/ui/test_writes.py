@@ -1,7 +1,5 @@
 """Outside the pages of keys: a write is what the user saw and chose, happens once, and tells why it has failed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

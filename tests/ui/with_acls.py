@@ -1,7 +1,5 @@
 """A cluster that denies by default, tokens for it, and logging in with them."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from pathlib import Path

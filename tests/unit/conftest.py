@@ -1,7 +1,5 @@
 """For all unit tests: they may run on virtual time, and start no process."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Every command and flag has a description, and every public Python name has a docstring."""
 
-from __future__ import annotations
-
 import inspect
 from functools import cached_property
 

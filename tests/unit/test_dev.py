@@ -1,7 +1,5 @@
 """``dev.py``, by which a checkout is tried."""
 
-from __future__ import annotations
-
 import ast
 import importlib.util
 import os

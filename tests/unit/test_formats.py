@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.formats import FORMAT, RELEASES, format_of

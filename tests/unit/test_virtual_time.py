@@ -1,7 +1,5 @@
 """The event loop of tests/kit/virtual_time.py."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 

@@ -1,7 +1,5 @@
 """A restore drill: restores a snapshot into a temporary server on loopback, and checks the result."""
 
-from __future__ import annotations
-
 import os
 import socket
 import tempfile

@@ -5,8 +5,6 @@ whether the file arrived anyway before it uploads another. A snapshot that fails
 failed.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A snapshot's name holds its time, so the schedule follows from a listing of the storage, and needs no state file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime
 

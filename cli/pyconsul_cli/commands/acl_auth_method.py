@@ -1,7 +1,5 @@
 """The ``pyconsul acl auth-method`` commands, which create, read, update, delete and list ACL auth methods."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import DURATION, STRING, Flag
 from pyconsul_cli.acl_flags import NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, json_body
 from pyconsul_cli.acl_text import AUTH_METHODS

@@ -1,7 +1,5 @@
 """The ``pyconsul acl binding-rule`` commands, which create, read, update, delete and list ACL binding rules."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.acl_flags import NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, full_id, id_flag, json_body
 from pyconsul_cli.acl_text import BINDING_RULES

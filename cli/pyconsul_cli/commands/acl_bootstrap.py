@@ -1,7 +1,5 @@
 """The commands that set up ACL tokens: ``pyconsul acl bootstrap`` and ``pyconsul acl set-agent-token``."""
 
-from __future__ import annotations
-
 from pyconsul_cli.acl_flags import json_body
 from pyconsul_cli.acl_text import TOKENS
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing

@@ -1,7 +1,5 @@
 """The ``pyconsul acl role`` commands, which create, read, update, delete and list ACL roles."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.acl_flags import (
     IDENTITY_FLAGS,

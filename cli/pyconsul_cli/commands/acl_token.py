@@ -1,7 +1,5 @@
 """The ``pyconsul acl token`` commands, which create, read, update, clone, delete and list ACL tokens."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, STRINGS, Flag
 from pyconsul_cli.acl_flags import (
     IDENTITY_FLAGS,

@@ -1,7 +1,5 @@
 """The ``pyconsul agent`` command: a thin wrapper that runs the agent in ``pyconsul.agent``."""
 
-from __future__ import annotations
-
 import gc
 
 from pyconsul.codec.go_flags import FlagError

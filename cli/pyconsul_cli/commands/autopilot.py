@@ -1,7 +1,5 @@
 """The ``pyconsul operator autopilot`` commands, which show autopilot's state and read or change its configuration."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, UINT, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.operator_raft import CONNECT_ERROR, REPEAT

@@ -1,7 +1,5 @@
 """The ``pyconsul catalog`` commands, which list datacenters, nodes and services."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, PAIRS, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing, to_bytes
 from pyconsul_cli.inputs import read_text

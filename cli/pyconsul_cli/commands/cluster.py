@@ -4,8 +4,6 @@ The servers are child processes. Each has its own loopback address (127.0.0.1, 1
 Consul's default ports.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The ``pyconsul connect ca`` commands, which read and replace the configuration of the service mesh's CA."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.inputs import read_object

@@ -1,7 +1,5 @@
 """``pyconsul docker check``: finds and repairs inconsistencies in libnetwork's keys in the KV store."""
 
-from __future__ import annotations
-
 import time
 
 from pyconsul.codec.duration import SECOND

@@ -1,7 +1,5 @@
 """The services of labelled containers, which ``docker-network status`` lists and ``uninstall`` removes."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

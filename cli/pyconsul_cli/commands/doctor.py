@@ -1,7 +1,5 @@
 """``pyconsul doctor``: audits the security and the health of a running cluster, and prints findings with remedies."""
 
-from __future__ import annotations
-
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError
 from pyconsul_cli.command import CliCommand, Context

@@ -1,7 +1,5 @@
 """The ``pyconsul event`` command, which fires a user event."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 

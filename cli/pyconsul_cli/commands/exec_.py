@@ -4,8 +4,6 @@ It stores the job in the KV store below -prefix (by default ``_rexec/``), tied t
 user event. The nodes write their results next to the job.
 """
 
-from __future__ import annotations
-
 import time
 
 from pyconsul.client.http.errors import ClientError

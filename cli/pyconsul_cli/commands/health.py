@@ -1,7 +1,5 @@
 """The ``pyconsul health`` command, which lists a datacenter's failing checks and the services that they affect."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from pyconsul.client.http.errors import ClientError, StatusError

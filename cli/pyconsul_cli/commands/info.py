@@ -1,7 +1,5 @@
 """The ``pyconsul info`` command, which prints an agent's runtime statistics."""
 
-from __future__ import annotations
-
 from pyconsul_cli.command import CliCommand, Context, failing
 from pyconsul_cli.terminal import one_line
 

@@ -1,7 +1,5 @@
 """The ``pyconsul join`` command, which makes an agent join a LAN or WAN gossip pool."""
 
-from __future__ import annotations
-
 from pyconsul.client.http.errors import ClientError, RequestError
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul.codec.join_entry import is_lookup, redact_entry

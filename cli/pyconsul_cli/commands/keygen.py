@@ -1,7 +1,5 @@
 """The ``pyconsul keygen`` command, which prints a new gossip encryption key."""
 
-from __future__ import annotations
-
 from pyconsul_cli.command import CliCommand, Context
 
 KEY_SIZE = 32

@@ -1,7 +1,5 @@
 """The ``pyconsul keyring`` command, which lists and changes the gossip encryption keys of all agents."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.terminal import one_line

@@ -1,7 +1,5 @@
 """The ``pyconsul kv delete`` command, which deletes a key or all keys with a prefix."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, UINT, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.kv_get import one_key_argument, read_keys

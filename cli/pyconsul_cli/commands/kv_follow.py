@@ -1,7 +1,5 @@
 """The ``pyconsul kv follow`` command, which prints the keys with a prefix and then streams their changes."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,7 +1,5 @@
 """``pyconsul kv get``: prints the value of a key, or lists the keys under a prefix."""
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 
 from pyconsul.client.http.error_texts import is_missing_key

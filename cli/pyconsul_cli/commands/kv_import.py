@@ -1,7 +1,5 @@
 """The ``pyconsul kv import`` command, which writes the JSON output of ``kv export`` into the KV store."""
 
-from __future__ import annotations
-
 import os
 
 from pyconsul.client.http.urls import clean_path

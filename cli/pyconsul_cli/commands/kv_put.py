@@ -1,7 +1,5 @@
 """The ``pyconsul kv put`` command, which writes a key, optionally with check-and-set or a lock operation."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, STRING, UINT, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.inputs import path_to_write, read_data, read_text

@@ -1,7 +1,5 @@
 """``pyconsul kv undo``, which reverts past changes of keys, and says what it has not reverted."""
 
-from __future__ import annotations
-
 from pyconsul.client.http.error_texts import LOST_TO_HISTORY
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.redirects import require_clean

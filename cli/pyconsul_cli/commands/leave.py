@@ -1,7 +1,5 @@
 """``pyconsul leave`` and ``pyconsul force-leave``, which take a running or a failed agent out of the cluster."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 

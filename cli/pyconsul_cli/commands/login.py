@@ -1,7 +1,5 @@
 """``pyconsul login`` exchanges a bearer token for an ACL token by an auth method; ``logout`` revokes the ACL token."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import PAIRS, STRING, Flag
 from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_text

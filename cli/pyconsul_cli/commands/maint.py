@@ -1,7 +1,5 @@
 """The ``pyconsul maint`` command, which shows or switches the maintenance mode of a node or service instance."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 

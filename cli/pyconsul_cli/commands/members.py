@@ -1,7 +1,5 @@
 """The ``pyconsul members`` command, which lists the members of a gossip pool."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul.codec.host_port import join_host_port
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing

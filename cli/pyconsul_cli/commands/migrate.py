@@ -1,7 +1,5 @@
 """``pyconsul migrate``: moves data from Consul to pyconsul, or back, while both run."""
 
-from __future__ import annotations
-
 from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CLIENT_FLAGS, CliCommand, CommandError, Context, failing

@@ -1,7 +1,5 @@
 """The ``pyconsul monitor`` command, which streams an agent's log."""
 
-from __future__ import annotations
-
 from pyconsul.client.http.errors import RequestError
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing

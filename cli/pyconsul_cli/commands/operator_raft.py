@@ -1,7 +1,5 @@
 """The ``pyconsul operator raft`` commands: ``list-peers``, ``remove-peer``, ``transfer-leader`` and ``verify``."""
 
-from __future__ import annotations
-
 from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing

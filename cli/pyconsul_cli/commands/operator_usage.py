@@ -1,7 +1,5 @@
 """The ``pyconsul operator usage instances`` command, which counts nodes, services and service instances."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing
 from pyconsul_cli.commands.operator_raft import CONNECT_ERROR, REPEAT

@@ -3,8 +3,6 @@
 Readiness probes run it every few seconds, so this module imports little.
 """
 
-from __future__ import annotations
-
 import time
 
 from pyconsul.client.http.errors import ClientError, StatusError

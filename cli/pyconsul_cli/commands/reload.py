@@ -1,7 +1,5 @@
 """The ``pyconsul reload`` command, which makes an agent reload its configuration files."""
 
-from __future__ import annotations
-
 from pyconsul_cli.command import CliCommand, Context, failing
 
 

@@ -1,7 +1,5 @@
 """The ``pyconsul rtt`` command, which estimates the round-trip time between two nodes from network coordinates."""
 
-from __future__ import annotations
-
 import math
 
 from pyconsul.codec.go_flags import BOOL, Flag

@@ -1,7 +1,5 @@
 """``pyconsul secure``: generates the files for a cluster with TLS, gossip encryption and ACLs, in one folder."""
 
-from __future__ import annotations
-
 from shlex import quote
 
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag

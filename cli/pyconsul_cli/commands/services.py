@@ -1,7 +1,5 @@
 """``pyconsul services register`` and ``deregister``, which take services from flags or agent configuration files."""
 
-from __future__ import annotations
-
 import os
 
 from pyconsul.codec.go_flags import INT, PAIRS, STRING, STRINGS, Flag

@@ -1,7 +1,5 @@
 """``pyconsul snapshot agent`` takes snapshots periodically, and ``snapshot drill`` test-restores the newest one."""
 
-from __future__ import annotations
-
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import DURATION, INT, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context

@@ -1,7 +1,5 @@
 """The ``pyconsul systemd`` command, which prints a systemd unit for this installation."""
 
-from __future__ import annotations
-
 import os
 
 from pyconsul.codec.go_flags import BOOL, Flag

@@ -1,7 +1,5 @@
 """The ``pyconsul tls ca create`` command, which creates a CA for the agents' TLS certificates."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, INT, STRING, STRINGS, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context
 

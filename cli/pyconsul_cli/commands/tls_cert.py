@@ -1,7 +1,5 @@
 """The ``pyconsul tls cert create`` command, which issues a certificate for a server, a client agent or the CLI."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, INT, STRING, STRINGS, Flag
 from pyconsul.system.oserrors import go_error
 from pyconsul_cli.command import CliCommand, CommandError, Context

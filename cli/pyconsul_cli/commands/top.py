@@ -1,7 +1,5 @@
 """The ``pyconsul top`` command, which shows which clients cause the servers' load and which data fills their memory."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import INT, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 from pyconsul_cli.output import to_json

@@ -1,7 +1,5 @@
 """The ``pyconsul validate`` command, which checks configuration files without starting an agent."""
 
-from __future__ import annotations
-
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context

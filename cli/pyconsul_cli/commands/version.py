@@ -1,7 +1,5 @@
 """The ``pyconsul version`` command, which prints the compatible Consul release, our version and our data format."""
 
-from __future__ import annotations
-
 from pyconsul.formats import FORMAT
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION, VERSION
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context

@@ -4,8 +4,6 @@ Debian builds its BusyBox without these commands. Debian's own versions of them 
 account gets a password.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import os

@@ -4,8 +4,6 @@ It installs and removes nothing. ``apk add`` succeeds if the image already has t
 in versions that meet the request.
 """
 
-from __future__ import annotations
-
 import getopt
 import os
 import re

@@ -3,8 +3,6 @@
 Such a container is started without a command, so this image would run a development server, which keeps no data.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping

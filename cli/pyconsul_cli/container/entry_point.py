@@ -5,8 +5,6 @@ privileges are normally dropped first, except for ``docker-network`` and for pro
 ``pyconsul``.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

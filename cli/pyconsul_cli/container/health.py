@@ -9,8 +9,6 @@ Loading the agent's configuration costs several times as much as the request. So
 target, are cached for as long as the agent's process lives, and this module imports little.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

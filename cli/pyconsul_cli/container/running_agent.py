@@ -1,7 +1,5 @@
 """Finds the agent among the container's processes and works out how to connect to it, for the image's health check."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

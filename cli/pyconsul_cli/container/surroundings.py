@@ -1,7 +1,5 @@
 """Detects from inside a container how it was started: its network mode, volumes, capabilities, and Docker Swarm."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Drops root privileges and executes a program as another user, for the entry point and the ``su-exec`` command."""
 
-from __future__ import annotations
-
 import errno
 import grp
 import os

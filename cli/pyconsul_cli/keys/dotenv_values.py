@@ -4,8 +4,6 @@ Only earlier names of the same file are expanded, so the keys never depend on th
 backslash that python-dotenv reads unlike both others is refused, since a wrong guess would change a secret.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

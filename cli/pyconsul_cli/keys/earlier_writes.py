@@ -3,8 +3,6 @@
 The history does not say where a piece of work began, so the result is only told to the user, and never acted on.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ refused as a whole, and it accepts some keys that a PUT refuses. In both cases t
 import stops exactly at the key that fails, and with that key's error.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyconsul.client.http.errors import ClientError

@@ -1,7 +1,5 @@
 """A unified diff whose effort is limited. ``difflib`` alone takes minutes for a large value with many changes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from difflib import Match, SequenceMatcher
 from itertools import accumulate

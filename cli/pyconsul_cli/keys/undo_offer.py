@@ -1,7 +1,5 @@
 """The ``kv undo -to`` that a command prints after several writes, since ``kv undo`` alone reverts only the last."""
 
-from __future__ import annotations
-
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul_cli.hint_tools import command_line, lookup_client
 from pyconsul_cli.kv_hints import last_change

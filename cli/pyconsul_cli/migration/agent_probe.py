@@ -4,8 +4,6 @@ The probes act like a client agent: they gossip with its key, and make RPC calls
 settings.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

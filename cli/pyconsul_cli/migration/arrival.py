@@ -6,8 +6,6 @@ node that lacks the ``SEGMENT`` key gets no marker, because its agent's token pr
 is asked for the leader's address instead.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Collection, Mapping

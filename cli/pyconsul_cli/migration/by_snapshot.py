@@ -3,8 +3,6 @@
 Writes to the source during the transfer do not reach the target, so the command reports how long the transfer took.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Container

@@ -1,7 +1,5 @@
 """Reads a cluster's settings, members and gossip keys over HTTP, for the checks and the cutover of a migration."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

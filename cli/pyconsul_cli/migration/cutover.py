@@ -10,8 +10,6 @@ Then the new servers join the agents, which fail over to them. Until then, a rol
 servers, the leader first.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time

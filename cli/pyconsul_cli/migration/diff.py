@@ -5,8 +5,6 @@ wrote. Such keys are recognized by their index: each transaction of the migratio
 that is newer than the marker was written by someone else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 

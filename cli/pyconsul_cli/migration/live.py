@@ -1,7 +1,5 @@
 """The interactive part of a live KV migration: prints the plan and the progress, and waits for the switch-over."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -1,7 +1,5 @@
 """The read-only checks before a cutover, which compare both clusters in what client agents depend on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 

@@ -1,7 +1,5 @@
 """Replicates the source's keys to the target: an initial copy, then each change."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Derives the configuration of new servers from that of an old one."""
 
-from __future__ import annotations
-
 import json
 import os
 import textwrap

@@ -3,8 +3,6 @@
 One pair would not be enough: agents call all servers, and each server has its own configuration.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from copy import copy
 from typing import NamedTuple

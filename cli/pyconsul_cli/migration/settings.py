@@ -4,8 +4,6 @@ Every declared configuration key is inherited, unless ``_NOT_TAKEN_OVER`` matche
 ``DebugConfig`` by its own name, ignoring case, dots and underscores, unless ``_SHOWN_AS`` gives another name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

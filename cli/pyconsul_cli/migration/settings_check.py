@@ -1,7 +1,5 @@
 """Compares those settings of old and new servers on which agents or the protection of data depend. No IO."""
 
-from __future__ import annotations
-
 import json
 import operator
 from collections.abc import Callable, Mapping

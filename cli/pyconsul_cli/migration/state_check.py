@@ -1,7 +1,5 @@
 """Finds data in the source cluster that the target does not support, before a snapshot is restored there."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The result of the checks before a migration, and how it is reported."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

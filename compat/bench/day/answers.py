@@ -1,7 +1,5 @@
 """The answers of one day, reduced to what all programs must agree on."""
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 

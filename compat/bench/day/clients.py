@@ -1,7 +1,5 @@
 """Sends requests as programs written in Go do: with gzip, on connections that stay open, and as blocking queries."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Iterable

@@ -1,7 +1,5 @@
 """What the fleet consists of: hosts, applications and their instances, and the records that describe them."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import uuid

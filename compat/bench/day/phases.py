@@ -4,8 +4,6 @@ After each change, a phase takes the responses of the blocking queries that the 
 the same work, however fast it is.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Plays one day against one program's server and client agent, and measures what it costs them."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import defaultdict

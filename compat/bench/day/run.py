@@ -8,8 +8,6 @@ The programs play each seed one after the other, in an order that alternates. Th
 ratio is the peer's figure divided by pyconsul's, so above 1, pyconsul is ahead.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import math

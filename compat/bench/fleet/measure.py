@@ -1,7 +1,5 @@
 """Plays phases against one program's servers, and describes their cost as a column of a table."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence

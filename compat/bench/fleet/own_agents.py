@@ -3,8 +3,6 @@
 It is a player as ``player.py`` describes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

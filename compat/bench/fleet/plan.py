@@ -1,7 +1,5 @@
 """What a player is to play, and what it reports. ``consul_agents/main.go`` has the same fields."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import msgspec

@@ -4,8 +4,6 @@ A player reads a ``Plan`` as one line of JSON. Every further line names a phase,
 ``Tally``.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator

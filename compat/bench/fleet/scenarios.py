@@ -3,8 +3,6 @@
 One table for each scenario. Needs Linux and Go.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Three servers of pyconsul or Consul for a fleet, and what can be observed of them from outside (Linux)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

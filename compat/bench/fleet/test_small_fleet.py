@@ -1,7 +1,5 @@
 """The fleet benchmark at a small size. It asserts counts, and says nothing about speed."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Each run replaces its earlier result in the folder, and the tables show all results there.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from concurrent.futures import ThreadPoolExecutor, as_completed

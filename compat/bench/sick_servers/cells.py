@@ -1,7 +1,5 @@
 """Turns what the probes saw into the figures of a cell. No IO."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 All work from outside the process, so that they are the same for pyconsul and for Consul.
 """
 
-from __future__ import annotations
-
 import errno
 import http.client
 import os

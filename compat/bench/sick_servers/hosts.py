@@ -1,7 +1,5 @@
 """Three servers and their client agents, each in a network namespace, and which server an agent uses."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

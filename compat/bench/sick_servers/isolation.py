@@ -1,7 +1,5 @@
 """Each run is a process in new network and mount namespaces, so that runs do not meet and leave nothing behind."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 It gets them from a TUN device, which has no offloading: the kernel cuts them to the MTU first, and never joins them.
 """
 
-from __future__ import annotations
-
 import fcntl
 import heapq
 import os

@@ -1,7 +1,5 @@
 """The columns of the matrix: clients that use a client agent in six ways at once, and note what they get."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

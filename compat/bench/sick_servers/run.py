@@ -1,7 +1,5 @@
 """One run: a new cluster, one fault, and all probes. It is a process in new network and mount namespaces."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

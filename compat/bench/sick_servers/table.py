@@ -1,7 +1,5 @@
 """The results as Markdown, with the cells that miss the goal in bold."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from compat.bench.sick_servers.cells import COLUMNS, STALE, WATCHED, Cell, Result

@@ -1,7 +1,5 @@
 """The two programs that write the tables of sick and of slow servers, each with a single run."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The survey's rows for ACL tokens and policies."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

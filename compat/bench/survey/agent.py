@@ -1,7 +1,5 @@
 """The survey's rows for an agent's own services and checks, and for its other endpoints."""
 
-from __future__ import annotations
-
 import socketserver
 import threading
 import time

@@ -1,7 +1,5 @@
 """An HTTP connection whose request and response are separate steps, so that one thread can keep many requests open."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from typing import Any

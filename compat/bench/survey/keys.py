@@ -1,7 +1,5 @@
 """The survey's rows for the KV store."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 

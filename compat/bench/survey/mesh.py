@@ -1,7 +1,5 @@
 """The survey's rows for the service mesh's intentions, discovery chains and certificates."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Measures the CPU time that a subject's agents use for a row, beyond what they use when they are idle."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A catalog of instances with a check each, and the changes to it that rows make."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from ipaddress import IPv4Address

@@ -5,8 +5,6 @@ Each program runs its own agents, and they take turns. What an idle agent uses i
 divided by pyconsul's, so above 1, pyconsul is ahead. Runs at two scales show whether a cost grows faster than the data.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import statistics

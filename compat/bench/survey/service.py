@@ -1,7 +1,5 @@
 """The survey's rows for one large service: its health, DNS and prepared queries."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The survey's rows for sessions and locks."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """The survey's rows for a server that loads the state: from its own disk, or from the leader as a snapshot."""
 
-from __future__ import annotations
-
 from compat.bench.survey.keys import FOLDERS
 from compat.bench.survey.registered import catalog_operations
 from compat.bench.survey.subject import Row, Subject, after

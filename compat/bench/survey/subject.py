@@ -1,7 +1,5 @@
 """What the survey's subjects have in common: one program's agents, the requests to them, and the form of a row."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

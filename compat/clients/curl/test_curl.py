@@ -1,7 +1,5 @@
 """curl, as people use it in shells: bodies from files and stdin, large bodies, compression, pipes, options of reads."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 The run fails when another one fails, and when one of these passes: then it goes from here.
 """
 
-from __future__ import annotations
-
 REASONS: dict[str, str] = {
     "an execution trace is of a Go program": """
         TestAPI_DebugTrace

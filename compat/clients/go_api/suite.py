@@ -3,8 +3,6 @@
 The published module lacks the certificates that some of them read from ``../test``: they are made here.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -3,8 +3,6 @@
 unshare --net python -m compat.clients.go_sockaddr.compare PROGRAM SEED TEMPLATES
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Random hosts and address templates."""
 
-from __future__ import annotations
-
 from ipaddress import ip_network
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """Address templates give what the real go-sockaddr gives, on generated hosts."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

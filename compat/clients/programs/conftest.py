@@ -1,7 +1,5 @@
 """What tests of several programs share: an agent, and instances of a service that tell their address."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator

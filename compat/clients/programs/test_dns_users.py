@@ -1,7 +1,5 @@
 """HAProxy, dnsmasq and unbound find services by DNS."""
 
-from __future__ import annotations
-
 import csv
 import json
 import socketserver

@@ -1,7 +1,5 @@
 """Programs in Go, built from their published modules: Prometheus's service discovery, and consul-template."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Debian's Patroni keeps a PostgreSQL server available through three agents, of which one dies too."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

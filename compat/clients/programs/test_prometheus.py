@@ -1,7 +1,5 @@
 """Debian's Prometheus reads an agent's metrics, and answers the questions that dashboards for Consul ask."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Iterator

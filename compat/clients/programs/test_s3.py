@@ -1,7 +1,5 @@
 """Snapshots go to a real store that speaks Amazon's S3, over HTTPS, and come back."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``/v1/stream`` with curl, directly and behind Debian's nginx."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Terraform keeps its state in pyconsul, and waits for whoever holds the lock."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

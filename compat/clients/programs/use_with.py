@@ -1,7 +1,5 @@
 """Programs that use Consul, run unchanged with the settings that docs/use-with shows."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Mapping

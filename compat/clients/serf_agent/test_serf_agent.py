@@ -1,7 +1,5 @@
 """A real ``serf`` agent takes our pool for one of its own, and the other way round."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """A Docker Engine on a machine of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What makes of a network namespace a machine of its own: processes, mounts and a host name, which all end together."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -6,8 +6,6 @@ For each number of containers, it prints the idle plugin's share of a core, whet
 meanwhile, and the time from starting ``docker stop`` until the container's address has left the agent's DNS.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Docker Engines of several ages, and an image for their containers."""
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

@@ -1,7 +1,5 @@
 """Hosts whose engines have pyconsul's network plugin."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """What engines keep in the cluster store, and what real ones left there: ``stores/``."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``packaging/compose.yaml`` with real Compose."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -1,7 +1,5 @@
 """With real Engines, no dead container is offered as a service, and no living one is lost."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """The tutorial "Containers as services" works word for word, with a real Engine, Compose and Traefik."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What Docker's damages do to real engines, and that ``pyconsul docker check -fix`` cures them."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

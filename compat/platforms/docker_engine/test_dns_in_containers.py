@@ -1,7 +1,5 @@
 """Containers resolve ``web.service.consul``: by the plugin alone, or as docs/use-with/dns-in-containers.md says."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The tutorial's way from ``--cluster-store`` to the plugin, step by step, up to the next version of Docker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

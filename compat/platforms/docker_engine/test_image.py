@@ -1,7 +1,5 @@
 """The container image in a real engine, with the commands that deployments of Consul give it."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

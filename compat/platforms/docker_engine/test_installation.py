@@ -1,7 +1,5 @@
 """A real engine starts with the configuration that ``docker-network install`` writes."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Hosts with the plugin, whose networks are in plain text, get through ordinary maintenance."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Networks by the plugin: hosts share them, and lose and get back their parts."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Iterator

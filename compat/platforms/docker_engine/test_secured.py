@@ -1,7 +1,5 @@
 """Networks with a cluster that ``pyconsul secure`` has made: by ``--cluster-store`` and by the plugin."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The rules of ``pyconsul docker check`` against what real engines left in the store."""
 
-from __future__ import annotations
-
 import pytest
 
 from compat.platforms.docker_engine import store

@@ -1,7 +1,5 @@
 """The container image as a service of Docker Swarm, which acts on its health check."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

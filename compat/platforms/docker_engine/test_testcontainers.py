@@ -1,7 +1,5 @@
 """Testcontainers' own Consul module for Go, with pyconsul's image. The Go tests are in ``testcontainers/``."""
 
-from __future__ import annotations
-
 import pytest
 
 from compat import downloads

@@ -1,7 +1,5 @@
 """The tutorial with real Docker Engines: three hosts share their networks, lose a leader and a host, and tidy up."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Encryption between hosts: the first handshake, a dead agent or wireguard-go, a shut-out host, and a taken port."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """What the tutorial does with its engines, up to containers that reach each other."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
 from itertools import permutations

@@ -1,7 +1,5 @@
 """A real kube-apiserver with its etcd, on loopback. There are no nodes and no controllers: pods are only records."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

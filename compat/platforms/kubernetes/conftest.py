@@ -1,7 +1,5 @@
 """One API server for all tests in this folder."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A real Kubernetes cluster of one node, in namespaces of its own. node.sh starts its programs."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """``provider=k8s`` finds pods at a real API server, with the kinds of credentials that kubeconfig files have."""
 
-from __future__ import annotations
-
 import base64
 import json
 import shutil

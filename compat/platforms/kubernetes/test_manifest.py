@@ -1,7 +1,5 @@
 """``packaging/kubernetes.yaml``: an API server accepts it, it runs on a real node, and its page's steps work."""
 
-from __future__ import annotations
-
 import json
 import re
 import threading

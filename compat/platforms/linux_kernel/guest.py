@@ -4,8 +4,6 @@ Each host is a process with its own network and mounts. It runs the methods of `
 serial port, and sends back their results or exceptions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

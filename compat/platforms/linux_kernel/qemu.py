@@ -1,7 +1,5 @@
 """Boots Debian's kernel in QEMU, without KVM and without a way into any real network."""
 
-from __future__ import annotations
-
 import platform
 import re
 import shlex

@@ -3,8 +3,6 @@
 The kernel also has a clock of its own, which a test can set back. There is neither Docker nor an agent in the guest.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import contextmanager
 from functools import partial

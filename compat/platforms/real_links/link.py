@@ -1,7 +1,5 @@
 """A real link: an MTU of 1,500 bytes, no offloading, 20 Mbit/s in each direction, and a round trip of 20 ms."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Messages of many packets on each path between two agents, plain and with TLS."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Each is a user namespace with shifted IDs, so its root has no rights on this mac
 survives its reboots, and supports ID-mapped mounts as ext4 and XFS do.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The manual's steps and the program's printed commands on booted hosts."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The Debian package on a booted host. Its unit protects the host, and leaves the agent all that it needs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Upgrades, rollbacks and removals on a booted host, while its service runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs ``checks/`` with an imitation of Python for Windows, and with the real one under Wine. The agent is on Linux."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Runs CPython for Windows under Wine."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

@@ -4,8 +4,6 @@ Compared are the exit code, stderr's first line, the banner whole, and of the lo
 wait for (``COMPARED``), with their logger, level and pairs. How Raft, DNS, gRPC and the rest talk to themselves is not.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

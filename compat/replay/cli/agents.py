@@ -1,7 +1,5 @@
 """Real agents under the names of the recordings, on addresses of the same length, so that columns are as wide."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

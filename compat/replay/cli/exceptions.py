@@ -1,7 +1,5 @@
 """Recordings that are not played, and those that do not hold, each with its reason."""
 
-from __future__ import annotations
-
 import re
 
 from compat.replay.cli.recordings import Recording

@@ -1,7 +1,5 @@
 """The files that recordings expect in their working directory, by what their setups say of them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from compat.replay.cli.recordings import Recording

@@ -5,8 +5,6 @@ program's own message, and its part before a network's or decoder's reason other
 stands for texts in our own words.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

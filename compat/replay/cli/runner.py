@@ -1,7 +1,5 @@
 """Runs a command line in this process: streams are files, so that children of a command write to them too."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Mapping, Sequence

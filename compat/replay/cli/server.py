@@ -1,7 +1,5 @@
 """One server ``s1`` as the recordings want it: the HTTP API over a store in memory, in a thread of this process."""
 
-from __future__ import annotations
-
 import json
 from contextlib import AbstractContextManager
 

@@ -3,8 +3,6 @@
 The recorded server's IDs stand for ours: those that a command prints are learnt from its output.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

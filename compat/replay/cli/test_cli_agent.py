@@ -1,7 +1,5 @@
 """Recordings of ``agent`` that get as far as the banner: signals, exit codes, logs, and what the data directory has."""
 
-from __future__ import annotations
-
 import re
 import signal
 import stat

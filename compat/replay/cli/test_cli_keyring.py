@@ -1,7 +1,5 @@
 """Recordings of gossip encryption: a server and a client with keys, played in their order against real agents."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from collections.abc import Iterator

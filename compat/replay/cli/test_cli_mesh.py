@@ -1,7 +1,5 @@
 """Recordings of ``config``, ``connect`` and ``intention``, played in their order against the HTTP API in memory."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Recordings of one server ``s1`` that want a real agent: services, maintenance, reload, remote execution, its log."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

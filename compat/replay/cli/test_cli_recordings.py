@@ -4,8 +4,6 @@ Each is played with an address where nothing listens. One whose answer then is "
 shows something else needs an agent and is only counted here.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections import Counter

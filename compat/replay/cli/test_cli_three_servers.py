@@ -1,8 +1,6 @@
 """Recordings of three servers and a client, played in their order against real agents: join, members, raft, autopilot,
 events, leaving, deaths."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Recordings of two servers in two datacenters, played in their order against real agents."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Recordings of one server ``s1``, played in their order against the HTTP API over a store in memory."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections import Counter

@@ -6,8 +6,6 @@ writes 48 of them to the server at this address, which must be new and have acce
 which entries it took or refused, and its discovery chains.
 """
 
-from __future__ import annotations
-
 import json
 import random
 

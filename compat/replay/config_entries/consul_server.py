@@ -1,7 +1,5 @@
 """A server of Consul that gets config entries, and how its answers are compared with ours."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -5,8 +5,6 @@
 has 48 of them resolved by the server at this address, which must be new and have access control off.
 """
 
-from __future__ import annotations
-
 import random
 
 from compat.replay.config_entries.consul_server import ConfigEntryClient, Entry, differences, record, site_with, some

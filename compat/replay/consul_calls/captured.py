@@ -9,8 +9,6 @@ to the calls in this order.
 writes the answers anew.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

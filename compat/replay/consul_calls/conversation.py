@@ -5,8 +5,6 @@
 has it with the server at this address, which must be new and have access control off, and prints the answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

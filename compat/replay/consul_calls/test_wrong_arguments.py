@@ -1,7 +1,5 @@
 """A call whose argument has values of other types is refused or carried out, and never an error of this server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Judges an answer of the store under test by the recorded one. The rules, in words, with their numbers: RULES.md."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

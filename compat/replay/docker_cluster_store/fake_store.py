@@ -4,8 +4,6 @@ It exists to test the replay itself: with no defect every trace must hold, with 
 Written from the recorded conversations alone, and sharing no code with pyconsul, so that both can be wrong only apart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import gzip

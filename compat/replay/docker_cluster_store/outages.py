@@ -1,7 +1,5 @@
 """What a scenario does to the servers, and how the failures of its requests are judged meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -6,8 +6,6 @@ where the recorded answers tell which of two took effect first (``Exchange.after
 left out unless ``real_time``. RULES.md says what that does to watches, sessions that run out, and failures of stores.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Sequence

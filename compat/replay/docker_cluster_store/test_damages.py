@@ -1,7 +1,5 @@
 """What three real engines wrote, judged every second: no false alarm while they work, and the one damage they did."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 

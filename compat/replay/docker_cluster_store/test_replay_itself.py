@@ -1,7 +1,5 @@
 """The replay must find nothing in a store that does what dockerd needs, and find each single thing that is broken."""
 
-from __future__ import annotations
-
 import asyncio
 import lzma
 from functools import cache

@@ -1,7 +1,5 @@
 """All recorded conversations of dockerd against a cluster of three agents of ours. What is compared: RULES.md."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -8,8 +8,6 @@ A scenario is a folder of ``traces/``: ``hostN.jsonl.xz`` (one exchange per line
 - for every watch, what it was woken by or that it was not (``Exchange.expired``).
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

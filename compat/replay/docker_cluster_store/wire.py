@@ -3,8 +3,6 @@
 Not a general client: it knows what dockerd's Go client relies on (keep-alive, Content-Length, chunks, gzip).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gzip

@@ -1,7 +1,5 @@
 """Finds the addresses for ``provider=aws``: those of the EC2 instances or ECS tasks with a given tag."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -8,8 +8,6 @@ This process and each worker lead their own process groups. Each kills its group
 worker also when its lookup has finished or timed out.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

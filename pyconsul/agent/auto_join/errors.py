@@ -3,8 +3,6 @@
 Messages of libraries, programs and servers that may hold credentials are left out or redacted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

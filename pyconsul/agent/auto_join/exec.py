@@ -1,7 +1,5 @@
 """Finds the addresses for ``exec=COMMAND`` by running the command and parsing its output."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import shlex

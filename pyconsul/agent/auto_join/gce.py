@@ -1,7 +1,5 @@
 """Finds the addresses for ``provider=gce``: those of the Google Compute Engine instances with a network tag."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

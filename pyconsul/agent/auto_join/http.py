@@ -1,7 +1,5 @@
 """Blocking HTTP requests to the APIs and metadata services of clouds."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Finds the addresses for ``provider=k8s``: those of the selected Kubernetes pods that are ready."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

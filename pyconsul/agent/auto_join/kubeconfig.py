@@ -1,7 +1,5 @@
 """How to reach the API server of Kubernetes: by a kubeconfig file, or by the service account of this pod."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -4,8 +4,6 @@ In the agent's own process, loading a cloud's library would block the event loop
 and a thread that waits for a cloud could not be cancelled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Decides when a failed request to a cloud API is retried, so that a lookup need not wait for ``retry_interval``."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from email.utils import parsedate_to_datetime

@@ -1,7 +1,5 @@
 """Renders the service, check and watch definitions for ``DebugConfig`` of ``agent/self``, with secrets redacted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``DebugConfig`` values for settings that pyconsul does not support: Consul's defaults."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from typing import Any

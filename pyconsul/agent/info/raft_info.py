@@ -1,7 +1,5 @@
 """Statistics of a server about Raft, for ``agent/self`` and ``pyconsul info``."""
 
-from __future__ import annotations
-
 from pyconsul.codec.duration import format_seconds
 from pyconsul.raft.core import RaftRole
 from pyconsul.server.consensus_server import ConsensusServer

@@ -1,7 +1,5 @@
 """The response of ``GET /v1/agent/self``, and members and coordinates as the HTTP API returns them."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Statistics for ``agent/self`` and ``pyconsul info``, as texts by section and name."""
 
-from __future__ import annotations
-
 import os
 import platform
 import sys

@@ -1,7 +1,5 @@
 """The text that the agent prints before its log."""
 
-from __future__ import annotations
-
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import SERVED
 from pyconsul.config.sections import Ports, TlsProtocolConfig

@@ -3,8 +3,6 @@
 Writing a file at the time of the failure would not work after a disk failure, an OOM kill or a power loss.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

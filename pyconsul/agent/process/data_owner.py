@@ -1,7 +1,5 @@
 """Warns when root runs an agent on another user's data, as in a container whose entry point was replaced."""
 
-from __future__ import annotations
-
 import logging
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Polls configuration files for changes (``auto_reload_config``)."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Ends the process of an agent that has failed, even if its shutdown hangs or has no memory."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import threading

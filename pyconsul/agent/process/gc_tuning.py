@@ -11,8 +11,6 @@ does not grow, and the next collection would find all new objects at once. So co
 the event loop is idle.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """Tunes the heap of an agent's process: what it keeps in reserve, and what it need not keep."""
 
-from __future__ import annotations
-
 import gc
 from types import FunctionType
 

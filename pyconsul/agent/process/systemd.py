@@ -3,8 +3,6 @@
 Without ``NOTIFY_SOCKET`` in the environment, nothing is sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

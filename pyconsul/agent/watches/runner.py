@@ -3,8 +3,6 @@
 A watch waits for its handler. Changes in the meantime are coalesced into the handler's next run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

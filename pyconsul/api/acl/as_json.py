@@ -3,8 +3,6 @@
 Tokens and roles store only the IDs of the policies and roles that they link to. The current names are added here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ Validation happens when an auth method is written, because a malformed key or ce
 fail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 

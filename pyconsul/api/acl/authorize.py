@@ -1,7 +1,5 @@
 """Serves ``/v1/internal/acl/authorize``, which checks a token's permissions. See docs/reference/http/acl.md."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.acl.rules import NAMED, UNNAMED

@@ -1,7 +1,5 @@
 """ACL login: verifies a bearer token with its auth method."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Serves ``/v1/acl/bootstrap`` and ``/v1/acl/replication``. See docs/reference/http/acl.md."""
 
-from __future__ import annotations
-
 from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.api.acl.as_json import serialize_token
 from pyconsul.api.acl.shared import ACLS_ARE_OFF, AclStatus, AclWrite, server_error

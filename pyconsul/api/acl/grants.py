@@ -1,7 +1,5 @@
 """Validates what tokens and roles are granted: links to policies and roles, service and node identities."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

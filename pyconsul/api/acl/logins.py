@@ -1,7 +1,5 @@
 """Serves ACL login and logout, and manages auth methods and binding rules. See docs/reference/http/acl.md."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Any

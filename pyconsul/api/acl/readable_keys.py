@@ -5,8 +5,6 @@ keys would not work for that: the keys may not exist yet, and listing may need `
 endpoint.
 """
 
-from __future__ import annotations
-
 from pyconsul.api.acl.authorize import AuthorizeEndpoint
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route

@@ -1,7 +1,5 @@
 """Serves the endpoints that create, read, update and delete ACL roles. See docs/reference/http/acl.md."""
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.api.acl.as_json import serialize_role

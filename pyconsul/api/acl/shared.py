@@ -1,7 +1,5 @@
 """The endpoint classes, queries and helper functions that the handlers below ``/v1/acl/`` share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, cast

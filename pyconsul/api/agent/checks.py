@@ -1,7 +1,5 @@
 """Serves the endpoints for this agent's health checks and maintenance mode. See docs/reference/http/checks.md."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

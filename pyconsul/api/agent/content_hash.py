@@ -3,8 +3,6 @@
 The same content has the same hash in all agents, Consul's own included.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.codec.go_hash import anything, flag, integer, list_of, map_of, pointer, structure, text

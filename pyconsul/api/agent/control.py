@@ -1,7 +1,5 @@
 """``/v1/agent/…``: information about this agent, and commands to join, leave or reload."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 from pyconsul.api.acl_filter import AclFilter

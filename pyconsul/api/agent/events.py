@@ -1,7 +1,5 @@
 """Serves ``/v1/event/…``, which fires and lists user events. See docs/reference/http/agent.md, "Events"."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from pyconsul.acl.resolver import UnknownTokenError

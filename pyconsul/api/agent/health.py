@@ -3,8 +3,6 @@
 See docs/reference/http/agent.md, "Services of the agent".
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.api.agent.services import may_read_service, service_struct

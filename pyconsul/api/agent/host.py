@@ -1,7 +1,5 @@
 """``/v1/agent/host``: the current state of this host. Values that the platform does not provide are left out."""
 
-from __future__ import annotations
-
 import os
 import platform
 import sys

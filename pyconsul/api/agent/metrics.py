@@ -1,7 +1,5 @@
 """``/v1/agent/metrics``: the agent's telemetry, as JSON or in the Prometheus format."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 

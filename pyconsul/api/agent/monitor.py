@@ -1,7 +1,5 @@
 """``/v1/agent/monitor``: streams the agent's log (docs/reference/cli.md, "monitor")."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 

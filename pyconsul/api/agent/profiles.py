@@ -3,8 +3,6 @@
 The endpoints work only if ``enable_debug`` is set. See docs/reference/http/operator.md, "Profiles".
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

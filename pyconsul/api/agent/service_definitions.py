@@ -1,7 +1,5 @@
 """Expands a service definition into the service, its sidecar and their checks, validated and with defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 See docs/reference/http/agent.md, "Services of the agent".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``/v1/agent/token/…``: sets the tokens that the agent uses itself."""
 
-from __future__ import annotations
-
 from pyconsul.api.acl.shared import ACLS_ARE_OFF
 from pyconsul.api.bodies import read_body
 from pyconsul.api.call import Call

@@ -3,8 +3,6 @@
 ``_roots`` and ``_authorize`` are used as ``Endpoint.from_cache``, and may raise CallerError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Serializes nodes, services and checks, and builds them from request bodies. See docs/reference/http/catalog.md."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

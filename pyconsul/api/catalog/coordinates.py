@@ -1,7 +1,5 @@
 """``/v1/coordinate/…``: network coordinates, from which clients estimate round-trip times."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

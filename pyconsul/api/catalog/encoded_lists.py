@@ -3,8 +3,6 @@
 Tokens share a list if their rules for the catalog are the same, or if they may read all of the list's service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence, Sized
 from typing import Any
 

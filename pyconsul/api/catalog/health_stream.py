@@ -8,8 +8,6 @@ MessagePack values (data format 4):
 - A number is the index at which the preceding changes take effect.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, AsyncIterator, Hashable
 from functools import partial

@@ -9,8 +9,6 @@ The web UI's overview and ``pyconsul health`` both show this summary, in the ord
 request, from the state at one index, in short steps that do not block the event loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """ACL enforcement for catalog writes. See docs/reference/http/catalog.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

@@ -1,7 +1,5 @@
 """Serves ``/v1/query…``, which manages and executes prepared queries. See docs/reference/http/prepared-queries.md."""
 
-from __future__ import annotations
-
 import math
 import weakref
 from collections.abc import Coroutine, Hashable

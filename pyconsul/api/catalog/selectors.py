@@ -3,8 +3,6 @@
 They are the records' own fields, plus fields such as ``PeerName`` that Consul has and that are always empty here.
 """
 
-from __future__ import annotations
-
 from pyconsul.codec.fields import Field, list_of, nested
 from pyconsul.codec.filters import Filters, always_empty
 from pyconsul.model.catalog import CHECK, INSTANCE, NODE, SERVICE

@@ -3,8 +3,6 @@
 Subscribers see the same instances that ``/v1/health/service`` or ``/v1/health/connect`` would show them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 import msgspec

@@ -8,8 +8,6 @@ in no order. ``Reset`` means that they are the whole catalog, and ``Partial`` th
 repeated list of ``Tags`` is replaced by its number, counted from 0. A passing check has no ``Name`` and ``Output``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

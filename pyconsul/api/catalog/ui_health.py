@@ -4,8 +4,6 @@ Consul has neither endpoint. health_summary.py defines the terms. ``Since`` is w
 its status. It is null if that time is not known, and always while ``RecordsTimes`` is false: before data format 5.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from types import MappingProxyType
 from typing import Any

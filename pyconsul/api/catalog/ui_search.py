@@ -4,8 +4,6 @@ Consul has no such endpoint. Consul's lists can be filtered but not limited in l
 return the whole catalog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

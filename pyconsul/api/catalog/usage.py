@@ -1,7 +1,5 @@
 """``/v1/operator/usage``: counts the nodes, services and instances of a datacenter, as Consul 1.16 does."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Coroutine, Sequence
 from typing import Any

@@ -5,8 +5,6 @@ Consul has no such endpoint. To repair a damage, a client sends one transaction 
 if ``After`` is null. The transaction also has a ``check-not-exists`` for each key in ``Absent``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """``/v1/operator/keyring``: manages the gossip encryption keys of all members. See docs/reference/tls.md."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

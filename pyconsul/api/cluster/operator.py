@@ -1,7 +1,5 @@
 """Serves the Raft and autopilot endpoints below ``/v1/operator/``. See docs/reference/operator.md."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Cluster peering is not supported: ``/v1/peerings`` responds as Consul does when there are no peerings."""
 
-from __future__ import annotations
-
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, Route

@@ -1,7 +1,5 @@
 """``/v1/snapshot``: saves and restores snapshot archives."""
 
-from __future__ import annotations
-
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import STREAM, Read, Route, Write
 from pyconsul.api.errors import error_response

@@ -1,7 +1,5 @@
 """Serves ``/v1/status/…`` and ``/v1/catalog/datacenters``, which work without a leader."""
 
-from __future__ import annotations
-
 from pyconsul.api.cache.cached import parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import AgentEndpoint, GlobalEndpoint, Read, Route

@@ -4,8 +4,6 @@ An event is encoded once per wire format, and filtered once per scope. Tokens ha
 same items (``Subject.scope``).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Hashable, Iterator
 from typing import NamedTuple

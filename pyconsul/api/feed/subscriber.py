@@ -3,8 +3,6 @@
 They describe the data that the subscriber follows, how ACLs filter that data, and how events are encoded and sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable
 from typing import Any, Protocol

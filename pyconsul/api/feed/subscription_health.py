@@ -3,8 +3,6 @@
 See docs/design/change-feed.md, "At a sick server".
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Builds the audit header of a KV write, which tells the key history who made the write."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.api.call import Call

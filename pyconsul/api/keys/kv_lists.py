@@ -1,7 +1,5 @@
 """Serves reads of all KV entries or key names under a prefix. See docs/reference/http/keys.md."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from itertools import chain, islice
 

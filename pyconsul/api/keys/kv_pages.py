@@ -4,8 +4,6 @@ A page is cheap to build, so pages are neither cached nor shared between blockin
 docs/reference/http/keys.md.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncGenerator, Coroutine, Iterable
 from typing import Any

@@ -4,8 +4,6 @@ Outside of transactions, a large cascade is split into several Raft entries (ser
 transaction may still fail, so nothing can be deleted ahead of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pyconsul.model.catalog import CRITICAL, Check

@@ -1,7 +1,5 @@
 """ACL enforcement for transactions: without permission, a get has no result and any other operation fails."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from pyconsul.acl.authorizer import MANAGE_ALL

@@ -3,8 +3,6 @@
 Consul has no such endpoint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

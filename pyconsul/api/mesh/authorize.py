@@ -5,8 +5,6 @@ both use the same intentions, trust domain and default policy, whatever the clie
 docs/reference/http/mesh.md, "Intentions".
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 from urllib.parse import unquote

@@ -3,8 +3,6 @@
 See docs/reference/http/catalog.md, "Parameters of catalog reads".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Validates the discovery chains that a change of a config entry affects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from pyconsul.api.call import Call

@@ -1,7 +1,5 @@
 """Serves ``/v1/config…``, which manages config entries. See docs/reference/http/mesh.md, "Config entries"."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -3,8 +3,6 @@
 See docs/reference/http/mesh.md, "Connect".
 """
 
-from __future__ import annotations
-
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, in_task, wait_seconds
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call

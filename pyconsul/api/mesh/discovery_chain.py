@@ -3,8 +3,6 @@
 See docs/reference/http/mesh.md, "Connect".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The query that reads of config entries and intentions share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.acl.authorizer import Authorizer

@@ -1,7 +1,5 @@
 """Matches intentions, and decides whether a connection is allowed. See docs/reference/http/mesh.md, "Intentions"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

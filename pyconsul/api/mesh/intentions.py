@@ -4,8 +4,6 @@ Intentions are stored as the sources of service-intentions config entries, with 
 docs/reference/http/mesh.md, "Intentions".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any

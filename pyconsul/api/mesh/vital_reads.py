@@ -1,7 +1,5 @@
 """Lets a server answer the reads that Connect services need for each connection, even without a quorum."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Encodes the events of ``/v1/stream`` as Server-Sent Events (SSE), each with one line of JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator
 
 from pyconsul.api.catalog.as_json import serialize_health

@@ -1,7 +1,5 @@
 """Validates requests to ``/v1/stream``, and streams their responses. See docs/reference/http/stream.md."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from types import MappingProxyType
 

@@ -4,8 +4,6 @@ A standard SSE client gives up for good on any status but 200, so it gets a 200 
 docs/reference/http/stream.md, "When a stream ends".
 """
 
-from __future__ import annotations
-
 from pyconsul.api.stream import events
 from pyconsul.net.http.response import Answer, Deferred, Response
 

@@ -1,7 +1,5 @@
 """Sums up load by client, token, route and resource, and by all four together."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from itertools import takewhile
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Handles ``/v1/operator/top``: measures the load of one server or of all at once, and merges their reports."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from types import MappingProxyType

@@ -3,8 +3,6 @@
 The report contains no secrets, and no names that the request's token may not read.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Counts the bytes and errors of HTTP responses, whether they are immediate, deferred or streamed."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Computes the size of the state store in bytes, by table and by key prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from itertools import groupby, islice

@@ -1,7 +1,5 @@
 """Finds the static files of the web UI: in the package, or in a directory that the operator chose."""
 
-from __future__ import annotations
-
 import hashlib
 import html
 from collections.abc import Mapping

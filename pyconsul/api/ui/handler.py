@@ -4,8 +4,6 @@ Every path that is not a file returns ``index.html``, whose script routes by the
 ``/ui/dc1/kv/docker/nodes/``. Only missing files below ``assets/`` are 404.
 """
 
-from __future__ import annotations
-
 import html
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """The response headers of the web UI: security, caching, compression."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 SECURITY_HEADERS = {

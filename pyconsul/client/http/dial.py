@@ -1,7 +1,5 @@
 """Opens TCP connections to an agent, with Go's error messages."""
 
-from __future__ import annotations
-
 import socket
 
 from pyconsul.client.http.errors import Failure

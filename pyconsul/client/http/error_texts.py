@@ -3,8 +3,6 @@
 The HTTP API has no error codes, and the agent may be Consul or any release of pyconsul.
 """
 
-from __future__ import annotations
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Answer

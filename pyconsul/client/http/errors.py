@@ -1,7 +1,5 @@
 """The client's exceptions. The messages of RequestError and StatusError have the form of Consul's own client."""
 
-from __future__ import annotations
-
 from pyconsul.errors import PyconsulError
 
 

@@ -4,8 +4,6 @@ An agent says that it has filtered a listing only to a caller with a token. A ca
 permission, through the agent's default token or the anonymous token. So it sends ``read_question`` to ``AUTHORIZE``.
 """
 
-from __future__ import annotations
-
 import json
 
 TYPE_CHECKING = False

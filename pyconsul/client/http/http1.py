@@ -5,8 +5,6 @@ can be aborted from another thread (docs/decisions/0008-command-line-client.md).
 trailer line has at most 128 KiB.
 """
 
-from __future__ import annotations
-
 import socket
 from itertools import chain
 from os import SEEK_END, getpid

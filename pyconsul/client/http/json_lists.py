@@ -1,7 +1,5 @@
 """Parses a long JSON list while it arrives, so that it is never in memory as a whole."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import re

@@ -5,8 +5,6 @@ Repeated as a GET, it would appear to have succeeded. Repeated as a write, it wo
 ``app/$EMPTY/`` would delete all of ``app/``.
 """
 
-from __future__ import annotations
-
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.urls import clean_path
 

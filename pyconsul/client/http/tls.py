@@ -3,8 +3,6 @@
 The blocking client imports this module only for HTTPS, or to validate certificate files.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

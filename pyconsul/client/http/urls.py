@@ -1,7 +1,5 @@
 """Encodes URLs exactly as Go's net/url does, because error messages show the URL and scripts compare messages."""
 
-from __future__ import annotations
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -4,8 +4,6 @@ A ``Watch`` builds the next blocking query, detects changes in responses, and en
 sends the requests and runs the handler.
 """
 
-from __future__ import annotations
-
 from pyconsul.client.http.errors import AnswerError, SettingsError, StatusError
 from pyconsul.client.http.urls import clean_path
 from pyconsul.client.http.watch_shapes import CHECK, EVENT, NODE, PAIR, SERVICE, SERVICE_ENTRY, shaped

@@ -6,8 +6,6 @@ to a list that holds the shape of the items. A field whose name ends in ``?`` is
 nested object counts as empty only if it is absent.
 """
 
-from __future__ import annotations
-
 from pyconsul.model.check_definition import NO_DEFINITION
 
 TYPE_CHECKING = False

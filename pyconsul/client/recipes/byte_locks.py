@@ -5,8 +5,6 @@ they conflict with ``flock``. The file is empty, and all service instances of a 
 process only one descriptor together.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

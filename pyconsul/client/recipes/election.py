@@ -8,8 +8,6 @@ Two leaders can still work at once if somebody deletes the key, the lock-delay i
 work outlasts its term because it is slow to stop or its process is paused. The fencing token guards against that.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import sys

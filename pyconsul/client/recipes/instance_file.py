@@ -8,8 +8,6 @@ process leaves, it overwrites the mark with ``VACANT``, so that another one regi
 killed, it also locks a byte whose offset is part of the mark (byte_locks.py): if that byte is free, it has died.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import tempfile

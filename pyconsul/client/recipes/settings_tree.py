@@ -1,7 +1,5 @@
 """Turns the keys of a folder back into the nested fields from which ``kv sync`` has made them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The value that address templates operate on: an interface address with attributes, flags and arithmetic."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network, IPv6Address, IPv6Network, ip_address
 
 import msgspec

@@ -1,7 +1,5 @@
 """The address blocks that go-sockaddr 1.0.2 assigns to each RFC. Some are wider than in the RFC."""
 
-from __future__ import annotations
-
 from functools import cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 

@@ -11,8 +11,6 @@ Two results differ from the library's. If more than INSERTION_SORT_MAX addresses
 may come in another order. And ``math "network" "+0"`` gives the network's address for IPv6, too.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Iterable

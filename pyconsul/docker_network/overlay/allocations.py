@@ -1,7 +1,5 @@
 """Tracks the container addresses that this process has allocated, so that a fresh one is not mistaken for a leak."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from pyconsul.docker_network.overlay.changes import PluginRestartedError

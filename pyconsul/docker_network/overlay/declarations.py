@@ -3,8 +3,6 @@
 A shared network keeps its settings while a container runs in it. The messages here explain that rule to users.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pyconsul.docker_network.overlay.changes import is_unspecified

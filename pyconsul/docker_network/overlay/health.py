@@ -1,7 +1,5 @@
 """Diagnoses connectivity problems among the overlay's hosts, from the records that they publish."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 

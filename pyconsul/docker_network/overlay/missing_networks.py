@@ -1,7 +1,5 @@
 """The messages with which a host tells the others that it lacks shared networks."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

@@ -6,8 +6,6 @@ stops listing it some time before it reports the removal by the call ``DeleteNet
 cases from a network that is really missing. A network is identified by its VXLAN network identifier (VNI).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 

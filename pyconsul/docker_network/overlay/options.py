@@ -1,7 +1,5 @@
 """The driver options of a network (``docker network create -o``), with the meaning of Docker's overlay driver."""
 
-from __future__ import annotations
-
 from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.records import Network
 

@@ -1,7 +1,5 @@
 """IP address management: finds free subnets, addresses and VNIs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from ipaddress import IPv4Network, IPv6Network, ip_address
 from itertools import chain

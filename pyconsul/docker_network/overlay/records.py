@@ -1,7 +1,5 @@
 """The records of overlay networks, stored as JSON."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
 import msgspec

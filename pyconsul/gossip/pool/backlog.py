@@ -1,7 +1,5 @@
 """A bounded FIFO queue of work that is done in time slices of the event loop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

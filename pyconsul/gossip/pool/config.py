@@ -1,7 +1,5 @@
 """Settings of a gossip pool, and Consul's rules for who may join it."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Each event is passed to one of the core's methods. Then ``flush`` carries out th
 decisions are the core's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import traceback

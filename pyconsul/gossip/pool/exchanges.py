@@ -1,7 +1,5 @@
 """Exchanges over TCP, such as push/pull: one message in each direction, initiated by this member or by a peer."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Joins a cluster: through given addresses, or through the members in the snapshot after a restart."""
 
-from __future__ import annotations
-
 import ipaddress
 import logging
 import socket

@@ -1,7 +1,5 @@
 """The keyring file: a JSON list of base64 strings, the primary key first, readable by its owner only."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from logging import Logger

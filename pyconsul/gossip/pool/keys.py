@@ -1,7 +1,5 @@
 """Changes the gossip keys of all members with a query, and summarizes their responses."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """A gossip pool as the agent uses it: it starts and stops, joins and leaves, and sends events and queries."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging

@@ -4,8 +4,6 @@ The core's lines and the reports of invalid messages are rate-limited, because p
 limit.
 """
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 

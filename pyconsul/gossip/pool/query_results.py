@@ -1,7 +1,5 @@
 """Collects the responses to a gossip query."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -1,7 +1,5 @@
 """Rate-limits log messages that peers can trigger, and logs how many were suppressed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.system.clock import Clock

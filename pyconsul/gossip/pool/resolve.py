@@ -1,7 +1,5 @@
 """Resolves addresses to join: ``ip``, ``ip:port``, ``[v6]:port`` or a host name, optionally after ``name/``."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import msgspec

@@ -3,8 +3,6 @@
 pyconsul/gossip/snapshot.py decides what the lines mean. All methods block: call them from a thread.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

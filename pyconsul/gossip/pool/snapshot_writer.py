@@ -1,7 +1,5 @@
 """Writes Serf's snapshot file: lines are batched for a moment, then a thread appends them."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

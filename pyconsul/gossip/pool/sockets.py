@@ -1,7 +1,5 @@
 """Binds a UDP and a TCP socket to the same port."""
 
-from __future__ import annotations
-
 import socket
 
 from pyconsul.codec.host_port import join_host_port

@@ -4,8 +4,6 @@ Long messages are processed in one thread that all streams share. The thread sle
 the GIL for the event loop. The memory of all streams together is limited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Validates ``api-gateway`` config entries, and the routes and certificates that belong to them."""
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.codec.quote import quote

@@ -1,7 +1,5 @@
 """The validation function for each kind of config entry that can be written."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.mesh.config_rules import api_gateways, chains, gateways, proxies

@@ -1,7 +1,5 @@
 """Validates the entries of discovery chains: ``service-router``, ``service-splitter`` and ``service-resolver``."""
 
-from __future__ import annotations
-
 import re
 from ctypes import c_float
 

@@ -1,7 +1,5 @@
 """Validates ``ingress-gateway`` and ``terminating-gateway`` config entries."""
 
-from __future__ import annotations
-
 from pyconsul.codec.quote import quote
 from pyconsul.mesh.config_rules.parts import (
     HTTP_PROTOCOLS,

@@ -1,7 +1,5 @@
 """Validates ``service-intentions`` config entries, which say who may connect to a service."""
 
-from __future__ import annotations
-
 from pyconsul.codec.quote import quote
 from pyconsul.mesh.config_rules.parts import Errors, Fields, multierror, request_match, within
 from pyconsul.model.config_entry import intention_precedence

@@ -1,7 +1,5 @@
 """Validates ``jwt-provider`` config entries, which describe an issuer of the JWTs that requests carry."""
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.codec.base64 import decode_base64

@@ -1,7 +1,5 @@
 """Validation rules that several kinds of config entries share, such as those for TLS settings and HTTP matches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

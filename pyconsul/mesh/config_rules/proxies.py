@@ -1,7 +1,5 @@
 """Validates ``service-defaults``, ``proxy-defaults``, ``mesh`` and ``exported-services`` config entries."""
 
-from __future__ import annotations
-
 from pyconsul.codec import json
 from pyconsul.errors import DecodeError
 from pyconsul.mesh.config_rules.chains import by_locality

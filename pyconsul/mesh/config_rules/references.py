@@ -1,7 +1,5 @@
 """Checks that writing or deleting a config entry does not conflict with the other stored entries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyconsul.codec.quote import quote

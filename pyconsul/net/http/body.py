@@ -1,7 +1,5 @@
 """Parses the body of an HTTP/1.1 request: with a Content-Length, or chunked."""
 
-from __future__ import annotations
-
 import re
 from typing import Protocol
 

@@ -20,8 +20,6 @@
 - **CLOSED**: all further input is ignored.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Protocol
 

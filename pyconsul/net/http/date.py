@@ -1,7 +1,5 @@
 """The Date header, formatted once a second."""
 
-from __future__ import annotations
-
 import time
 
 from pyconsul.system.clock import Clock

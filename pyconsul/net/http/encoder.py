@@ -1,7 +1,5 @@
 """Encodes responses: headers, indented JSON, compression."""
 
-from __future__ import annotations
-
 from isal import isal_zlib
 
 from pyconsul.codec import json

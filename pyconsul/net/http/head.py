@@ -4,8 +4,6 @@ Anything that allows request smuggling is rejected: bare line feeds, folded head
 one header for the body's length.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ response, and fall asleep again while the server still works on the next. Connec
 and long runs of pipelined ones without waiting for the outbox.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The asyncio side of an HTTP connection: joins the sans-IO ``ServerConnection`` to a socket and the application."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import aclosing

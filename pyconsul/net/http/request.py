@@ -1,7 +1,5 @@
 """An HTTP request, as received."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """The types that HTTP handlers return: a complete ``Response``, a ``StreamedResponse``, or a ``Deferred`` one."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from typing import Union
 

@@ -3,8 +3,6 @@
 No other module builds these headers.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The size limits and timeouts of an HTTP server."""
 
-from __future__ import annotations
-
 import msgspec
 
 HEADER_BYTES_MAX = 1_048_576

@@ -1,7 +1,5 @@
 """The format of responses: common headers and pretty-printing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from http import HTTPStatus

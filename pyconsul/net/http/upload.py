@@ -1,7 +1,5 @@
 """Streams a request body to its handler, with backpressure: while the handler is busy, the client has to wait."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 

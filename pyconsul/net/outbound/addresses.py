@@ -1,7 +1,5 @@
 """Resolves ``host:port`` and opens TCP connections."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

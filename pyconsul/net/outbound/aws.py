@@ -4,8 +4,6 @@ Importing this module needs boto3, and is slow. A session modifies ``os.environ`
 creates one.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Opens a connection: directly or through a proxy, with or without TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

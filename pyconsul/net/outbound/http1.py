@@ -1,7 +1,5 @@
 """Requests and responses in HTTP/1. The parser accepts what Go's does, which is much more than the RFC allows."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 

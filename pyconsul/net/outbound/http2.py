@@ -1,7 +1,5 @@
 """HTTP/2 connections for one request or one ping. Import ``h2.connection`` in a thread first: it is slow to import."""
 
-from __future__ import annotations
-
 import weakref
 from collections import deque
 from collections.abc import Iterable

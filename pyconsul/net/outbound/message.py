@@ -1,7 +1,5 @@
 """The header and body types shared by the HTTP/1 and HTTP/2 clients."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The byte stream of an outgoing connection, which is read in small chunks so that parsing never blocks the loop."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 

@@ -1,7 +1,5 @@
 """Labels the calls of Consul's RPC, so that the load meter and the rate limit metrics can attribute them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

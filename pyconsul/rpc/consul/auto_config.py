@@ -3,8 +3,6 @@
 The agent presents a JWT, and receives its configuration, a certificate, an ACL token and the gossip key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, NamedTuple

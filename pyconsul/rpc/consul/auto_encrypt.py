@@ -1,7 +1,5 @@
 """The methods that Consul's agents may call without a client certificate: ``auto_encrypt`` and ``auto_config``."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any

@@ -4,8 +4,6 @@ Consul sends an entry as a byte string of MessagePack values. The kind precedes 
 fields.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.errors import DecodeError

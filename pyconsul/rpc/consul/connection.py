@@ -4,8 +4,6 @@ A blocking query ends when the agent closes its stream. Incomplete calls and cal
 stream both count as buffered input, but only incomplete ones have a time limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Dispatches each RPC call: to an endpoint, to a handler of its own, or to a remote datacenter."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Calls this server's endpoints without HTTP, and reads their responses."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """The server side of a gRPC connection, on which Consul's client agents subscribe to changes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 

@@ -1,7 +1,5 @@
 """The interface through which the handler of a gRPC request writes its response stream."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """The unary gRPC methods: leadership transfer, and cluster peering, which has no peerings to report."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyconsul.api.blocking import response_of

@@ -3,8 +3,6 @@
 When such an operation is requested over HTTP, the agent that receives the request does the work itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple, get_args

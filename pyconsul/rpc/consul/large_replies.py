@@ -5,8 +5,6 @@ built one at a time, and each waits until the peers have read enough of the earl
 replies get backpressure, and only those that do not read lose their connection (``net/buffer_budget.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack

@@ -4,8 +4,6 @@ Consul before 1.11 uses it after starting, until it has seen that all servers ha
 half a minute, and if the method failed, Consul would apply its ACL down policy meanwhile.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.acl.authorizer import MANAGE_ALL, Authorizer

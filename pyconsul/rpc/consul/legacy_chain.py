@@ -4,8 +4,6 @@ Those agents obey a target's mesh gateway mode even within their own datacenter,
 there. With the mode, their proxies would send local traffic to a mesh gateway, or have no endpoints without one.
 """
 
-from __future__ import annotations
-
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery
 from pyconsul.api.endpoint import Route

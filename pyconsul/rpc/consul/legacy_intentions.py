@@ -5,8 +5,6 @@ An RPC reply can be adapted to its caller, but no snapshot suits all versions: C
 before they enter the log, so that servers of all versions apply the same rows (state/archive/).
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

@@ -3,8 +3,6 @@
 They are internal endpoints, so that they support blocking queries; HTTP has no paths for them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any

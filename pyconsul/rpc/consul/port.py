@@ -1,7 +1,5 @@
 """The protocols that the server port offers to Consul's agents. The first byte of a connection selects one."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Subscriptions to a service of a remote datacenter: forwarded as a stream, or polled if its servers do not stream."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 

@@ -4,8 +4,6 @@ They are internal endpoints, so that they support blocking queries; HTTP has no 
 the replication token.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

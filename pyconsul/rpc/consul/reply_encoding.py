@@ -3,8 +3,6 @@
 The handlers of frequent reads encode their records as MessagePack themselves. The JSON of all others is converted.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from functools import lru_cache

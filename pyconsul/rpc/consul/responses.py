@@ -1,7 +1,5 @@
 """Converts the RPC replies of a remote datacenter to the same JSON that this datacenter's own records would have."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

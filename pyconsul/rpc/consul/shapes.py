@@ -5,8 +5,6 @@ Go's binary encoding. Consul's agents treat a missing field as empty. A converte
 its argument in place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Signs the CSRs of Consul's agents: for the agents themselves, their services and their gateways."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

@@ -4,8 +4,6 @@ The agent sends a MessagePack request, then the archive if there is one, and hal
 value, too, followed by the archive of a save.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable

@@ -4,8 +4,6 @@ The subscribing agent answers queries from the materialized view that it builds 
 end the subscription when the token's permissions change or a snapshot is restored.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from pyconsul.api.catalog.subjects import HealthSubject

@@ -1,7 +1,5 @@
 """The messages of ``subscribe.StateChangeSubscription/Subscribe``: its request, and events about a service's health."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.api.catalog.as_json import serialize_health

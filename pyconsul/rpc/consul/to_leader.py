@@ -5,8 +5,6 @@ switch servers after any error. After "No cluster leader" they also retry the ca
 clients see no error.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

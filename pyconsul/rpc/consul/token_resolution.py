@@ -4,8 +4,6 @@ The caller needs nothing but the token's secret. No rate limit applies, because 
 outage, and keep using the permissions that it has cached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Any
 

@@ -4,8 +4,6 @@ Consul's RPC errors are texts without a status. So this server runs the handler'
 method table recognizes "not found" by its text (``on_error``). Most other errors of a remote server become a 500.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

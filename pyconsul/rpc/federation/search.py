@@ -1,7 +1,5 @@
 """Queries remote datacenters: for DNS, the failover of prepared queries, the keyring and usage."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Each operation has its own connection. The archive follows the request of a restore, or the reply to a save.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Applies the load meter and the request limits to the methods of pyconsul's RPC that no endpoint serves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -4,8 +4,6 @@ An agent without a certificate connects over TLS with ``CERTIFY_PROTOCOL``, wher
 key never leaves the agent and is never written to disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

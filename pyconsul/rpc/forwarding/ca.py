@@ -1,7 +1,5 @@
 """A client agent's access to the CA, through any server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A client agent's stand-in for a server's Raft layer, used by anti-entropy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -12,8 +12,6 @@ consumed. So each side buffers at most one chunk, and a large body does not bloc
 | ``http.end`` | [id, hurry] | empty. ``hurry``: end a blocking query now. Otherwise, cancel the request |
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.formats import FORMAT_1, FORMAT_2

@@ -1,7 +1,5 @@
 """Receives forwarded HTTP requests from client agents and sends the responses (http_messages.py)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator, Callable

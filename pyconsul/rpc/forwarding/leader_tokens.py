@@ -1,7 +1,5 @@
 """Resolves ACL tokens for a server that is out of service, by asking the leader as a client agent would."""
 
-from __future__ import annotations
-
 from pyconsul.errors import NotLeaderError
 from pyconsul.rpc.forwarding.tokens import CLIENT_TOKEN, TokenRules
 from pyconsul.server.consensus import Consensus

@@ -3,8 +3,6 @@
 The read at the leader uses the agent token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.errors import PyconsulError

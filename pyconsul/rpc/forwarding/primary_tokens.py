@@ -1,7 +1,5 @@
 """Token resolution in a secondary datacenter, for tokens that only the primary datacenter stores."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Any

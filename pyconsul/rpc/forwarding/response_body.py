@@ -1,7 +1,5 @@
 """The streamed body of a forwarded request's response, as a client agent reads it from a server."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Any
 

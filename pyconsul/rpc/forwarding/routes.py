@@ -3,8 +3,6 @@
 Paths, methods, blocked endpoints and allowed networks are checked before forwarding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Chooses the server that a client agent uses: fails over after an error, and rebalances periodically. No IO."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyconsul.formats import FORMAT_1

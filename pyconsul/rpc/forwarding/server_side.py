@@ -1,7 +1,5 @@
 """Handles HTTP requests that client agents forwarded to this server."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from pyconsul.api.app import App

@@ -1,7 +1,5 @@
 """The RPC method with which a server collects the load reports of other servers, for ``/v1/operator/top``."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -9,8 +9,6 @@ A *barrier* is a numbered request to confirm that the view is as fresh as a read
 | ``view.close`` | id | none |
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.formats import FORMAT_5

@@ -16,8 +16,6 @@ tests/unit/rpc/forwarding/test_views.py compares responses with the server's aft
 The simulator of whole agents checks linearizability and progress under faults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyconsul.api.blocking import wait_seconds

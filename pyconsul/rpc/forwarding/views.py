@@ -4,8 +4,6 @@ A view never reconnects. Once it has ended, its queries open another one or are 
 Design: docs/design/clients.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The argument of an RPC call: a map with Go's field names. A missing field has its zero value."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.errors import DecodeError

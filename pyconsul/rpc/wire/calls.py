@@ -4,8 +4,6 @@ A call is two MessagePack values: ``{"ServiceMethod", "Seq"}`` and the argument.
 "Error"}`` and the result. Consul uses the old MessagePack format, which has one type for strings and bytes.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """A client of Consul's RPC for one server: many calls on one connection, each on its own yamux stream."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A gRPC client for one server's streaming methods. Streams share connections; each has its own flow-control window."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING

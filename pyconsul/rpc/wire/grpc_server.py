@@ -3,8 +3,6 @@
 Every violation of the protocol ends the connection. A request that is merely unacceptable resets its stream.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple

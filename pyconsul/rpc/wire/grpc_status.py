@@ -1,7 +1,5 @@
 """Shared by the gRPC client and server: the protocol byte, and the status codes that end a stream."""
 
-from __future__ import annotations
-
 GRPC = 8
 """The first byte of a connection to the server port that selects gRPC."""
 

@@ -1,7 +1,5 @@
 """Limits how often a call is forwarded. Two datacenters that each name the other as primary would loop forever."""
 
-from __future__ import annotations
-
 from pyconsul.errors import CallerError
 
 FIELD = "Hops"

@@ -1,7 +1,5 @@
 """The frames of HTTP/2 (RFC 9113), as a server reads and writes them (docs/decisions/0018-own-http2-server.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 

@@ -1,7 +1,5 @@
 """The WAN router: tracks the servers of remote datacenters and calls them by Consul's RPC, with failover."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Accounts for buffers that several connections have queued: their memory is counted once."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 

@@ -4,8 +4,6 @@ A frame has a header of 12 bytes: version 0, type, flags, stream ID, length. Eac
 stream as the peer's receive window allows.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 

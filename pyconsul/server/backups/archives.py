@@ -5,8 +5,6 @@ which build a new state beside the current state. One last entry swaps the two s
 old state or the new state, whatever fails in between. Only a few megabytes of pieces are in memory at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import tempfile

@@ -1,7 +1,5 @@
 """Keeps the pieces of a restore in a temporary file, from the validation of an archive until they go to the log."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Warns before a server runs out of disk, memory or quota. A warning does not make the server unhealthy."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 docs/design/storage.md, "Whose disk counts", gives the reasons for the rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -4,8 +4,6 @@ The leader refuses a write before it enters the log, so servers need not agree o
 "Disk space", gives the reasons for the rules.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

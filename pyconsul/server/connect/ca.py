@@ -3,8 +3,6 @@
 Key generation and signing run in a thread: the event loop only reads and writes the replicated state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

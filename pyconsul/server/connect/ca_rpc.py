@@ -1,7 +1,5 @@
 """The CA on any server: it signs leaf certificates locally, and forwards the rest to the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 

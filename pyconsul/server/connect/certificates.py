@@ -3,8 +3,6 @@
 Key generation may take seconds (RSA), and this module is slow to import: call it from a thread (``in_x509_thread``).
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from datetime import UTC, datetime

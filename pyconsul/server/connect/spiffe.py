@@ -1,7 +1,5 @@
 """SPIFFE IDs: the URIs by which certificates name a service, a client agent, or the mesh gateways of a datacenter."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple

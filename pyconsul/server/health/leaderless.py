@@ -1,7 +1,5 @@
 """Diagnoses why a cluster has no leader, and suggests a remedy, from what one server knows. No IO."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ event loop has really run. So they grow with ``raft_multiplier``, and a server t
 sick.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import partial

@@ -3,8 +3,6 @@
 Each request for a report carries autopilot's summary, so that followers know it without a message of their own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

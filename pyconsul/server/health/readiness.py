@@ -4,8 +4,6 @@ The check asks other servers, but writes nothing and does not wait for an electi
 sentences, or empty if the server is ready. Reading a reason needs no token, so reasons name no nodes and no data.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

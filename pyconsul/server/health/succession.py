@@ -5,8 +5,6 @@ agents do not ask for this part, because a server without a vote serves them as 
 form as in readiness.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from pyconsul.errors import PyconsulError

@@ -1,7 +1,5 @@
 """The leader's ACL duties: it creates the built-in policies and tokens, and reaps expired tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

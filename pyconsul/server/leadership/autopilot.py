@@ -6,8 +6,6 @@ A new server is promoted after it was healthy, or merely slow, for the stabiliza
 or with an even number of voters (docs/reference/operator.md, "Autopilot").
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec

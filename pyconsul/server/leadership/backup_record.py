@@ -3,8 +3,6 @@
 The snapshot agent cannot write the record itself: its token may allow no key other than its lock.
 """
 
-from __future__ import annotations
-
 import logging
 
 import msgspec

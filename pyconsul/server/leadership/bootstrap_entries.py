@@ -1,7 +1,5 @@
 """A new leader writes the config entries of ``config_entries.bootstrap``, unless they exist."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

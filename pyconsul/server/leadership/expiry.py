@@ -4,8 +4,6 @@ Every server keeps track of lock-delays, because the next leader must enforce th
 leader (docs/reference/http/sessions.md, "TTL" and "Lock-delay" and docs/reference/http/keys.md, "Index of key reads").
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 The wall clock may be wrong now, or may have been wrong when a change got its timestamp.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 

@@ -1,7 +1,5 @@
 """The leader's duties for the key history: enables it, enforces its retention limits, and drops it when disabled."""
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.config.sections import KeyHistory

@@ -1,7 +1,5 @@
 """The leader loop: reconciles gossip members with the catalog and the Raft configuration, and runs autopilot."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ Every server records the delays when it applies the invalidation. The leader che
 applied yet.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable
 

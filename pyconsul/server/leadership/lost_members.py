@@ -5,8 +5,6 @@ snapshot restore were never members, so they are not sought. They are deregister
 ``UNKNOWN_GRACE_SECONDS``, counted from its election. Design: docs/design/gossip.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 

@@ -4,8 +4,6 @@ Autopilot removes a dead predecessor, and the successor does not report itself r
 ``judge``, so that readiness waits for every such removal. Design: docs/design/server-life.md, "Replacement".
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from enum import Enum, auto
 

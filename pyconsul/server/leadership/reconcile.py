@@ -3,8 +3,6 @@
 The rules are in docs/design/gossip.md, "What the leader does with members".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 import msgspec

@@ -1,7 +1,5 @@
 """The retry loop of the leader's duties."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ A session expires when twice its TTL has passed since it was created or renewed,
 (docs/reference/http/sessions.md, "TTL").
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable
 from functools import lru_cache

@@ -3,8 +3,6 @@
 The servers are asked for their lineage (lineage.py) in the background: no caller waits for their responses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

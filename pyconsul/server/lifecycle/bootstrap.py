@@ -7,8 +7,6 @@ exists, and its leader will add this server. Otherwise several servers may boots
 all write the same Raft configuration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """Bootstraps a new cluster once ``bootstrap.py`` decides so, unless one of the servers already belongs to a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """A server's graceful leave from Raft: it transfers leadership, and later waits until the leader has removed it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -5,8 +5,6 @@ clusters must exchange no Raft message. Node IDs do not tell clusters apart: a s
 log. See "Two clusters" and "After a recovery" in docs/design/server-life.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 import msgspec

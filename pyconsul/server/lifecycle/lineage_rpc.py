@@ -1,7 +1,5 @@
 """Asks another server whether it has a cluster, and which one, and answers that question for this server."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyconsul.errors import RpcError, detached

@@ -4,8 +4,6 @@ A recovery beside a healthy cluster makes a second one, with outdated data. See 
 recovery".
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -3,8 +3,6 @@
 The sender may have been added while this server was away, or it may belong to another cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial

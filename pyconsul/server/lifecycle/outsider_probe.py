@@ -4,8 +4,6 @@ Two clusters that share a gossip pool must be kept apart. So a leader asks befor
 and any other server asks before it follows one (outside_leaders.py).
 """
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.server.config import ServerConfig

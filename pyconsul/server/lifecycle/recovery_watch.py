@@ -4,8 +4,6 @@ No server stops for that, because only an operator can tell a real recovery from
 docs/design/server-life.md, "After a recovery".
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A server's connections to other servers: the server port, outgoing RPC, and the Raft transport."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """RPC handlers for other servers: forwarded writes, session renewals, and the Raft peers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The RPC methods between servers, the encoding of their errors, and the connection pool."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Sends the replies of RPC handlers, and turns their exceptions into RPC failures."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """Applies log entries to the state machine, and decides what happens when an entry cannot be applied."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from typing import Any

@@ -3,8 +3,6 @@
 One entry must not block the event loop for long, and applying it cannot be interrupted. No IO.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ Without this wait, stale reads would see the empty state of a new server, or the
 passes through while it replays its log.
 """
 
-from __future__ import annotations
-
 import math
 
 from pyconsul.raft.core import Raft

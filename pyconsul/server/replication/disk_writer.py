@@ -4,8 +4,6 @@ The batches that are queued during one sync are saved together by the next one (
 between them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import threading

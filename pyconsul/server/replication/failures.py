@@ -1,7 +1,5 @@
 """Describes the exception that stops a server, without revealing the data that the server was working on."""
 
-from __future__ import annotations
-
 import traceback
 from pathlib import PurePath
 

@@ -3,8 +3,6 @@
 An error with these files never stops the server: a page that cannot be written stays in memory.
 """
 
-from __future__ import annotations
-
 import logging
 import weakref
 from collections import deque

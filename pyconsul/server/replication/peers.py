@@ -1,7 +1,5 @@
 """The Raft peers: their addresses, which connections are needed, and which links lose packets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -3,8 +3,6 @@
 Times are measured once for each batch and shared by all of its writes, so that a write costs next to nothing.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any

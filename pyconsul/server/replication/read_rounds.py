@@ -4,8 +4,6 @@ A read waits until the leader confirms an index and the store has reached that i
 iteration share a round. If a round is refused or takes too long, its reads fail and are retried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from heapq import heapify, heappop, heappush
 

@@ -6,8 +6,6 @@ The leader first checks that a quorum can store votes. Otherwise it would be dep
 which need no disk, would fail as well.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """The thresholds at which a snapshot is due, as pure functions. snapshot_schedule.py applies them."""
 
-from __future__ import annotations
-
 KEYS_PER_ENTRY = 6
 """A snapshot waits until the log has gained one entry for every so many keys in the state.
 

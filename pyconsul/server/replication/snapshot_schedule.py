@@ -3,8 +3,6 @@
 The thresholds are in snapshot_policy.py.
 """
 
-from __future__ import annotations
-
 import math
 
 from pyconsul.config.sections import RaftTiming

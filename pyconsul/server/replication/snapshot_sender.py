@@ -3,8 +3,6 @@
 ``Snapshotter`` may still delete such a file if the disk is nearly full.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Opens a server's storage at startup, and rebuilds the Raft core and the state machine from it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

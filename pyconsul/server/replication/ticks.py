@@ -1,7 +1,5 @@
 """Converts elapsed time into ticks, the Raft core's unit of time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 LATE_TICKS_MAX = 1.5

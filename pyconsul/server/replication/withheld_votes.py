@@ -1,7 +1,5 @@
 """Warns the operator when a cluster elects no leader because this server has lost its disk and cannot vote yet."""
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.server.replication.raft_loop import RaftLoop

@@ -1,7 +1,5 @@
 """Checks a command before it enters the Raft log, because every server stops at an entry that it cannot apply."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from typing import Any, get_args

@@ -4,8 +4,6 @@ When all servers and the state have the newest format, or a command's type needs
 lookup in ``FormatGate.plain``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping

@@ -1,7 +1,5 @@
 """Holds requests while there is no leader: each is retried when there may be one, until ``rpc_hold_timeout``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

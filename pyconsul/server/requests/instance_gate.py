@@ -4,8 +4,6 @@ The leader checks this, because the writes of all routes pass through it, and on
 count too: otherwise many concurrent writes could each add a check to what still looks like a small instance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple

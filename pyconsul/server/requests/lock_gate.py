@@ -6,8 +6,6 @@ once. So a lock is logged only if no other session holds the key, and no other s
 Sessions without a lock-delay do not count.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -6,8 +6,6 @@ is gone, the follower's own log tells whether the write is lost. A lost write ca
 unknown outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import takewhile

@@ -4,8 +4,6 @@ The rules of a legacy token become a policy that only this datacenter has. That 
 to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

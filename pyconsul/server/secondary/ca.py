@@ -1,7 +1,5 @@
 """The CA of a secondary datacenter: it signs with an intermediate certificate from the primary's root."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from types import ModuleType

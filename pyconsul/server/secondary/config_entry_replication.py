@@ -4,8 +4,6 @@ A primary that runs Consul before 1.9 keeps its intentions in a legacy table ins
 config entries here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ data creates a CA root: before ``FormatPolicy`` allows a newer format, when the 
 and for a restored snapshot with another ACL bootstrap.
 """
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.acl.builtin import BUILT_IN

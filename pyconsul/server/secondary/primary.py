@@ -1,7 +1,5 @@
 """A secondary datacenter's client for the primary one. It uses Consul's RPC methods."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The replicators that the leader of a secondary datacenter runs, and their status."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 

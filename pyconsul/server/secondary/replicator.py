@@ -1,7 +1,5 @@
 """The replication loop for one kind of data from the primary datacenter, with a rate limit and backoff."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Reads one token and its policies from the primary datacenter, for a datacenter that does not replicate tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

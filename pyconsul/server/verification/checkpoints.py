@@ -1,7 +1,5 @@
 """Hashes this server's state at the log index that the leader marks with a no-op entry."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

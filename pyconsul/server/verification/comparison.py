@@ -1,7 +1,5 @@
 """Compares the state hashes of the servers, and decides which servers to quarantine and repair. No IO."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

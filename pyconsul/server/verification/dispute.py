@@ -4,8 +4,6 @@ Each server keeps the dispute in a file, and exchanges it with the leader. The d
 new kind of entry would rule out a downgrade.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from functools import partial

@@ -1,7 +1,5 @@
 """The RPC methods of a verification and of a repair."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -4,8 +4,6 @@ A quarantined server serves nothing from its own state, but still stores entries
 server's log nor its vote.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence

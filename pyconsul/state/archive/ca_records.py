@@ -3,8 +3,6 @@
 An archive has three types of CA records: the roots, the private key of the active root, and the configuration.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from typing import Any

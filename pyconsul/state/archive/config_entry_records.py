@@ -1,7 +1,5 @@
 """Converts config entries to and from Consul's MessagePack, in which an entry's kind determines its fields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

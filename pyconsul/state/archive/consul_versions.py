@@ -1,7 +1,5 @@
 """Lists the snapshot records and fields that each version of Consul supports, to check a snapshot before a restore."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 Both directions stream the data in chunks of bounded size. The error messages are Consul's.
 """
 
-from __future__ import annotations
-
 import hashlib
 import tarfile
 import zlib

@@ -1,7 +1,5 @@
 """The record types and index names in Consul's snapshot archives, and the store's own names for those indexes."""
 
-from __future__ import annotations
-
 REGISTRATION, KEY, SESSION, LEGACY_ACL, TOMBSTONE, COORDINATES, PREPARED_QUERY, AUTOPILOT = (
     0, 2, 3, 4, 5, 6, 7, 9
 )  # fmt: skip

@@ -1,7 +1,5 @@
 """Converts legacy intentions to config entries. Before 1.9, Consul had a table of them, with namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 

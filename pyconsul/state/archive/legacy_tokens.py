@@ -4,8 +4,6 @@ A legacy token has embedded rules or the type ``management``. The conversion is 
 on the records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Predicts the problems of restoring a snapshot archive into pyconsul or an older Consul, without restoring it."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterator
 from typing import IO, Any

@@ -3,8 +3,6 @@
 The command line verifies and inspects archives with this module, and so need not load the state store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

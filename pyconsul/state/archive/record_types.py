@@ -1,7 +1,5 @@
 """The converters for the snapshot record types in which one record corresponds to exactly one row of the store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 

@@ -3,8 +3,6 @@
 ``state_writer`` describes the format.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any

@@ -4,8 +4,6 @@ The lists are local to a server: they are neither replicated nor saved. They may
 back.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from itertools import islice, takewhile
 

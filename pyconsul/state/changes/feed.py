@@ -8,8 +8,6 @@ Renames, changes of a node and transactions thus need no special handling. Only 
 many services are read later, topic by topic (``ChangeFeed.refresh``). See docs/design/change-feed.md.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable
 from itertools import count, islice, takewhile

@@ -3,8 +3,6 @@
 Every server keeps these changes even without subscribers, so that a subscriber can resume at any server.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
 from collections.abc import Callable, Iterable

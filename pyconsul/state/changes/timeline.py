@@ -9,8 +9,6 @@ ID with ``TimelineSet``, and a restore sets a new one in the log entry that swap
 up to the first ``TimelineSet``, so that subscribers that were disconnected at that time need not start over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyconsul.codec.timeline import NO_TIMELINE

@@ -1,7 +1,5 @@
 """Reads a service's instances, or its Connect instances, from the catalog for the topics of the change feed."""
 
-from __future__ import annotations
-
 from pyconsul.model.catalog import Health
 from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.catalog import size_of

@@ -8,8 +8,6 @@ servers support them. From format 5 on, writes to the catalog have one too, for 
 which a large delete is split (server/replication/cascading_deletes.py) have none.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 
 MARK = 0xC1

@@ -3,8 +3,6 @@
 Hashes are comparable only between servers of the same pyconsul version.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Generator, Iterable, Iterator
 from itertools import chain

@@ -3,8 +3,6 @@
 These checks run before a command is logged, never while it is applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 from typing import Any

@@ -12,8 +12,6 @@ format. Formats 1 and 2 are both written as version 1. A header of format 2 is r
 format 1 did not know, even if there are no such rows.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ The changes in a segment are immutable, so that readers in other threads and sna
 spilled or marked as damaged.
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Pending purges of the key history: changes that pages may still hold, but that reads and snapshots must leave out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyconsul.model.history import Change

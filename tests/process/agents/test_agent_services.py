@@ -1,7 +1,5 @@
 """Services of real agents: they outlive the process, other agents do not have them, events find them."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Agents find each other by cloud auto-join."""
 
-from __future__ import annotations
-
 import os
 import tarfile
 from pathlib import Path

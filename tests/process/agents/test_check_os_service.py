@@ -1,7 +1,5 @@
 """Checks of the system's services, with a systemctl that knows four units."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

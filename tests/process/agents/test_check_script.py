@@ -1,7 +1,5 @@
 """Script checks: exit codes, output, time limits, what is left of children."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Programs that an agent runs end with their children, whenever nobody wants them any more."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

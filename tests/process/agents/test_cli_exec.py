@@ -1,7 +1,5 @@
 """``pyconsul exec`` on a server and a client that allow it, and on a server that does not."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Client agents: members without a copy of the state, whose HTTP API asks the servers that gossip found."""
 
-from __future__ import annotations
-
 import json
 import signal
 import threading

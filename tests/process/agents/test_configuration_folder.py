@@ -1,7 +1,5 @@
 """Configuration made for Consul 1.16 carries over: only addresses and folders are the test's."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

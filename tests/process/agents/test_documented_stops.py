@@ -1,7 +1,5 @@
 """Agents that refuse to start or to go on, where the documentation says so: exit code 1, and the reason."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

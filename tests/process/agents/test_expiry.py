@@ -7,8 +7,6 @@ So what they have begun by then must end at the new process.
 The clocks also run by themselves. What must not have ended yet has minutes left; a lock-delay, one.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import heapq

@@ -1,7 +1,5 @@
 """What an agent loads when it starts: every module costs processor time, each time."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

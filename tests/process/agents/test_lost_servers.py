@@ -1,7 +1,5 @@
 """Client agents that have no live server use ``retry_join`` again. A leave ends the joins of any agent."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

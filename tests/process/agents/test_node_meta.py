@@ -1,7 +1,5 @@
 """What agents say of their own nodes comes into the catalog, and stays there as they say it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Discovery and locks after hosts have been down."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Signals that Consul survives do no harm to agents and commands, and SIGUSR1 makes an agent write its metrics."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

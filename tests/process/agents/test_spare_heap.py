@@ -1,7 +1,5 @@
 """An agent reuses the memory of a response's chunks, and that of its functions' annotations."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import sys

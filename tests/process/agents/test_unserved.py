@@ -1,7 +1,5 @@
 """What an agent says of configuration that it cannot carry out."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

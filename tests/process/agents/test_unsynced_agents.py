@@ -1,7 +1,5 @@
 """Agents that must not or cannot sync, as ``doctor`` sees them from another agent."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Watches of configuration files: when their handlers run, and what they get."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

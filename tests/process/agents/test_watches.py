@@ -1,7 +1,5 @@
 """Watches of configuration files in real agents: a server and a client agent, a reload, and the end."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Counts the objects of an agent, and finds its reference cycles and the counts that keep growing."""
 
-from __future__ import annotations
-
 import gc
 import json
 import os

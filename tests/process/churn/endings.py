@@ -1,7 +1,5 @@
 """Peers that end their connections in each way: clients of an agent, and targets of its checks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Runs an agent as ``small_agent``, and asks it about its objects."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -5,8 +5,6 @@ It writes to the file that the variable CENSUS names: a census at SIGWINCH, and 
 With PLANT_LEAK, it leaks. With IMPATIENT, it soon closes the connections of silent peers.
 """
 
-from __future__ import annotations
-
 import functools
 import gc
 import logging

@@ -3,8 +3,6 @@
 Here every object is frozen. A failure shows the shape of each cycle, and how many there are.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

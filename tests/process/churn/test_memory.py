@@ -1,7 +1,5 @@
 """Once every bounded buffer is full, churn makes no agent grow. ``pytest -s`` shows the figures."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

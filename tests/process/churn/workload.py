@@ -1,7 +1,5 @@
 """Short-lived jobs. Each has new names, and removes what it has made or lets it expire."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Starts ``pyconsul lock`` as a process, against the HTTP API over a store in memory."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ The child takes an exclusive ``flock`` for as long as it runs and fails when ano
 whatever the cluster says.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

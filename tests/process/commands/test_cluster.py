@@ -1,7 +1,5 @@
 """``pyconsul cluster up`` with stand-ins for agents: small HTTP servers that say what real ones would."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 Certificates, and what ``secure`` prints, are in tests/process/procedures/test_secured_cluster.py.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

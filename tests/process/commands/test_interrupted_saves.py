@@ -1,7 +1,5 @@
 """SIGTERM or SIGHUP while a command writes a snapshot to a file or a bucket."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """``pyconsul lock`` with real processes and signals, against the HTTP API over a store in memory."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``pyconsul lock`` at a server in memory: its keys, and the shell that runs its command or a watch's handler."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 import sys

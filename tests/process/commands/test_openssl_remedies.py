@@ -1,7 +1,5 @@
 """The commands that errors name for keys and certificates in other forms are run as printed."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

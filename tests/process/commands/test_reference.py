@@ -1,7 +1,5 @@
 """The completion scripts follow the declarations; starting is cheap."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Settings that ``validate`` and a starting agent both refuse."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

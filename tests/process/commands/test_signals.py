@@ -1,7 +1,5 @@
 """Signals that must do no harm to a command."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What commands do when their standard streams are closed, or on a full disk."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """The unit file that ``pyconsul systemd`` prints."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Two datacenters: their servers know each other, and each is asked through the other, over TLS."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

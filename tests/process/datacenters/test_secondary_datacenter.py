@@ -1,7 +1,5 @@
 """Two datacenters of whole agents: the second one takes its rights from the first."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Datacenters far from each other, of which one is cut off while all are used: the others do not notice."""
 
-from __future__ import annotations
-
 import random
 import threading
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The Docker network plugin on a host without an engine. Each scenario is a program on a machine of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

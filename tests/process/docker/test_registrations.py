@@ -1,7 +1,5 @@
 """Engines registered as dockerd registers them, each through the server of its host, while servers die and return."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

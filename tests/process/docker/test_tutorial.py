@@ -1,7 +1,5 @@
 """The tutorial of Docker's cluster store, word for word with ``pyconsul``, on loopback and in network namespaces."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Servers inside this process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """The example service keeps one leader and current views through faults, and passes a strict type check."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

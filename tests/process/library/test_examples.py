@@ -1,7 +1,5 @@
 """The programs in docs/examples do what they say, with nothing but the exported names."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The clients in a program that exits, or that has run out of file descriptors."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Both clients and ``kv follow`` at a real agent that is restarted."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

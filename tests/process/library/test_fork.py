@@ -1,7 +1,5 @@
 """A forked process shares neither connections nor threads with its parent."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import multiprocessing

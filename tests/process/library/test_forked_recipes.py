@@ -1,7 +1,5 @@
 """What a forked child may do with the locks, recipes and servers that it has inherited."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

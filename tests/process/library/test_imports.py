@@ -1,7 +1,5 @@
 """What modules import in a fresh interpreter."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The cluster that other projects use in their tests."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A service instance that a process of this version shares with one of the last release, as during a deployment."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from contextlib import ExitStack

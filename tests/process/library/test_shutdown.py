@@ -1,7 +1,5 @@
 """Shutting a program down: ``drain`` among processes that share an instance, and ``close`` while watches run."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Floods of the worst work that clients may ask for, and whether they cause elections among three servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

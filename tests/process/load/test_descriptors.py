@@ -1,7 +1,5 @@
 """Connections that take all file descriptors: the agent goes on, and the disk is not taken for broken."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

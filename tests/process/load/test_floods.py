@@ -1,8 +1,6 @@
 """What clients may ask at its worst: it never keeps the event loop for long, costs no leader its office, and takes a
 bounded amount of memory."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Ten thousand waiting readers of one agent: what they cost while nothing happens, and that a write wakes them all."""
 
-from __future__ import annotations
-
 import resource
 import selectors
 import socket

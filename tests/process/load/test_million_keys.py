@@ -1,7 +1,5 @@
 """What it costs to save and restore a million keys of 100 random bytes. Memory is judged, the times are printed."""
 
-from __future__ import annotations
-
 import http.client
 import random
 import tempfile

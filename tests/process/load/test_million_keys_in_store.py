@@ -1,7 +1,5 @@
 """The sizes and pauses that are promised for 1,000,000 keys of 100 bytes (compat/bench/README.md)."""
 
-from __future__ import annotations
-
 import gc
 import subprocess
 import sys

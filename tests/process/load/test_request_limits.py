@@ -1,7 +1,5 @@
 """``limits.request_limits`` with three servers, a client agent and ACLs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The program ``pyconsul`` with a disk that hangs: its syncs wait while its data directory has the file ``hang``."""
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """hanging_disk_agent.py with short intervals of metrics. It also ignores the key ``dropped/DATA_DIR``."""
 
-from __future__ import annotations
-
 import runpy
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 test_monitoring.py shows that real faults produce such series.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

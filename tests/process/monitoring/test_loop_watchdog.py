@@ -1,7 +1,5 @@
 """The watchdog in a process whose event loop is really idle, busy or blocked."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

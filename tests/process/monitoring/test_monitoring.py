@@ -3,8 +3,6 @@
 Only the durations of the rules are shortened. The tests share one cluster, and each fault is undone.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import resource

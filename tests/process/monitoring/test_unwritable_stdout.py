@@ -1,7 +1,5 @@
 """An agent whose stdout takes nothing, not even the banner."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A file system with a C library, a shell and basic commands: what a program needs beside that, it must bring along."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The program as one file, on a host that has nothing for it."""
 
-from __future__ import annotations
-
 import ast
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The wheels of the server and of the client, each alone in a new environment."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """What the packages for Debian and Red Hat ask of systemd, on hosts that have an old one or none."""
 
-from __future__ import annotations
-
 import os
 import runpy
 import shutil

@@ -1,7 +1,5 @@
 """An agent as a systemd service, with sockets and files in systemd's place."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

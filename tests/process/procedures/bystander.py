@@ -12,8 +12,6 @@ At the end of the block, all of that must work, and each interruption must be on
 that links to "What programs notice" in docs/reference/operator.md also names the interruptions that are listed there.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Three servers and a client agent whose configuration files a test edits, as an operator does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The procedures of docs/reference/access-control.md."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """The procedures of docs/reference/tls.md."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Commands that agents print as remedies are run as printed, and short recipes of the manual from their pages."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The tests of procedures fail if a page has drifted from its test, or does not name an interruption."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Moving a server's data as systemd.md says, while a program at a client agent keeps working."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

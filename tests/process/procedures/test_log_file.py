@@ -1,7 +1,5 @@
 """Logging to a file as docs/reference/process.md says."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.kit.processes import wait_for, whole_cluster

@@ -1,7 +1,5 @@
 """The crontab line of tutorial/lock-a-job.md works on a secured host, with cron's environment and the page's rules."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

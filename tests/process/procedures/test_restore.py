@@ -1,7 +1,5 @@
 """The procedures of backups.md, while a program at a client agent keeps working."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

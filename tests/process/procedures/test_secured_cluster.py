@@ -1,7 +1,5 @@
 """The procedures of docs/tutorial/secured.md, on loopback. Each host's file system is a folder."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

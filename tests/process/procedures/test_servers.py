@@ -1,7 +1,5 @@
 """Replacing, removing, renaming and moving servers, as docs/reference/operator.md describes them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Finding the holder of a lock and breaking the lock (repair.md), on a plain and on a secured cluster."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

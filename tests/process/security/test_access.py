@@ -1,7 +1,5 @@
 """Access control of a real cluster: through a leader, a follower and a client agent, and while no server answers."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The certificate authority of a real cluster, asked through a client agent."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

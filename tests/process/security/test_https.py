@@ -1,7 +1,5 @@
 """An agent with HTTPS alone: commands reach it, and it takes over a renewed certificate by itself."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import ssl

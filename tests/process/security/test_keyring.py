@@ -1,7 +1,5 @@
 """Keys of gossip encryption on three agents: listed, changed while they run, refused where they are wrong."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

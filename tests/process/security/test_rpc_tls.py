@@ -1,7 +1,5 @@
 """A cluster whose agents call each other over TLS only."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """README's section "Secured", word for word, on three hosts; then new certificates and keys while keys are written."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

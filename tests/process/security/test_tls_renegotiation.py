@@ -1,7 +1,5 @@
 """HTTPS against OpenSSL's client, which can do what that of Python cannot."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from asyncio.subprocess import PIPE, STDOUT

@@ -4,8 +4,6 @@ A write of the key ``poison`` raises an exception, half way. While the file that
 exists, writes of keys and deletions of ACL records have no effect. It runs a release whose folder is in PYTHONPATH.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

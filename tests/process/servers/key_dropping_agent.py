@@ -1,7 +1,5 @@
 """The program ``pyconsul`` with a bug that makes its state differ: it ignores writes of keys below ``dropped/``."""
 
-from __future__ import annotations
-
 import sys
 
 from pyconsul.state.fsm.commands import KVSet

@@ -1,7 +1,5 @@
 """A server with the data of another one at a new address: a clone while the original lives, else the same server."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """After a failure, the process of an agent exits with code 70, and its log has the cause."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Callable, Iterator

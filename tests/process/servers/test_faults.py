@@ -1,7 +1,5 @@
 """Bad input and faults, against real agents: what they answer, that they go on, and that no log shows a traceback."""
 
-from __future__ import annotations
-
 import json
 import socket
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Gossip pools on real sockets of this host: they find, lose and leave each other; rubbish does no harm."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

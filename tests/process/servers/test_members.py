@@ -1,7 +1,5 @@
 """What agents tell of each other: members and their tags, who failed, left or is refused, events, coordinates."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

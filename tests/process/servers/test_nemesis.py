@@ -6,8 +6,6 @@ stream.jsonl, and checked by stream_history.py. NEMESIS_SECONDS=600 is the long 
 access control.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """What operators do to a running cluster: autopilot, peers, leadership, leaving."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

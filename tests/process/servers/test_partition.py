@@ -1,7 +1,5 @@
 """Hosts that were cut off come back into one view: after half a minute, and when all were started again meanwhile."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """``operator raft verify`` and ``doctor`` with real agents: with ACLs, at a client agent, and across datacenters."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

@@ -7,8 +7,6 @@ The folder FAULTS of the environment holds the orders; each may come and go whil
     write  each write to the log fails with EIO
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

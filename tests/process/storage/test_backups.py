@@ -1,7 +1,5 @@
 """``pyconsul snapshot agent`` as a process: what the agent and the metrics know of it."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The lock that keeps a second process out of a data directory."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

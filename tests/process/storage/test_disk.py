@@ -1,7 +1,5 @@
 """Disks that are full, slow, read-only or broken, under real agents. What is promised: docs/design/storage.md."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """Servers whose data was moved away, as the manual says for damaged ones."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

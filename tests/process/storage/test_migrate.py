@@ -1,7 +1,5 @@
 """``pyconsul migrate`` while programs write to the source, and is killed in between."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from base64 import b64encode

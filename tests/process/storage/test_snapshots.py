@@ -1,7 +1,5 @@
 """Archives of whole clusters: through any agent, and while servers die."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import threading

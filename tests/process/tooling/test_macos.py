@@ -1,7 +1,5 @@
 """What works on macOS, with one loopback address: on a Mac itself, and elsewhere with an imitation of its Python."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The server in memory as a program."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The generated references are current, and the site that is made of all pages is complete."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """One file of tests against each kind of Consul, in a pytest of its own as other projects run it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Most tests of procedures run only in ``.ci/explore``. This notices sooner that a page has lost their words."""
 
-from __future__ import annotations
-
 import ast
 
 from tests.support.paths import ROOT

@@ -1,7 +1,5 @@
 """Which failures CI gives a second try: ``.ci/retry.py``, with pytest in a small project."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The runbook covers each alert, and quotes messages as the source has them, so that operators can search for them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

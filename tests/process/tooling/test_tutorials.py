@@ -1,7 +1,5 @@
 """The tutorials and how-to pages work as printed: each command and example prints what its page shows."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -3,8 +3,6 @@
 Each has a list of agents and asks the first one that answers.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import threading

@@ -1,7 +1,5 @@
 """Every kind of request that a client agent passes on to the servers, or asks them for itself."""
 
-from __future__ import annotations
-
 import json
 import threading
 from typing import Any

@@ -1,7 +1,5 @@
 """The history of keys in a cluster that is upgraded from the last release, and goes back to it."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Sequence
 from functools import partial

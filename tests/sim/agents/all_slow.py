@@ -1,7 +1,5 @@
 """A run in which the cluster forms on healthy hosts, then gets the conditions of a seed, and later its event."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import itertools

@@ -3,8 +3,6 @@
 The agents have the default timeouts. In one seed of three, an operator keeps saving and restoring snapshots.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -4,8 +4,6 @@ They keep their leader and fail no request, except around an event that takes a 
 syncs, round trips and transmissions that the work needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

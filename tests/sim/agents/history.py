@@ -11,8 +11,6 @@ version too: positions in the history only grow, even where a key's index goes b
 - A stale read is at most a second older than its ``X-Consul-LastContact`` says.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The users' HTTP client: one request for each simulated connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

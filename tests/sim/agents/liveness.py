@@ -6,8 +6,6 @@ fault ``late``. There, a stream reader tries the servers in turn, and waits as `
 during a recovery.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol

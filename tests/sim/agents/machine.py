@@ -1,7 +1,5 @@
 """A machine with its disk, and the agent that runs on it: the product's own class, from a real configuration."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

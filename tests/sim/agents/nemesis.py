@@ -8,8 +8,6 @@ paused, killed, power-loss       it stands still, dies, or goes silent and loses
 peers-json                       it misses some writes, survives alone, is recovered, and gets two empty servers
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Sequence

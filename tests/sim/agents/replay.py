@@ -1,7 +1,5 @@
 """How the simulators of whole agents run a seed: for a test, or for somebody who reads its story."""
 
-from __future__ import annotations
-
 from tests.sim.agents.cluster import AgentSimulation
 from tests.sim.runtime import Violation
 

@@ -1,7 +1,5 @@
 """What an agent gets from the operating system, replaced for a run: sockets, files, threads, random IDs, the log."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import random

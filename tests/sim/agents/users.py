@@ -1,7 +1,5 @@
 """Programs that use the HTTP API of one agent: they read and write, watch a key, follow a stream, restore backups."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -3,8 +3,6 @@
 Real: how gossip events reach the server, joining and joining again, rejoining by the member snapshot, leaving in order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from types import SimpleNamespace

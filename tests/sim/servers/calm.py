@@ -1,7 +1,5 @@
 """Simulated servers without random faults, for scripted scenarios."""
 
-from __future__ import annotations
-
 from tests.sim.runtime import IO
 from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.convergence import check_agreement

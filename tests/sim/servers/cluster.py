@@ -1,7 +1,5 @@
 """A run: servers, clients, operator, nemesis and checker in one runtime; faults for a while, then quiet."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from pyconsul.raft.core import RaftRole

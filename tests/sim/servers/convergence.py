@@ -1,7 +1,5 @@
 """The quiet time after the faults: nothing goes wrong any more, so the servers must come to an agreement."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

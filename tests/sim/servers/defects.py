@@ -1,7 +1,5 @@
 """Defects inside a server: exceptions that nobody expects, and memory that changes by itself."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """A stand-in for gossip: everybody hears of everybody at once; who is silent for a second has failed."""
 
-from __future__ import annotations
-
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING

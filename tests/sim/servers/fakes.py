@@ -3,8 +3,6 @@
 Each stand-in finds its server by the process whose step is running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

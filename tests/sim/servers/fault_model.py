@@ -11,8 +11,6 @@ Not in the model: bits that flip on a disk (but for one in a snapshot, at the en
 that lie, monotonic clocks more than 5 % wrong.
 """
 
-from __future__ import annotations
-
 import random
 
 import msgspec

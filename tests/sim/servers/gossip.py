@@ -1,7 +1,5 @@
 """How servers come to know each other: what a run asks of gossip, real (real_gossip.py) or not (fake_gossip.py)."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 

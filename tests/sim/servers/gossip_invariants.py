@@ -1,7 +1,5 @@
 """What must never be seen of gossip, and what must be seen when nothing goes wrong any more. Raises Violation."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyconsul.gossip.context import Effect, GossipEvent

@@ -3,8 +3,6 @@
 A vote counts only once it is on disk, and an entry once it is stored or sent: until then, nobody else knows of it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Clients of the key-value store: one operation after the other, each with what the checker is told of it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Clients with sessions that take locks, renew for a while, and let go in one way or another."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 from uuid import UUID

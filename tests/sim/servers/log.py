@@ -1,7 +1,5 @@
 """The servers' log: nobody reads it, but an exception that was only written there is a failure of the run."""
 
-from __future__ import annotations
-
 import logging
 import sys
 

@@ -1,7 +1,5 @@
 """What is done to processes, machines, clocks and the network, again and again until the quiet time."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """What lies between the servers: it loses, delays, doubles and cuts off, whatever they send each other."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """One server over all its lives: how it starts, is watched, dies and comes back, and what its disk does to it."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Somebody who changes the cluster all the time, at the worst moments."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Gossip for real: each process has a pool of its own, and hears of the others what the network lets through."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -7,8 +7,6 @@ silent until it runs again. Bytes take time only on a thin link, where streams s
 model: limits of windows and of backlogs, congestion control, keepalive probes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import math

@@ -3,8 +3,6 @@
 A token is judged like a key: its value is the name of the service that it may write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

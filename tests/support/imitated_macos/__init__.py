@@ -3,8 +3,6 @@
 PYTHONPATH=$PWD/tests/support/imitated_macos python3 dev.py test
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

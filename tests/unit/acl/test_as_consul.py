@@ -1,7 +1,5 @@
 """The policies of a snapshot of Consul 1.16.1 mean what they mean there. ``compat/real_consul/policies.py`` made it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Who may do what, with many rules too."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """What a level with capital letters forbids is forbidden, and it gives no more than in Consul."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """Whoever writes a policy is told what in it has no effect."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.acl.policy_lint import WARNINGS_MAX, lint_policy, lost_restriction

@@ -1,7 +1,5 @@
 """The text of policies: what is accepted, and the words for what is not."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """What an authorizer says about many names at once agrees with its decisions on each name."""
 
-from __future__ import annotations
-
 import tracemalloc
 from itertools import combinations, product
 

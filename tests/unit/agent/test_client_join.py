@@ -1,7 +1,5 @@
 """When a client agent uses ``retry_join``, and what that costs in an outage."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """Services of configuration files, with their sidecars."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.agent.definitions import configured_checks, configured_secrets, configured_services

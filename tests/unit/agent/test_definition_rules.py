@@ -1,7 +1,5 @@
 """Services and checks of configuration files that no agent starts with. The messages are those of Consul 1.16.1."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.agent.definition_validation import validate_definitions

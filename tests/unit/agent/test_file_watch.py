@@ -1,7 +1,5 @@
 """When a change of configuration files counts."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The garbage collector runs before it has much to visit, and leaves the survivors of a long pass alone."""
 
-from __future__ import annotations
-
 import gc
 from types import SimpleNamespace
 

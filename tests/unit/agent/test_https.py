@@ -1,7 +1,5 @@
 """HTTPS: who is let in, what others are told, and that everything HTTP can works over it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """``0.0.0.0`` as a client address also serves ``::1``, and no other IPv6 address."""
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import logging

@@ -1,7 +1,5 @@
 """When an agent has joined others."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What the log says while there is no leader."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """The id of a node."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

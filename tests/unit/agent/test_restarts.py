@@ -1,7 +1,5 @@
 """An unexpected exception ends neither anti-entropy nor a check, and leaves no blocking query without a response."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from unittest.mock import AsyncMock, Mock

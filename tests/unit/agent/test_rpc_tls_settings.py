@@ -1,7 +1,5 @@
 """Certificates and settings of ``tls.internal_rpc``, each with each: who may do what, and whom a caller trusts."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import logging

@@ -1,7 +1,5 @@
 """``validate`` says what a start would say, and a mistake in a configuration never ends in a traceback."""
 
-from __future__ import annotations
-
 import io
 import logging
 from collections.abc import AsyncIterator, Iterator

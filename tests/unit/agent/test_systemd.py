@@ -1,7 +1,5 @@
 """What systemd is told, by a real socket in its place."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

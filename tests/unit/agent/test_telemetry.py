@@ -1,7 +1,5 @@
 """Metrics are sent to statsd, statsite and Datadog's agent."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """Servers of one datacenter find each other in the WAN pool."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """HTTP handlers of watches send their requests as HTTP checks do."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

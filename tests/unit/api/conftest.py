@@ -1,7 +1,5 @@
 """Tests of the API run on the event loop that agents use."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

@@ -1,7 +1,5 @@
 """An agent with something in each table, and with tokens that are given by their rules."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from pyconsul.acl.authorizer import DENY_ALL, MANAGE_ALL, Authorizer

@@ -1,7 +1,5 @@
 """The manual's example of rules is read, and its policy for Docker hosts is enough."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

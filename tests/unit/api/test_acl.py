@@ -1,7 +1,5 @@
 """Tokens, policies and roles over HTTP, where the recordings do not look."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

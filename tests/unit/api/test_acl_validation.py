@@ -3,8 +3,6 @@
 Statuses and messages are those of Consul 1.16.1.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``agent/monitor``, ``agent/host``, ``agent/metrics``, ``operator/usage`` over real connections."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """Waiting reads: what wakes them, what does not, and what they leave behind."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

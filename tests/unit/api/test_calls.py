@@ -1,7 +1,5 @@
 """Callers that speak no HTTP ask the same endpoints."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

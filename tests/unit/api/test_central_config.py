@@ -1,7 +1,5 @@
 """Reads of proxies with what config entries say of them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

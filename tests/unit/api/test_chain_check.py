@@ -1,7 +1,5 @@
 """Config entries are refused that would contradict others about where requests go."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

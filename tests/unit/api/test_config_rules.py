@@ -1,7 +1,5 @@
 """Config entries: what is refused, with Consul's words, and what is stored."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

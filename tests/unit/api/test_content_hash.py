@@ -1,7 +1,5 @@
 """Hashes of services are those of Consul's own agents."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Requests of web pages: a stranger's may change nothing, and none may come under a stranger's name."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.api.cross_site import CrossSiteRules

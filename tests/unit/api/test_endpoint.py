@@ -1,7 +1,5 @@
 """The door that every request goes through: what endpoints declare is looked at before their handlers run."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

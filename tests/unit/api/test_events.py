@@ -1,7 +1,5 @@
 """Which events an agent keeps: the filters of a peer, applied to the services here."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

@@ -1,7 +1,5 @@
 """Handlers without sockets: a request in, an answer out."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

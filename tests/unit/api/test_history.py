@@ -1,7 +1,5 @@
 """The history of keys over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

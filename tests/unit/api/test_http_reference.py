@@ -3,8 +3,6 @@
 data/http_examples/ has further examples in the same notation, mostly for the endpoints that have only a row.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Intentions and config entries: which rule counts, what is refused, and who finds proxies and gateways."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """There is no cluster peering, so no intention may name a peer."""
 
-from __future__ import annotations
-
 from tests.kit.memory import MemoryAgent
 
 

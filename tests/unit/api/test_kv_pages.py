@@ -1,7 +1,5 @@
 """``page-size`` and ``after``, without sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

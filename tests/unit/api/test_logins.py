@@ -1,7 +1,5 @@
 """Logging in with tokens of others: who is accepted, and what they get."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What endpoints declare, and the OpenAPI description that is made of it."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Every endpoint with no token, an unknown one, one that may read and one that may write."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """Prepared queries, where no recorded conversation shows them: who executes them, with which rights, from where."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Profiles hold the agent's calls and objects, in the format of pprof."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 

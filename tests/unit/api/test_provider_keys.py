@@ -1,7 +1,5 @@
 """The cached keys of an identity provider, while it replaces them, withdraws them, fails or hangs."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Services and their proxies, as they are given to the API and as it shows them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

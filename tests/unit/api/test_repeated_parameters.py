@@ -1,7 +1,5 @@
 """A parameter that a request repeats does not multiply the work of one step of the event loop."""
 
-from __future__ import annotations
-
 import json
 
 from pyconsul.api.catalog.ui_search import INSTANCE_SEARCH, WORDS_MAX

@@ -1,7 +1,5 @@
 """``limits.request_limits`` at one server, and between a follower and its leader."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

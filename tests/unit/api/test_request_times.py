@@ -1,7 +1,5 @@
 """Requests are measured together, by what was asked."""
 
-from __future__ import annotations
-
 from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request

@@ -1,7 +1,5 @@
 """Answers that were encoded before are those that would be encoded now."""
 
-from __future__ import annotations
-
 import gc
 import json
 import random

@@ -1,7 +1,5 @@
 """What a service may be of which kind. The messages are those of Consul 1.16.1."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

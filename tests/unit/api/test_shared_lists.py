@@ -1,7 +1,5 @@
 """Blocking queries for sessions, intentions and config entries share a result among tokens with the same policies."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``/v1/snapshot``: the whole state out and in."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import io

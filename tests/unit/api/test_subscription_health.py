@@ -1,7 +1,5 @@
 """Streams and subscriptions leave a sick server, and outlast an outage of the cluster if they allow stale data."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

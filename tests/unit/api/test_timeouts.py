@@ -1,7 +1,5 @@
 """Timeouts that share the timers of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

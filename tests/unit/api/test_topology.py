@@ -1,7 +1,5 @@
 """What the web page of Consul shows of connections between services."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Transactions take records as other endpoints show them, and as clients write them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

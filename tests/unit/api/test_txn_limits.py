@@ -1,7 +1,5 @@
 """A transaction with which too much would end is refused, and changes nothing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

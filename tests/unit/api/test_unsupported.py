@@ -1,7 +1,5 @@
 """What needs a missing feature of the mesh is accepted with a warning."""
 
-from __future__ import annotations
-
 import json
 import logging
 from typing import Any

@@ -1,7 +1,5 @@
 """Lists that are updated after a change equal those that are derived afresh, and their readers share the work."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

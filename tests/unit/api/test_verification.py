@@ -1,7 +1,5 @@
 """``/v1/operator/raft/verify``."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """With ACLs, a token gets only the former values that were replaced or deleted since it has had its permissions."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Awaitable, Callable

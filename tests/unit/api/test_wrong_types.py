@@ -1,7 +1,5 @@
 """A JSON value of a wrong type: the answer names its field, with the words of Consul 1.16.1."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

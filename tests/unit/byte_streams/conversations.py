@@ -3,8 +3,6 @@
 Where pyconsul has both sides of a protocol, they talk to each other. ``text`` is UTF-8 without line ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import io

@@ -1,7 +1,5 @@
 """Connections in memory that deliver chosen chunks at a chosen rate. They need ``pytest.mark.virtual_time``."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import math

@@ -1,7 +1,5 @@
 """Every function that looks like a reader of a byte stream is run by a conversation, or is listed here."""
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -1,7 +1,5 @@
 """No result depends on how bytes arrive: each conversation gives the same one in any chunks, and on a slow link."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

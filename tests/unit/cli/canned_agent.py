@@ -1,7 +1,5 @@
 """An agent that gives canned answers, and the shape of a command line run in this process."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import threading

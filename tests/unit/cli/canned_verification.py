@@ -1,7 +1,5 @@
 """An agent's response to a verification of the servers' state."""
 
-from __future__ import annotations
-
 from typing import Any
 
 DIFFERS = {"Status": "differs", "Tables": ["keys", "sessions"], "Detail": "it is out of service", "InService": False}

@@ -1,7 +1,5 @@
 """Fixtures for command lines run in this process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

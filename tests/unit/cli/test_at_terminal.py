@@ -1,7 +1,5 @@
 """What a person at a terminal is told, and that scripts are not."""
 
-from __future__ import annotations
-
 import base64
 import json
 import socket

@@ -1,7 +1,5 @@
 """Files that commands replace atomically: snapshots, and the token of a login."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``pyconsul snapshot agent`` with a storage that fails: no backup is displaced, and uploads stay few."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Iterator

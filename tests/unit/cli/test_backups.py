@@ -1,7 +1,5 @@
 """``pyconsul snapshot agent`` and ``snapshot drill``: which snapshots are kept, in a folder and in a bucket."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

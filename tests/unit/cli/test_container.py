@@ -1,7 +1,5 @@
 """The decisions of the image's entry point and health check. compat/platforms/docker_engine/test_image.py runs them."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 compat/platforms/docker_engine/test_image.py builds images with them.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """``pyconsul debug``, whose output has the arguments of scripts and the debug log."""
 
-from __future__ import annotations
-
 import os
 import stat
 import tarfile

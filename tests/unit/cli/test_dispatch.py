@@ -1,7 +1,5 @@
 """Which command a line means, help, and exit codes."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

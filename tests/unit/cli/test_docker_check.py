@@ -1,7 +1,5 @@
 """``docker check`` against a server: what it says, what it changes, and what it leaves alone."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Iterator

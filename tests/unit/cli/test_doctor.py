@@ -1,7 +1,5 @@
 """``pyconsul doctor``: what it finds, from what agents tell and what strangers may do."""
 
-from __future__ import annotations
-
 import datetime
 import ssl
 import sys

@@ -1,7 +1,5 @@
 """Exit codes and refusals that the documentation promises for commands, and that no other test asks for."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What to do about a missing package, by how pyconsul was installed."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Commands that hints and errors print are run as printed: the problem is gone, and the other data is still there."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """``pyconsul migrate -agents``: what it says before it begins. The move itself is in compat/real_consul."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``pyconsul migrate -agents`` tries the new servers with the agents' TLS and gossip key."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """``pyconsul health``."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """``kv history``, ``kv undo`` and ``kv get -at`` against a server in memory."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -1,7 +1,5 @@
 """What ``doctor`` and ``migrate`` say about former values of keys."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

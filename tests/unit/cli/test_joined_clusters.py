@@ -1,7 +1,5 @@
 """``doctor`` names the servers of another cluster in the LAN or WAN pool, and no others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``pyconsul kv export`` of more data than one batch, and of keys that ACLs hide."""
 
-from __future__ import annotations
-
 import io
 import json
 import tracemalloc

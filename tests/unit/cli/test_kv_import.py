@@ -1,7 +1,5 @@
 """``pyconsul kv import`` writes in transactions, with the output and the result of one PUT for each key."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections import Counter

@@ -1,7 +1,5 @@
 """How ``pyconsul lock`` waits for a lock that somebody else holds."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """``config``, ``intention`` and ``connect ca`` against the API: texts and exit codes are Consul's."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.unit.cli.canned_agent import Run

@@ -1,7 +1,5 @@
 """``pyconsul migrate``: what it copies, by random histories, and whole ways between servers in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """``migrate`` prints, names or knowingly omits every declared setting, and compares those of the history of keys."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Columns, tabs, JSON, log lines, base64 and paths."""
 
-from __future__ import annotations
-
 import io
 import re
 import socket

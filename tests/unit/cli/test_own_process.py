@@ -1,7 +1,5 @@
 """The caller's environment, from the copy that the one file hands over."""
 
-from __future__ import annotations
-
 import base64
 import os
 import sys

@@ -1,7 +1,5 @@
 """``pyconsul ready``. With real agents: tests/process/servers/test_readiness.py."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul_cli.commands.ready import NO_ENDPOINT

@@ -1,7 +1,5 @@
 """``pyconsul secure``: the folders that it makes, and what it leaves alone."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

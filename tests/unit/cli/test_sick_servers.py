@@ -1,7 +1,5 @@
 """What ``doctor`` and ``operator autopilot state`` say of sick servers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """``pyconsul snapshot``: files of Consul, and whole ways with an agent."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -1,7 +1,5 @@
 """What ``operator raft verify`` and ``doctor`` say of the comparison of the servers' state."""
 
-from __future__ import annotations
-
 import json
 import threading
 from typing import Any

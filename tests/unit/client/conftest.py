@@ -1,7 +1,5 @@
 """The client for the fixture ``address`` of a test file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A transport to an agent in memory, on virtual time, with faults."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """A transport that gives scripted responses and errors."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from pyconsul.client.http.client import Answer

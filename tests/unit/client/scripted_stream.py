@@ -1,7 +1,5 @@
 """An agent whose responses to ``/v1/stream`` are given, one for each connection."""
 
-from __future__ import annotations
-
 import json
 import socketserver
 import threading

@@ -1,7 +1,5 @@
 """What becomes of a lock or semaphore when its holder outlives its agent."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

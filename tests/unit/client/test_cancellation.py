@@ -1,7 +1,5 @@
 """Locks and recipes under cancellation, by asyncio and by AnyIO, and their cleanup in an outage."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

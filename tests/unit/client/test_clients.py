@@ -1,7 +1,5 @@
 """What both clients do at a real HTTP server: the same calls, once blocking and once on an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import inspect

@@ -1,7 +1,5 @@
 """A proxy before the agent may want a name and a password."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A drained instance stays out of rotation until the process that has drained it ends."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Which requests a client with several addresses sends to the next agent."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

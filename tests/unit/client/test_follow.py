@@ -1,7 +1,5 @@
 """``follow`` in both clients, at agents with scripted responses."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import tempfile

@@ -1,7 +1,5 @@
 """How long locks and sessions keep trying while their agent is down, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

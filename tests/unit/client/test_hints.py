@@ -1,7 +1,5 @@
 """Warnings and notes of the clients for habits from other stores, and for errors that agents state in Go's terms."""
 
-from __future__ import annotations
-
 import pytest
 
 import pyconsul

@@ -1,7 +1,5 @@
 """The HTTP client against servers that say exactly what the test wants, whole and byte by byte."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import sys

@@ -1,7 +1,5 @@
 """The client in programs with many open files."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

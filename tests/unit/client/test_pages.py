@@ -1,7 +1,5 @@
 """Both clients iterate over keys by pages, also at servers that have none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

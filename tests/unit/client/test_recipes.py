@@ -1,7 +1,5 @@
 """Locks and recipes through outages, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A redirect never turns a write into a read, or into a write of something else: with both transports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """Which requests are sent again, and which are not because they may have been carried out."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Awaitable, Callable
 from types import SimpleNamespace

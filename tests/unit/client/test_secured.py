@@ -1,7 +1,5 @@
 """An agent that speaks HTTPS and lets in only who shows a certificate."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Several registrations of one instance. File locks exclude each other within one process, too."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """The parser of Server-Sent Events."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Go durations, both ways."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

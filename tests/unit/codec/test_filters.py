@@ -1,7 +1,5 @@
 """Filter expressions: grammar, comparisons, and the errors for what does not fit."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

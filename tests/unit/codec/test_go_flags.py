@@ -1,7 +1,5 @@
 """Command lines by Go's flag rules."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.codec.go_flags import (

@@ -1,7 +1,5 @@
 """Go's numbers and durations, and Go's words for what is wrong."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The subset of Go's templates. compat/clients/go_sockaddr compares it with Go."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

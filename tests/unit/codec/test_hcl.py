@@ -1,7 +1,5 @@
 """HCL 1, as configuration files use it."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """JSON where HCL may stand: what Consul takes, and nothing lost."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Texts of templates with values in them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.codec.interpolation import interpolate

@@ -1,7 +1,5 @@
 """Consul-shaped JSON: what is written and what is understood."""
 
-from __future__ import annotations
-
 import contextlib
 import json as standard
 from base64 import b64encode

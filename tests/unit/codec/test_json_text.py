@@ -1,7 +1,5 @@
 """JSON configuration: what Go accepts, and Go's words for the rest."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

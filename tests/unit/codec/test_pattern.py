@@ -1,7 +1,5 @@
 """Regular expressions in linear time: the same texts match as with the standard library, and Go's words for errors."""
 
-from __future__ import annotations
-
 import re
 import sys
 

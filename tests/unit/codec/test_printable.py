@@ -1,7 +1,5 @@
 """The fixed list of unprintable characters, compared with the interpreter's Unicode tables."""
 
-from __future__ import annotations
-
 import sys
 import unicodedata
 

@@ -1,7 +1,5 @@
 """Command lines for systemd. What it makes of them is in compat/platforms/systemd."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.codec.unit_file import arguments_of, command_line

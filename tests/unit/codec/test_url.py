@@ -1,7 +1,5 @@
 """URLs mean what they mean to Go."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.codec.url import masked_url, parse_url

@@ -1,7 +1,5 @@
 """Builds an agent's configuration on an invented host."""
 
-from __future__ import annotations
-
 import ipaddress
 
 from pyconsul.config.addresses import HostNetwork

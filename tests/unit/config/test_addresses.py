@@ -1,7 +1,5 @@
 """Addresses and the host's interfaces."""
 
-from __future__ import annotations
-
 import ipaddress
 from pathlib import Path
 

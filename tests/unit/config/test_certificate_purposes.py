@@ -1,7 +1,5 @@
 """A certificate that only OpenSSL refuses is named at the start. The verdicts are compared with real handshakes."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from datetime import UTC, datetime

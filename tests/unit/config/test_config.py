@@ -1,7 +1,5 @@
 """Merging, building and checking the agent's configuration."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import math

@@ -1,7 +1,5 @@
 """What a real Consul said about command lines and files, said again: recordings of ``agent`` and ``validate``."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import json

@@ -1,7 +1,5 @@
 """The reference is what the definitions say."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The default of ``limits.http_max_conns_per_client`` follows the agent's file descriptors; a set value does not."""
 
-from __future__ import annotations
-
 import resource
 
 import pytest

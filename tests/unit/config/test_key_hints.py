@@ -1,7 +1,5 @@
 """Suggestions for configuration keys that do not exist."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which changes of the configuration a reload applies."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.config.build import read

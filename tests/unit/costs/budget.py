@@ -1,7 +1,5 @@
 """Counts the calls and bytecode instructions of the product, and compares them with a recorded budget."""
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

@@ -1,7 +1,5 @@
 """The DNS port runs on both event loops that agents may use."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

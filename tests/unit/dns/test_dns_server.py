@@ -1,7 +1,5 @@
 """The DNS port: questions that come slowly, together or in floods."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """The cache of instances behind DNS answers: what it keeps alive, what fits, and which tokens share its entries."""
 
-from __future__ import annotations
-
 import gc
 import sys
 import tracemalloc

@@ -1,7 +1,5 @@
 """A list knows which record types its instances offer. That changes no answer, and spares a futile scan."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

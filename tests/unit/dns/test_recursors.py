@@ -1,7 +1,5 @@
 """What only other DNS servers know: addresses of host names, and of whom an address is."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

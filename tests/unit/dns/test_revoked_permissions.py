@@ -1,7 +1,5 @@
 """No answer outlives the rights it was made with, also where tokens have to be asked for."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

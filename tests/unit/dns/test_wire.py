@@ -1,7 +1,5 @@
 """DNS messages as dnspython reads and writes them, and what must not be read."""
 
-from __future__ import annotations
-
 import ipaddress
 import struct
 

@@ -1,7 +1,5 @@
 """Answers about the catalog: those that are kept follow its changes, and only as many as fit are made."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from ipaddress import IPv4Address

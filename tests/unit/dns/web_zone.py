@@ -1,7 +1,5 @@
 """An agent in memory whose DNS has one service with many instances."""
 
-from __future__ import annotations
-
 import dns.flags
 import dns.message
 

@@ -1,7 +1,5 @@
 """What Docker engines write, key by key in their order (as recorded), into a store that has real transactions."""
 
-from __future__ import annotations
-
 import json
 import struct
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """Sets of taken numbers: the bytes of recorded ones, and giving numbers back against a plain set."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 
 import pytest

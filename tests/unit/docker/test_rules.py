@@ -1,7 +1,5 @@
 """Damage is what interrupted commands leave behind, and nothing else; the cures take it away, and nothing else."""
 
-from __future__ import annotations
-
 import json
 from itertools import chain, combinations, product
 

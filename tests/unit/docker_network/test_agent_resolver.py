@@ -1,7 +1,5 @@
 """Which server answers a container's query for a service: the host's resolver, or the host's agent."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

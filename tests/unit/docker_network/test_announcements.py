@@ -1,7 +1,5 @@
 """The frames that tell where an address is, read by the rules of the protocols."""
 
-from __future__ import annotations
-
 import struct
 from ipaddress import ip_address
 

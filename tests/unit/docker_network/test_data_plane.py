@@ -1,7 +1,5 @@
 """When the data plane sets a WireGuard tunnel up again, and which networks it reports as missing."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """What the helper makes of the answers of a Docker Engine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The file with the engine's networks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pyconsul.docker_network.known_networks import KnownNetworks

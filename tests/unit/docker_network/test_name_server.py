@@ -1,7 +1,5 @@
 """The answers to Docker's own DNS server."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

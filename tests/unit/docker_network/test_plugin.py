@@ -1,7 +1,5 @@
 """The socket at which the engine calls."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from types import SimpleNamespace

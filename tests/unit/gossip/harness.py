@@ -1,7 +1,5 @@
 """One core under test, its effects sorted by kind, and peers that only exist as messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a flood of messages that anybody can send makes a member hold."""
 
-from __future__ import annotations
-
 import contextlib
 import tracemalloc
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Any bytes are parsed or rejected with DecodeError, and parsing allocates no more than the documented bounds."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import pathlib

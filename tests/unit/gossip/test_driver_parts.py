@@ -1,7 +1,5 @@
 """The parts of the driver that need no socket: bounded log, member snapshot writer, addresses, Consul's rules."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

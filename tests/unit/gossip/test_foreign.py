@@ -1,7 +1,5 @@
 """What a pool that keeps apart from Consul's servers tells, to whom, and when it warns."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.gossip.core import NO_MEMBERS

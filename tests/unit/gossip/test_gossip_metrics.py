@@ -1,7 +1,5 @@
 """What the gossip core counts."""
 
-from __future__ import annotations
-
 from pyconsul.gossip.coordinate import VivaldiCoordinate
 from tests.unit.gossip.harness import Bench
 

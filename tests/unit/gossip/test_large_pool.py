@@ -1,7 +1,5 @@
 """What one member pays when thousands of others join, fail and are reaped, counted in lines of Python."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.gossip.context import AT_ONCE

@@ -1,7 +1,5 @@
 """The rules for a member's status, over all their inputs (pyconsul/gossip/member_status.py)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

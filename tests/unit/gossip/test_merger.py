@@ -1,7 +1,5 @@
 """Thousands of members at once: a healed partition must not keep the others waiting."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import PeerError

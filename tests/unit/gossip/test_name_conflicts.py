@@ -1,7 +1,5 @@
 """Two agents claim one name (docs/design/gossip.md, "Name conflicts")."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """The small parts: suspicion, awareness, queue, clock, coordinates, member snapshot, patterns, keyring."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

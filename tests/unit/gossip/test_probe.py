@@ -1,7 +1,5 @@
 """Probing (docs/design/gossip.md, "Probing"): direct, through others, by TCP; and serving the probes of others."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.gossip.coordinate import VivaldiCoordinate

@@ -1,8 +1,6 @@
 """Who is tried again: failed members, and those known before a restart that were not met since; what the file of known
 members says of them (pyconsul/gossip/reconnect.py)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """Serf's member status, from intents and whole states (pyconsul/gossip/serf.py)."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import ConfigError

@@ -1,7 +1,5 @@
 """Serf's user events and queries, and the clocks that keep them from repeating after a restart."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import CallerError, OverBudgetError

@@ -1,7 +1,5 @@
 """The rules by which claims are merged (pyconsul/gossip/swim.py), one test per rule."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Captured traffic of real agents decodes to what the vector file says, and encodes again to the same bytes."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import json

@@ -1,7 +1,5 @@
 """What checks of several kinds are tried against, and what all tests of local services share."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Local services over a store in memory, and short ways to make their definitions."""
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import Iterator, Sequence

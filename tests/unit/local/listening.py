@@ -1,7 +1,5 @@
 """A server on loopback for checks to talk to."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable

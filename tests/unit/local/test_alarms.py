@@ -1,7 +1,5 @@
 """Alarms come in their order, whatever was set, put off or forgotten before."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

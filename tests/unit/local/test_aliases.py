@@ -1,7 +1,5 @@
 """Alias checks of an agent's own services."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Services and checks of an agent reach the catalog."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """When certificates are renewed."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Certificates of services: made once, renewed by themselves, and trusted by who knows the old or the new root."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

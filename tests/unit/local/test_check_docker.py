@@ -1,7 +1,5 @@
 """Docker checks, against a socket that speaks as an engine does."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """HTTP checks, against a server that says whatever it is told to."""
 
-from __future__ import annotations
-
 import gzip
 import ssl
 

@@ -1,7 +1,5 @@
 """gRPC and H2PING checks, against a server that speaks HTTP/2."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

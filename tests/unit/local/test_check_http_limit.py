@@ -1,7 +1,5 @@
 """The limit of what an HTTP check reads."""
 
-from __future__ import annotations
-
 import asyncio
 
 from pyconsul.local.check_http import run_http

@@ -1,7 +1,5 @@
 """Checks that the agent carries out itself."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

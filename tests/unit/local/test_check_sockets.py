@@ -1,7 +1,5 @@
 """UDP checks, and the addresses of TCP checks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``enable_agent_tls_for_checks``: checks present the agent's certificate, and trust its authority."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from pathlib import Path

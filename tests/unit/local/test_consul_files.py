@@ -1,7 +1,5 @@
 """The folders of an agent of Consul: what was registered there goes on with ours."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from pathlib import Path

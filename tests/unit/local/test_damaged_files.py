@@ -1,7 +1,5 @@
 """Damaged local files and a full disk (docs/reference/recovery.md, "A local file is damaged"): nothing fails open."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import random

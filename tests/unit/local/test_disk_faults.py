@@ -1,7 +1,5 @@
 """An agent's disk that stalls, fails for a while, or is full keeps no result from the catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import itertools

@@ -1,7 +1,5 @@
 """An agent refuses definitions that would make an instance's checks repeat too much of its name and tags."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

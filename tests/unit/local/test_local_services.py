@@ -1,7 +1,5 @@
 """Services and checks of an agent on the disk, and from configuration files."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """Services and checks of an agent, in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import CallerError

@@ -1,7 +1,5 @@
 """What an agent with thousands of services does in steps, and what it leaves out."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -1,7 +1,5 @@
 """The record of the agent's own node: when it is written to the catalog, and what is left to the leader."""
 
-from __future__ import annotations
-
 import logging
 from unittest.mock import AsyncMock
 

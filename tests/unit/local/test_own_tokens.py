@@ -1,7 +1,5 @@
 """The agent's own tokens: those set over HTTP go before those of the configuration, if kept also after a restart."""
 
-from __future__ import annotations
-
 import asyncio
 import stat
 from pathlib import Path

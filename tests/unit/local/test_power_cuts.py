@@ -1,7 +1,5 @@
 """The order in which an agent's files reach the disk, whether their syncs run in turn or concurrently."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import math

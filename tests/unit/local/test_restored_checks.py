@@ -1,7 +1,5 @@
 """Which stored statuses an agent keeps at its start, and when its checks run first."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import defaultdict

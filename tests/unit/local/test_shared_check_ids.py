@@ -1,7 +1,5 @@
 """The warning about checks that share an ID, of which a node keeps only one."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

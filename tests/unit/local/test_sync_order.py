@@ -10,8 +10,6 @@ The order of a sync's writes does not achieve that in the following cases, so no
 - During a large reload, check results and deregistrations of other services can overtake the reload's writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

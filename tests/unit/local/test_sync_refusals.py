@@ -1,7 +1,5 @@
 """An agent that does not own its node changes nothing, and one that cannot sync says so."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from unittest import mock

@@ -1,7 +1,5 @@
 """The catalog is right again soon after the loss of a server, and busy servers are left alone."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from unittest import mock

@@ -1,7 +1,5 @@
 """The agent's log goes on after stdout or the log file has refused a write."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

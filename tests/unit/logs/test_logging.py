@@ -1,7 +1,5 @@
 """The agent's log: lines, levels, files, watchers."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

@@ -1,7 +1,5 @@
 """Config entries are read as Consul reads them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

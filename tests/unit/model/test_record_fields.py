@@ -1,7 +1,5 @@
 """Tables of fields read and serialize records, and refuse to be declared with a field missing."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -1,7 +1,5 @@
 """Every stored record, with all its fields set, survives JSON, the snapshot archive, RPC and protobuf."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """What uses sockets is tested on both event loops: their transports differ in small ways."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

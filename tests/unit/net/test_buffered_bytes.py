@@ -1,7 +1,5 @@
 """Unfinished frames: their bytes are bounded in total and in time, and who sends whole frames is not hurt by others."""
 
-from __future__ import annotations
-
 from pyconsul.net.buffer_budget import PROGRESS_BYTES, SECONDS_MAX, BufferBudget
 
 

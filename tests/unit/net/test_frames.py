@@ -1,7 +1,5 @@
 """Frames: sizes are bounded."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import DecodeError

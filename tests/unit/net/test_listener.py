@@ -1,7 +1,5 @@
 """Who may connect to the server port, and how much of a frame may wait there for its end."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A server port with more to do than it can: Raft goes first, and nobody is closed for the server's delays."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

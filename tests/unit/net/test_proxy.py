@@ -1,7 +1,5 @@
 """Proxies are chosen as by Go's programs, since the same variables are set for them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.net.proxy import METADATA_HOSTS, describe_route, proxy_for

@@ -1,7 +1,5 @@
 """The connections that carry Raft's messages."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

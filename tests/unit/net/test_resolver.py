@@ -1,7 +1,5 @@
 """Names that get no answer delay no other name."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

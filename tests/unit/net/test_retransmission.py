@@ -1,7 +1,5 @@
 """What Linux is told about retransmissions, and what it tells."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """Requests between servers over a real socket: answers, failures, cut connections, strangers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -1,7 +1,5 @@
 """Who may do what at the server port, by certificate and setting."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

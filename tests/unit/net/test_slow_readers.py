@@ -1,7 +1,5 @@
 """A peer that reads steadily from a real socket keeps its connection, although the kernel takes no more for minutes."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

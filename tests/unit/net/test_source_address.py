@@ -1,7 +1,5 @@
 """Connections to servers come from the bound address, and from another one only if that does not work."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

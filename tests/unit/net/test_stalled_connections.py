@@ -1,7 +1,5 @@
 """Under packet loss, Raft's transport races dials and replaces stalled connections. The clock and the peer are fake."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The TCP server for gossip."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """An unexpected exception is logged, fails one request or connection, and leaves the next one working."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """Transports for tests: one for Raft that queues what happens to it, and one that stops hearing."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import logging

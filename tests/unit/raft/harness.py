@@ -1,7 +1,5 @@
 """A core under a test's hand: messages go in one by one, what comes out is kept and looked at."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """No decodable message stops a core, except a second leader in one term and a contradiction of committed entries."""
 
-from __future__ import annotations
-
 import pickle
 import random
 from collections import Counter

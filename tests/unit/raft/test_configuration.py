@@ -1,7 +1,5 @@
 """Membership changes and leadership transfer (Ongaro's dissertation, chapter 4 and section 3.10)."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import (

@@ -1,7 +1,5 @@
 """Elections: one test per rule, named after it. Sections are those of Ongaro's dissertation."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.raft.config import RaftConfig

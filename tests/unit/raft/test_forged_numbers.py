@@ -1,7 +1,5 @@
 """Whatever numbers a message has, what follows from it fits on the network and the disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Servers of all versions read each other's messages, and their logs."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 from pyconsul.formats import FORMAT

@@ -1,7 +1,5 @@
 """The log against an obvious model: a dictionary, and a disk that is written strictly in order."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A log that begins after a snapshot: appends that overlap it, and transfers at its edge."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import InvariantError

@@ -1,7 +1,5 @@
 """A server whose recovered log contradicts the leader's stops, and neither reads nor commits rely on that log."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import LogConflictError

@@ -2,8 +2,6 @@
 forgotten nothing, but cannot tell the difference.
 """
 
-from __future__ import annotations
-
 from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import (
     NOTHING,

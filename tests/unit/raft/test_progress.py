@@ -1,7 +1,5 @@
 """The leader's view of one follower: probes, the window of unanswered appends, and stale replies."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.raft.messages import AppendReply, AppendRequest, HardState

@@ -1,7 +1,5 @@
 """What a leader appends by itself or on request, and how much of it may wait for its commit."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import NotLeaderError, OverloadedError

@@ -1,7 +1,5 @@
 """Majority arithmetic against the slowest way to say the same."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Reads without the log: the lease and read indexes (Ongaro's dissertation, section 6.4)."""
 
-from __future__ import annotations
-
 from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState, TimeoutNow
 from pyconsul.raft.on_read import ATTEMPTS

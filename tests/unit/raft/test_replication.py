@@ -1,7 +1,5 @@
 """Replication: one test per rule, named after it. Sections are those of Ongaro's dissertation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

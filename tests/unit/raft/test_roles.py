@@ -1,7 +1,5 @@
 """Changes of role and membership: what a server reports, keeps and forgets."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import CallerError, InvariantError, PeerError, RetryError

@@ -1,7 +1,5 @@
 """Settings and configurations that the core refuses, and what it tells the operator."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

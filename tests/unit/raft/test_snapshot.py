@@ -1,7 +1,5 @@
 """Compaction and snapshots in chunks (Ongaro's dissertation, chapter 5)."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """When timers expire: after a leader's message, at the edge of a timeout, and after a pause of the process."""
 
-from __future__ import annotations
-
 from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState
 from tests.unit.raft.harness import Bench

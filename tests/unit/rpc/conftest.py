@@ -1,7 +1,5 @@
 """A server port with an API in memory behind it, and a client agent of Consul."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 

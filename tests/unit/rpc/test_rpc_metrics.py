@@ -1,7 +1,5 @@
 """Requests are counted as in Consul, whichever protocol carries them."""
 
-from __future__ import annotations
-
 from pyconsul.telemetry import names
 from tests.kit.memory import MemoryAgent, index_of, reply_of
 from tests.unit.rpc.forwarding.client_and_server import connected

@@ -1,7 +1,5 @@
 """Blocking queries share their results: over HTTP, Consul's RPC and the forwarding of client agents."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple

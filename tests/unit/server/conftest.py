@@ -1,7 +1,5 @@
 """Unless a test is on virtual time, it has the event loop that servers run on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a leader does for access control: it can be interrupted anywhere, and goes on where another one stopped."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """Which servers a leader adds to Raft, and what a server does that leaves."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -1,7 +1,5 @@
 """How the pieces of a restore get into the log."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

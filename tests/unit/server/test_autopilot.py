@@ -1,7 +1,5 @@
 """What autopilot thinks of the servers, and what it does about that."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """The expect rule, as a table of situations."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

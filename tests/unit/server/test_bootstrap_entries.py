@@ -1,7 +1,5 @@
 """Config entries of the configuration are written once, and never over those of users."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

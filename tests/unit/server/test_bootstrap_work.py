@@ -1,7 +1,5 @@
 """What a server that founds a cluster asks others before."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from types import SimpleNamespace

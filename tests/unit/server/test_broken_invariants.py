@@ -1,7 +1,5 @@
 """An InvariantError of the Raft core ends the leader's task. It is never taken for a refusal and retried."""
 
-from __future__ import annotations
-
 import logging
 from unittest.mock import AsyncMock, Mock
 

@@ -1,7 +1,5 @@
 """The certificate authority: its first root, what operators change, and whether others can check what it signs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -1,7 +1,5 @@
 """When a server warns that it runs out of room."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

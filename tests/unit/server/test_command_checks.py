@@ -1,7 +1,5 @@
 """A command that would stop the servers is refused before it is logged."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """What a cluster of three servers does together."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

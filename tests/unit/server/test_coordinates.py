@@ -1,7 +1,5 @@
 """Coordinates are written together, the last one of each node."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """When a voter that gossip does not have as a server loses its vote, and what readiness says meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

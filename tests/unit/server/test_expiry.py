@@ -1,7 +1,5 @@
 """A leader's own duties about time: ending sessions, and not promising what has ended."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The leader refuses writes that would make an instance's checks repeat too much of its name and tags."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

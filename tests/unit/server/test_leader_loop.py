@@ -1,7 +1,5 @@
 """What a leader goes on with when one of its duties cannot be done now."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """Why there is no leader, as a table of situations."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

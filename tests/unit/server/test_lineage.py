@@ -1,7 +1,5 @@
 """Which servers outside the Raft configuration are former members, and which belong to another cluster."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -4,8 +4,6 @@ The leader learns of a lock-delay when it applies the end of the session. It use
 then. Such a lock followed the session's end in the log, and got the key at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

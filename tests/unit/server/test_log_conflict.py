@@ -1,7 +1,5 @@
 """Whole servers after ``peers.json``: the one whose log is longer than the new leader's starts last."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The leader applies its own writes as followers decode them, and the state can be saved after each."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import CallerError

@@ -1,7 +1,5 @@
 """Which former members a restarted leader takes for lost, and when."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

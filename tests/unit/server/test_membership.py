@@ -1,7 +1,5 @@
 """What the consensus server reads out of gossip."""
 
-from __future__ import annotations
-
 import ipaddress
 
 from pyconsul.gossip.member import ALIVE, FAILED, VERSIONS, Member

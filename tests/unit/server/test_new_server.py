@@ -1,7 +1,5 @@
 """A server that has never had the cluster's state must not answer "no such service", or save an empty backup."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -1,7 +1,5 @@
 """What earlier versions wrote is read, and means what it meant to them."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from operator import attrgetter

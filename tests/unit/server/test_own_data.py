@@ -1,7 +1,5 @@
 """Whether ``primary_datacenter`` is in force, by what the state holds."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.acl.builtin import MANAGEMENT

@@ -3,8 +3,6 @@
 None of them is forgotten when a question fails.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from types import SimpleNamespace

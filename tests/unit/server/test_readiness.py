@@ -1,7 +1,5 @@
 """Why a server is not ready, in a cluster of three."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.server.health import readiness

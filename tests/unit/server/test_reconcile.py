@@ -1,7 +1,5 @@
 """What the leader registers of members, and what it leaves as their agents have it."""
 
-from __future__ import annotations
-
 import msgspec
 from hypothesis import given
 from hypothesis import strategies as st

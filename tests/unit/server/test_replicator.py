@@ -1,7 +1,5 @@
 """How often the primary datacenter is asked, and what is told of it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """A server returns to a cluster that was recovered without it, and has an acknowledged write that the cluster lacks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Deadlines of sessions and lock-delays: time is a number here."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

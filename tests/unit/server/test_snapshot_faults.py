@@ -1,7 +1,5 @@
 """Disk faults while a snapshot is taken or installed: a full disk is retried, any other error is fatal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

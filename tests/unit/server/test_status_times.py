@@ -1,7 +1,5 @@
 """All servers have the same times of status changes."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.config.sections import KeyHistory

@@ -1,7 +1,5 @@
 """Tokens as a server resolves them: every change holds for the next request."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

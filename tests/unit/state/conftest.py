@@ -1,7 +1,5 @@
 """A state machine that counts its own indexes, and short ways to make what tests need."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

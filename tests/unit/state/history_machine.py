@@ -1,7 +1,5 @@
 """A state machine with the key history turned on."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tokens, policies and roles: links, unique names and secrets, expiry."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import ApplyError

@@ -1,7 +1,5 @@
 """Nodes, services and checks: what is written, under which names it is found, and which indexes move."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Config entries: under which names they are found."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.model.config_entry import ConfigEntry

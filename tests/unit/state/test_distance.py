@@ -1,7 +1,5 @@
 """Records sorted by the distance of their nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.model.catalog import Coordinate, Node

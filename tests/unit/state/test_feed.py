@@ -1,7 +1,5 @@
 """The change feed's core, with the topic of a service."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A frozen table shares its rows with the live one, and must not show later writes: snapshots are made of it."""
 
-from __future__ import annotations
-
 from operator import itemgetter
 
 import pytest

@@ -1,7 +1,5 @@
 """The history of keys against a slow and obvious model: a copy of all keys after each command."""
 
-from __future__ import annotations
-
 import copy
 import zlib
 from collections.abc import Iterator

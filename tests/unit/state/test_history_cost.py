@@ -1,7 +1,5 @@
 """What forgetting and searching cost, in steps and in memory: it follows the result, not the size of the history."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable
 from random import Random

@@ -3,8 +3,6 @@
 The histories are random but seeded. They have bursts of writes, locks, transactions, undos, trims and restarts.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from random import Random
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Keys: writes without change, locks, indexes and traces, one rule per test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The key table against a slow and obvious model: a list of writes, searched from the start for every question."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Pages against a plain sorted list, with blocks so small that every page meets their borders."""
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_right
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """What the leader records of the snapshot agents' services."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

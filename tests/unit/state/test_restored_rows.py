@@ -1,7 +1,5 @@
 """Rows that only an edited snapshot has: repeated links, and tombstones whose indexes are out of order."""
 
-from __future__ import annotations
-
 from pyconsul.errors import ApplyError
 from pyconsul.model.acl import LINKS, Token
 from pyconsul.state.acl import TOKENS

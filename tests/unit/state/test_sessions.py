@@ -1,7 +1,5 @@
 """Sessions: creation, what ends them, and what that does to their keys."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A cache of one version keeps no outdated values."""
 
-from __future__ import annotations
-
 from pyconsul.state.cache import ENTRY_BYTES
 from pyconsul.state.single_version_cache import SingleVersionCache
 

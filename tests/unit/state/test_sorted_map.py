@@ -1,7 +1,5 @@
 """The sorted map against a dict, with blocks so small that every operation meets their borders."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The times of the changes of checks, and of the last loss of a passing instance."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

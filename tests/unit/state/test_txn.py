@@ -1,7 +1,5 @@
 """Transactions: verbs, texts, atomicity."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Watches wake on the writes that concern them, once, after the whole entry, and on no others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """File systems in memory that fail, or stop the process, at a chosen operation."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 Opening again must then give the old state or the new one: never an error, never less than what was acknowledged.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Callable

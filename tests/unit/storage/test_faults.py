@@ -1,7 +1,5 @@
 """What happens when the file system refuses: full, read-only, failing writes and syncs, short writes."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

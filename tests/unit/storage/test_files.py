@@ -1,7 +1,5 @@
 """Reading a file that arrives in pieces, and changing the end of one in place."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

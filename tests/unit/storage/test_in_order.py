@@ -1,7 +1,5 @@
 """Changes of small files: one after the other, and none is left out."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

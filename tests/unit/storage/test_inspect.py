@@ -1,7 +1,5 @@
 """Reading a log for a person: everything is listed, damage does not end it, nothing is changed or locked."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta

@@ -1,7 +1,5 @@
 """Files that would keep a disk busy for long if they were written or freed at once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

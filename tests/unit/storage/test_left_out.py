@@ -3,8 +3,6 @@
 Without the copy, the recovered cluster's snapshot replaced a log that was the last copy of acknowledged writes.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Random lives of a storage, with crashes, against a model that is a dictionary."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The real file system: rights, durability calls, a whole life."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

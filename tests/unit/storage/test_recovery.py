@@ -1,7 +1,5 @@
 """What opening does with every kind of damage: a torn tail is cut off, everything else is refused."""
 
-from __future__ import annotations
-
 import re
 from zlib import crc32
 

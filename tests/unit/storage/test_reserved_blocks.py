@@ -1,7 +1,5 @@
 """Who may use the blocks that ext4 reserves."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

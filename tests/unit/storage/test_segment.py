@@ -1,7 +1,5 @@
 """Frames and batches as bytes."""
 
-from __future__ import annotations
-
 import struct
 from zlib import crc32
 

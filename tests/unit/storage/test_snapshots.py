@@ -1,7 +1,5 @@
 """Snapshots: written, verified, kept, sent in pieces, received, and what opening does with a damaged one."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

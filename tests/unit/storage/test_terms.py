@@ -1,7 +1,5 @@
 """The run-length table of terms against a plain dictionary."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

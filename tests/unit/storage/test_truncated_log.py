@@ -1,7 +1,5 @@
 """A log that has lost its end does not pass for a torn write, and ``log-end`` never refuses a complete one."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import re

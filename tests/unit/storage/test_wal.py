@@ -1,7 +1,5 @@
 """The write-ahead log by itself: durability at a restart, preallocation, resets, and the messages of disk errors."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from pathlib import Path

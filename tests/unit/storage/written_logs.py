@@ -1,7 +1,5 @@
 """Raft logs in memory, and ways to look into their files and to change them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pyconsul.raft.messages import Entry, HardState

@@ -1,7 +1,5 @@
 """File descriptors that run short: files still open, connections of others do not."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

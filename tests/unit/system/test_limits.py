@@ -1,7 +1,5 @@
 """A limit that is reached is logged, and the manual lists it unless the message says enough."""
 
-from __future__ import annotations
-
 import re
 
 from pyconsul.system import limits

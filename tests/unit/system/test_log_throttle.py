@@ -1,7 +1,5 @@
 """The throttle for messages that are logged only once, or once per interval."""
 
-from __future__ import annotations
-
 import weakref
 
 from pyconsul.system.log_throttle import LogThrottle

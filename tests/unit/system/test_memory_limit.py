@@ -1,7 +1,5 @@
 """The memory limit, from the files of cgroups."""
 
-from __future__ import annotations
-
 import mmap
 import os
 from pathlib import Path

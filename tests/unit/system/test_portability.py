@@ -1,7 +1,5 @@
 """Systems and builds of Python that lack a function, a constant, a socket option or a hash."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import hashlib

@@ -1,7 +1,5 @@
 """Work of one kind has one thread."""
 
-from __future__ import annotations
-
 import threading
 
 from pyconsul.system import work_thread

@@ -1,7 +1,5 @@
 """The lists of differences from Consul agree with the declared metrics."""
 
-from __future__ import annotations
-
 import fnmatch
 
 from pyconsul.telemetry.differences import ABSENT, DIFFERENT

@@ -1,7 +1,5 @@
 """How metrics are told: JSON, Prometheus, statsd and Datadog."""
 
-from __future__ import annotations
-
 from pyconsul.telemetry.formats import as_dogstatsd, as_dump, as_objects, as_prometheus, as_statsd
 from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Metrics
 from pyconsul.telemetry.names import (

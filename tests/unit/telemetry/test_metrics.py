@@ -1,7 +1,5 @@
 """Intervals of metrics, and their quantiles."""
 
-from __future__ import annotations
-
 import math
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """The reference describes every metric."""
 
-from __future__ import annotations
-
 from pyconsul.telemetry.names import ALL
 from pyconsul.telemetry.reference import reference
 

@@ -1,7 +1,5 @@
 """Checks that a server in memory has taken its settings."""
 
-from __future__ import annotations
-
 import pytest
 
 import pyconsul

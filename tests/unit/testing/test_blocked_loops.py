@@ -1,7 +1,5 @@
 """The time for which an agent's event loop may be blocked in tests depends on how fast the machine is."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The fixtures that other projects use, and the examples of their page."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

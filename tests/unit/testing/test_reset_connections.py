@@ -1,7 +1,5 @@
 """The in-memory server, when the transport that asyncio uses on Windows fails to close a connection."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from asyncio.proactor_events import _ProactorBaseWritePipeTransport

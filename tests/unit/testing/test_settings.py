@@ -1,7 +1,5 @@
 """The servers in memory take a configuration."""
 
-from __future__ import annotations
-
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_thread import running_in_thread, running_local_server
 from tests.support.local_api import LocalApi, response_of

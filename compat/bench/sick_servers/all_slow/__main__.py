@@ -3,8 +3,6 @@
 Runs what the folder of results lacks, and repeats the seeds that look worse. Exits with 1 if one stays worse.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """One run with real processes: three servers and a client agent of one program, under the conditions of a seed."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import itertools

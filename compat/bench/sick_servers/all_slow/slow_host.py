@@ -4,8 +4,6 @@ The syncs wait for this process by seccomp_unotify(2), which needs Linux 5.19. A
 processes that it starts: so each host has a thread that does nothing but start its agent.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

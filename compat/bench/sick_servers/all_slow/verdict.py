@@ -1,7 +1,5 @@
 """Whether a seed is worse with pyconsul than with a baseline, and the table that shows it. No IO."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from statistics import median

@@ -3,8 +3,6 @@
 Those with the fixture ``agent`` need a real one, which the variables ``AGENT_…`` name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

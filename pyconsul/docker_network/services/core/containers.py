@@ -1,7 +1,5 @@
 """Describes a running container by the services that it offers, and judges whether they can serve."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Mapping
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The parts of the Docker Engine's answers that matter for services. The Engine writes empty collections as null."""
 
-from __future__ import annotations
-
 from msgspec import Struct, field
 
 

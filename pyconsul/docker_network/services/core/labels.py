@@ -1,7 +1,5 @@
 """Reads the services that a container's labels declare."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Chooses the address and the port at which clients on other hosts reach a container's service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Binds Consul's RPC methods for ACLs to their API endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

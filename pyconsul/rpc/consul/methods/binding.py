@@ -1,7 +1,5 @@
 """A row of the method table: one RPC method bound to one endpoint, in both directions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Binds Consul's RPC methods for the KV store, transactions, sessions and user events to their API endpoints."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from bisect import bisect_right
 from collections.abc import Callable, Sequence

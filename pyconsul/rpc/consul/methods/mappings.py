@@ -4,8 +4,6 @@ Most functions here build one ``FieldMap`` for a row of the method table. A nest
 such as ``DirEnt.Key``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Literal, NamedTuple
 

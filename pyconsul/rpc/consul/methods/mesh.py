@@ -1,7 +1,5 @@
 """Binds Consul's RPC methods for the service mesh to their endpoints: the CA, config entries, intentions, proxies."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

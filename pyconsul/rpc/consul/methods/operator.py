@@ -1,7 +1,5 @@
 """Binds Consul's RPC methods for cluster status, Raft, autopilot, usage and the keyring to their API endpoints."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.api.call import Call

@@ -3,8 +3,6 @@
 These are the common ``respond`` functions, for the rows of the method table that need no special one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

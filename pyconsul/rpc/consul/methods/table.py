@@ -1,7 +1,5 @@
 """Looks up rows of the RPC method table, and checks that forwarding a request loses none of its query parameters."""
 
-from __future__ import annotations
-
 from pyconsul.errors import DecodeError
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.methods.binding import COMMON_PARAMETERS, Refusal, Rows, RpcBinding

@@ -1,7 +1,5 @@
 """Binds the RPC methods behind Consul's web UI to their API endpoints."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyconsul.api.call import Call

@@ -1,7 +1,5 @@
 """Load balancers, which ask an agent for the passing instances of a service in every way that it offers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

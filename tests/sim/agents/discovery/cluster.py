@@ -1,7 +1,5 @@
 """A run: both client agents and one server have services, and load balancers ask all agents, during faults."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

@@ -15,8 +15,6 @@ The simulated programs do not move checks between instances. tests/unit/local/te
 for a moment if they do.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 from bisect import bisect_right

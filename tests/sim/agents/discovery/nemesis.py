@@ -8,8 +8,6 @@ no-quorum      two servers are down
 reboots.py has those that reboot hosts, and tokens.py those that delete ACL tokens.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 

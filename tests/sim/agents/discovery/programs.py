@@ -6,8 +6,6 @@ web  also gets other checks and IDs over HTTP, goes into maintenance, and is rep
 db   is in the agent's configuration, and reloads change its IDs, its checks and its programs
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -5,8 +5,6 @@ full-reboot, blackout         all hosts, which boot at different times. After a 
 …-and-loss                    the same, but the chosen host never returns. Its instances must go, and its lock
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ deleted-service-token  its programs go on dying and recovering, and one moves to
 deleted-agent-token    the deployments go on
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from uuid import UUID

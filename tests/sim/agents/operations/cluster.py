@@ -1,7 +1,5 @@
 """A run: the operator founds a cluster and changes it a few times, while programs use it."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import random

@@ -1,7 +1,5 @@
 """A host whose agent the operator configures, moves, wipes and stops."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from typing import TYPE_CHECKING

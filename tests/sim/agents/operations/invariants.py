@@ -10,8 +10,6 @@
 A log whose voters have lost half of their disks is *forfeit*: only the first two rules still hold for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator

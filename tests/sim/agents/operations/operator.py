@@ -10,8 +10,6 @@ leftovers     a new or wiped server gets the bootstrap setting and the join addr
 Without a mistake, the cluster must become whole by itself. After one, the operator may also do what a message says.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

@@ -1,7 +1,5 @@
 """What uses the cluster meanwhile: a writer, the holder of a lock, and resolvers of a service."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

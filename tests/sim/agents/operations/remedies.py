@@ -1,7 +1,5 @@
 """Does what the agents' messages say, when a cluster has not healed by itself."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The operator's steps. Each follows the manual, or what a StatefulSet or a playbook does, and waits as those would."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """A client of ``/v1/stream`` that reads a response without a socket, and keeps a view as the reference says."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

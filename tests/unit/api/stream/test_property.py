@@ -1,7 +1,5 @@
 """A reader that changes servers has the state of each ID that it gets, and skips none that differs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

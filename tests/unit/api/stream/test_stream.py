@@ -1,7 +1,5 @@
 """``/v1/stream``: its events, when it resumes, when it ends, and what it costs."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

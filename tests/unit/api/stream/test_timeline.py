@@ -1,7 +1,5 @@
 """A reader of ``/v1/stream`` that names its timeline is reset by another cluster, and by nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.api.blocking import buffered

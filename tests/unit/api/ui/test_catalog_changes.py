@@ -1,7 +1,5 @@
 """``/v1/internal/ui/catalog-changes``: a copy that is kept with it equals the catalog, as far as the token sees it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

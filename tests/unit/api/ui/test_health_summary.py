@@ -1,7 +1,5 @@
 """The endpoints that tell the effect of failing checks, and since when."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

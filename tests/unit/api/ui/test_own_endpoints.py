@@ -1,7 +1,5 @@
 """The endpoints that only the web page asks: sessions with what they hold, and the damages of Docker's networks."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 

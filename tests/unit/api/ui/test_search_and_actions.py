@@ -1,7 +1,5 @@
 """What the servers do for the web UI's search, first page and actions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """How the web page is served: bookmarks, files, caching, compression, security headers, content path."""
 
-from __future__ import annotations
-
 import gzip
 from pathlib import Path
 from typing import Any

@@ -12,8 +12,6 @@ The index may fall when tombstones are reaped. The following can happen too, and
     - A policy or role is written, and the result is the list of tokens that a secondary datacenter replicates.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence

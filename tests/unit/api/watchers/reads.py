@@ -1,7 +1,5 @@
 """The blocking queries that are checked, each with its subject: the rows whose change may wake it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any, NamedTuple

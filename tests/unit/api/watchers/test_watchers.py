@@ -1,7 +1,5 @@
 """Every blocking endpoint under random writes (docs/guarantees.md, "Blocking queries"), and deliberate bugs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

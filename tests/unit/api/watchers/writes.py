@@ -1,7 +1,5 @@
 """Random writes to all that a blocking query can show. They use few names, so that they meet."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

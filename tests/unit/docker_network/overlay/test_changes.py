@@ -1,7 +1,5 @@
 """What may be done to the shared networks, and the texts for users of ``docker`` when it may not."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network
 

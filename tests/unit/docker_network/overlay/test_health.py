@@ -1,7 +1,5 @@
 """What ``docker-network status`` finds wrong between hosts."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.docker_network.overlay.health import find_problems

@@ -1,7 +1,5 @@
 """A host knows which shared networks its engine lacks, whatever keeps them out."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

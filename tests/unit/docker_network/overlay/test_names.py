@@ -1,7 +1,5 @@
 """What a name means depends on who asks."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 

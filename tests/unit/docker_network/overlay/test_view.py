@@ -1,7 +1,5 @@
 """What is stored of networks, and who the other hosts are."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks

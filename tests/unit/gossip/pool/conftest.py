@@ -1,7 +1,5 @@
 """Servers are tested on the event loop that they run on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 

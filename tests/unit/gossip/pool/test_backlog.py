@@ -1,7 +1,5 @@
 """Work that is spread over the turns of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 from pyconsul.gossip.pool.backlog import Backlog

@@ -1,7 +1,5 @@
 """The order in which the gossip core gets datagrams and time."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import Mock
 

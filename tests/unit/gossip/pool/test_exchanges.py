@@ -1,7 +1,5 @@
 """Exchanges that many other members begin at the same time."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import cast

@@ -1,7 +1,5 @@
 """Which ports a join tries."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Streams of gossip on their way to messages: what all of them hold together, and who does the long work."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 

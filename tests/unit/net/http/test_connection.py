@@ -1,7 +1,5 @@
 """The HTTP connection without IO: which requests are in the bytes, and that no other program sees other ones there."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from unittest.mock import Mock

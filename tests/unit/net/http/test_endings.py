@@ -1,7 +1,5 @@
 """How connections begin and end: clients that leave, a server that stops."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

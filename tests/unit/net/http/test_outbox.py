@@ -1,7 +1,5 @@
 """Answers are written together, but none of them waits for long."""
 
-from __future__ import annotations
-
 import asyncio
 
 from pyconsul.net.http.outbox import BATCH_MAX, Outbox

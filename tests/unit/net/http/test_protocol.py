@@ -1,7 +1,5 @@
 """The connection: what is on the wire, byte for byte, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """An HTTP server and its clients, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A gRPC client that subscribes as Consul's client agents do, and the messages that it sends and reads."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

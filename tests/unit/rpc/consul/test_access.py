@@ -1,7 +1,5 @@
 """What agents of Consul learn of tokens, and who gets certificates."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What the fields of calls do, where no recording of Consul shows it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """An agent of Consul that shows a JWT learns how to run."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

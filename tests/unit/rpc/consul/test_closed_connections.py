@@ -1,7 +1,5 @@
 """Connections of Consul's agents come and go for months. They are freed by reference counting alone."""
 
-from __future__ import annotations
-
 import asyncio
 
 from pyconsul.codec.protobuf import integer, text

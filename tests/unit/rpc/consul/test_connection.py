@@ -1,7 +1,5 @@
 """Calls over a real connection: in turns, waiting, cancelled, and bounded."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from unittest.mock import Mock

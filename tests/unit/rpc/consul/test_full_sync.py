@@ -1,7 +1,5 @@
 """The full sync of a Consul agent writes nothing while its services are unchanged. For Go, nil differs from empty."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A gRPC connection on a transport that records what is done to it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

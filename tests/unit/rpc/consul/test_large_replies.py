@@ -1,7 +1,5 @@
 """Large replies take bounded memory, and cost no agent that reads its connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, closing

@@ -1,7 +1,5 @@
 """The method table refuses rows that would lose a parameter, and finds the row for a call."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import DecodeError

@@ -1,7 +1,5 @@
 """A reply that is encoded from records has the same bytes as one that is converted from the JSON response."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Certificates for Consul's agents, their sidecars and their gateways."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from ipaddress import ip_address
 from typing import Any

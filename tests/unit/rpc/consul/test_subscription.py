@@ -1,7 +1,5 @@
 """A client agent follows the instances of a service over gRPC."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """What subscriptions cost, by counts; when they resume; and when they end."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

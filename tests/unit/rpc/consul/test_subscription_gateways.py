@@ -1,7 +1,5 @@
 """Subscriptions to Connect instances that include a terminating gateway."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

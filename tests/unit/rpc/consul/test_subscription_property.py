@@ -1,7 +1,5 @@
 """Whatever changes, restores, revocations and reconnects happen, a subscriber's view equals a plain read."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

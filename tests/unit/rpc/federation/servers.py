@@ -1,7 +1,5 @@
 """A server of dc1 that forwards requests to one of dc2, and what of their responses can be compared."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What is asked with ``?dc=`` is answered as the datacenter itself answers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What a server of dc1 forwards to dc2: calls and subscriptions, without local tokens, judged where the data is."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Replication of more tokens than one step of the event loop, or one round trip, can handle."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

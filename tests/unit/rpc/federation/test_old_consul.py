@@ -1,7 +1,5 @@
 """Calls from and to Consul before 1.9. ``compat/real_consul/test_old_versions.py`` runs the real ones."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

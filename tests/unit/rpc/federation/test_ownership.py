@@ -1,8 +1,6 @@
 """Which datacenter carries out a change of access control, config entries and intentions: the primary, but for local
 tokens."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Names and prepared queries in other datacenters, whatever their servers answer."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """A server of another datacenter that fails to give a snapshot is not asked first again."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Consul reads a request to save a snapshot only once. Bytes that arrive later make it reset the download."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A restore into another datacenter takes as long as it needs, while that server lives."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """A primary datacenter in memory, which is asked as servers of others ask it: by calls in MessagePack."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The HTTP API of a client agent, connected to a server in the same process."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A server port with scripted responses, and the RPC of a client agent that knows such servers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A scripted server that answers health polls."""
 
-from __future__ import annotations
-
 import logging
 
 from pyconsul.model.server_health import BEHIND, DISK_STALLED, NO_LEADER, HealthReport, Problem

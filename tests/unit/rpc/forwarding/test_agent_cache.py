@@ -1,7 +1,5 @@
 """The cache of a client agent: it follows changes, outlasts outages, ends with permissions, and is bounded."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import random

@@ -1,7 +1,5 @@
 """Who gets a certificate for an agent (``auto_encrypt``)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """Client agents ask servers over real connections of loopback: choice, retries, parts, cancelling."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

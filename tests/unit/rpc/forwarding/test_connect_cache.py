@@ -1,7 +1,5 @@
 """Connect at a client agent: decisions and roots follow the servers at once, outlast them, and are bounded."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """What a client agent adds to the requests that it passes on."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

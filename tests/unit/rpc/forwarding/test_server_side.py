@@ -1,7 +1,5 @@
 """What a server does for the requests of a client agent, also when its connection is full or ends."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What client agents know of tokens: from a server, for a while, and while none answers."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 

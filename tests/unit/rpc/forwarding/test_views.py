@@ -1,7 +1,5 @@
 """A client agent serves blocking queries of a service's health from views, with the results that a server gives."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 

@@ -1,7 +1,5 @@
 """Calls are read however their bytes come, and not before they are whole."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The server side of HTTP/2: against the client of the h2 library, and with frames that no client should send."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

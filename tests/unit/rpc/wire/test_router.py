@@ -1,7 +1,5 @@
 """Calls to servers of other datacenters: over yamux, waiting, given up, refused, and when servers are gone."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator

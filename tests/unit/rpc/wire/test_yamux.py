@@ -1,7 +1,5 @@
 """Streams on one connection, however it is cut, and however small the windows are."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import pytest

@@ -1,7 +1,5 @@
 """Servers as the WAN gossip pool describes them."""
 
-from __future__ import annotations
-
 from pyconsul.gossip.member import ALIVE
 from pyconsul.server.tags import ServerInfo
 

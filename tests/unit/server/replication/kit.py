@@ -4,8 +4,6 @@ Every method that a test calls returns when nothing is left to do at the current
 take no time, unless the test holds them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

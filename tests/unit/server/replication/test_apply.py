@@ -1,7 +1,5 @@
 """An entry that cannot be applied: the server stops, unless the operator skips it or the releases have dropped it."""
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Very many sessions end a few at a time, between the writes of other clients."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import LeadershipLostError, NotLeaderError

@@ -1,7 +1,5 @@
 """What ends with a node is ended before it if it is much; the result is the same."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The queue of the DiskWriter: what is saved together, in which order jobs run, and what a full disk delays."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path

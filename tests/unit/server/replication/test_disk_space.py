@@ -1,7 +1,5 @@
 """A server on a small disk: deleting data gives room back, and reclaiming space loses nothing."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

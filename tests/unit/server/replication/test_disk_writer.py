@@ -1,7 +1,5 @@
 """The writer thread: batches in order, group commit, a full disk, a failed disk."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Which exceptions stop a server, and which do not. Those of ``apply`` are in test_apply.py."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from typing import Any

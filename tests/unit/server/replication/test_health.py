@@ -1,7 +1,5 @@
 """The health state of a server, on a real RaftLoop with a fake clock, disk and network."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, NO_LEADER, OUT_OF_SERVICE, STARVED

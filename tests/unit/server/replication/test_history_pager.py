@@ -1,7 +1,5 @@
 """The files of the key history under the faults of the log's tests: nothing stops, and nothing wrong is told."""
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Peers: whose messages are accepted, where messages go, and which connections are kept."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

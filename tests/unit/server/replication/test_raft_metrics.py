@@ -1,7 +1,5 @@
 """Raft metrics: writes are measured in batches, and by their commands."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.raft.role import LEADER, RaftRole

@@ -1,7 +1,5 @@
 """RaftLoop: the leader's lease, ReadIndex, and a server that is out of service."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import NotLeaderError

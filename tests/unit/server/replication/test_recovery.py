@@ -1,7 +1,5 @@
 """Opening the log: the recovery from a lost quorum with ``peers.json``, and what is logged about damage."""
 
-from __future__ import annotations
-
 import errno
 from functools import partial
 from pathlib import Path

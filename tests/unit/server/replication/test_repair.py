@@ -1,7 +1,5 @@
 """The Snapshotter's part of a repair: a server's state is replaced by another server's snapshot, and its log stays."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """A restore is many log entries, and a snapshot does not hold one that is pending."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

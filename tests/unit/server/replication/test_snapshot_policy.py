@@ -1,7 +1,5 @@
 """When a snapshot is due: often enough for a short log, seldom enough for a large state, never on all at once."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.server.replication.snapshot_policy import LOG_BYTES, is_due_by_bytes, is_due_by_entries

@@ -1,7 +1,5 @@
 """Ticks: the lease is measured in them, so none may get lost when the timer is late."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.server.replication.ticks import Ticks

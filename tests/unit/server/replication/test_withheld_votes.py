@@ -1,7 +1,5 @@
 """The warning of a server that has lost its disk, and whose vote an election lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

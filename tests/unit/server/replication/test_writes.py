@@ -1,7 +1,5 @@
 """RaftLoop: when a write is stored, acknowledged, applied and answered."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 from unittest import mock

@@ -1,7 +1,5 @@
 """A cluster in which the state of a server can be made to differ."""
 
-from __future__ import annotations
-
 import msgspec
 
 from pyconsul.config.sections import RaftVerification

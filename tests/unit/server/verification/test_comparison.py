@@ -1,7 +1,5 @@
 """What follows from the servers' hashes: who is quarantined, who is repaired, and where only an alarm is raised."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

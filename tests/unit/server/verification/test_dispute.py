@@ -1,7 +1,5 @@
 """A difference without a majority lasts until an operator decides. Else copies of a wrong state could outvote."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

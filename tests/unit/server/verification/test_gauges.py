@@ -1,7 +1,5 @@
 """The metrics of verifications."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

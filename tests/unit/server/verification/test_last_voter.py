@@ -1,7 +1,5 @@
 """The last voter in service keeps its vote. Quarantined voters alone would serve nothing, and never be repaired."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -3,8 +3,6 @@
 It takes only what Consul takes: the older msgpack without bin, str8 and ext, a tar that ends after two empty blocks.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Archives made by Consul are read, and what is written can be read by Consul's rules."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

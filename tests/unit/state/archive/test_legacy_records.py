@@ -1,7 +1,5 @@
 """Records that only old versions of Consul write are converted, and what an old version cannot take is named."""
 
-from __future__ import annotations
-
 import io
 from itertools import combinations, product
 from typing import Any

@@ -1,7 +1,5 @@
 """A state machine with something of everything in it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.model.acl import AuthMethod, BindingRule, NodeIdentity, Policy, Role, Rule, ServiceIdentity, Token

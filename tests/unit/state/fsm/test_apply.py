@@ -1,7 +1,5 @@
 """The state machine as the server uses it: results, refusals, indexes, effects."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import msgspec

@@ -1,7 +1,5 @@
 """Equal states have equal hashes, however they came about, and any difference shows in its table."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

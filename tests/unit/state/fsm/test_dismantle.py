@@ -1,7 +1,5 @@
 """Large deletes, and a state machine that was replaced, free their memory in steps."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

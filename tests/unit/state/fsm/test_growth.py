@@ -1,7 +1,5 @@
 """Which commands count as growth, and the sizes that they are compared with."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

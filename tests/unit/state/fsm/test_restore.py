@@ -1,7 +1,5 @@
 """A new state is built beside the old one, and takes its place in one step."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyconsul.errors import InvariantError

@@ -1,7 +1,5 @@
 """Every part of the log and of snapshots has a data format that it began with, and a command needs the newest in it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import Any, get_args

@@ -1,7 +1,5 @@
 """Snapshots: they hold everything, at one moment, and damaged ones are refused without harm."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 
