@@ -308,7 +308,8 @@ def collect_regularly(pacer: GcPacer) -> None:
 
 
 async def too_long_each_time(parts: Sequence[str], table: Table) -> list[str]:
-    collect_regularly(tune_gc())
+    tune_gc(pacer := GcPacer())
+    collect_regularly(pacer)
     found = await too_long(lambda name: all(part in name for part in parts), table)
     for _ in range(ATTEMPTS - 1):
         found = await too_long(found.__contains__, table) if found else []

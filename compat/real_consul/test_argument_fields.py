@@ -199,7 +199,11 @@ class NotingEndpoints(RpcEndpoints):
 
 
 async def fields_read(go: GoSource, endpoints: NotingEndpoints, method: str) -> set[str]:
-    answers = InsecureHandlers(endpoints, AutoEncrypt(allowed=True)) if method == SIGN else RpcDispatcher(endpoints)
+    answers = (
+        InsecureHandlers(endpoints, AutoEncrypt(gossip_key=str, is_allowed=True))
+        if method == SIGN
+        else RpcDispatcher(endpoints)
+    )
     struct, read = go.methods[method], set[str]()
     for fields in variants(go, struct):
         seen, endpoints.asked = set[str](), []

@@ -21,8 +21,8 @@ def report(event: GossipEvent) -> None:
 
 async def main(name: str, *others: str) -> None:
     config = GossipConfig(name=name, bind_address="127.0.0.1", bind_port=0, tags={"role": "example"})
-    pool = GossipPool(config, SystemClock(), random.Random(), report, logging.getLogger(name))
-    await pool.start()
+    pool = GossipPool(config, SystemClock(), random.Random(), logging.getLogger(name))
+    await pool.start(report)
     try:
         print(f"listening: {pool.join_address}", flush=True)
         joined, errors = await pool.join(others)

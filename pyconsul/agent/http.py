@@ -3,7 +3,6 @@
 import logging
 
 from pyconsul.agent.http_listeners import HttpListeners
-from pyconsul.agent.ui import mount_ui
 from pyconsul.api.app import App
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.net.http.server import HttpServer
@@ -26,8 +25,7 @@ class AgentHttp:
         self._logger = logger
 
     async def start(self, config: RuntimeConfig) -> None:
-        """Mounts the web UI and opens the listeners. Raises ConfigError for an unusable address or certificate."""
-        mount_ui(self.api, config, self._logger)
+        """Opens the listeners. Raises ConfigError for an unusable address or certificate."""
         await self._addresses.open(config)
 
     def configure_tls(self, config: RuntimeConfig) -> None:

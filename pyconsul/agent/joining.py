@@ -12,6 +12,7 @@ from contextlib import aclosing, asynccontextmanager, nullcontext
 from functools import partial
 
 from pyconsul.agent.auto_join.lookup import lookups
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
 from pyconsul.errors import CallerError, RetryError
@@ -223,6 +224,11 @@ async def _pause(seconds: float, until: asyncio.Event | None) -> bool:
         await asyncio.sleep(seconds)
         return False
     return await is_set_within(until, seconds)
+
+
+def joins_exhausted(supervisor: Supervisor) -> None:
+    """Ends the agent with exit code 1, as Consul does after ``retry_max`` failed attempts to join."""
+    supervisor.fail(RetryError("all retries to join the cluster have failed"), 1)
 
 
 def joins(

@@ -14,20 +14,21 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from pyconsul.agent.context import Environment
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.node_id import FILE_NAME, setup_node_id
 from pyconsul.agent.process.banner import banner
 from pyconsul.agent.process.crash_marker import CrashMarker
 from pyconsul.agent.process.file_watch import FileWatch, Stamp, stamp_files
 from pyconsul.agent.process.forced_exit import ForcedExit, is_memory_short
-from pyconsul.agent.process.gc_tuning import create_task, tune_gc
+from pyconsul.agent.process.gc_tuning import GcPacer, create_task, tune_gc
 from pyconsul.agent.process.heap import drop_annotations, keep_spare_heap
 from pyconsul.agent.process.systemd import Systemd
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load
@@ -49,10 +50,6 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
 from pyconsul.system.work_thread import use_shared_threads
 from pyconsul.version import VERSION
-
-if TYPE_CHECKING:
-    from pyconsul.agent.client_agent import ClientAgent
-    from pyconsul.agent.server_agent import ServerAgent
 
 LEAVE_SECONDS_MAX = 15.0
 POLL_SECONDS = 1.0
@@ -163,15 +160,15 @@ def _data_dir(config: RuntimeConfig) -> Path:
     return Path(config.data_dir)
 
 
-def _agent_class(server: bool) -> type[ServerAgent | ClientAgent]:
-    """Returns the class of a server or client agent, without importing the other class and its many modules."""
-    if server:
-        from pyconsul.agent.server_agent import ServerAgent
+async def _open_agent(config: RuntimeConfig, environment: Environment) -> MemberAgent:
+    """Builds a server or a client agent, without importing the many modules of the other."""
+    if config.server:
+        from pyconsul.agent.open_server import open_server
 
-        return ServerAgent
-    from pyconsul.agent.client_agent import ClientAgent
+        return await open_server(config, environment)
+    from pyconsul.agent.open_client import open_client
 
-    return ClientAgent
+    return await open_client(config, environment)
 
 
 class _Process:
@@ -192,6 +189,8 @@ class _Process:
         self._agent: MemberAgent | None = None
         self._systemd = Systemd(os.environ, SystemClock(), self._logger)
         self._forced_exit = ForcedExit(self._abandon_shutdown)
+        self._supervisor = Supervisor(self._logger, self._forced_exit.arm)
+        self._gc_pacer = GcPacer()
         self._crash_marker = CrashMarker(data_dir, self._logger)
         self._tasks = Tasks(self.crash)
 
@@ -206,26 +205,26 @@ class _Process:
         for number in SIGNAL_NAMES:
             loop.add_signal_handler(number, self._signals.put_nowait, number)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
-        agent = _agent_class(self._config.server)(self._config, self._node_id, self._data_dir, logger, self._reread)
-        agent.on_failure = self._forced_exit.arm
-        agent.on_reload = self._reloaded
-        agent.reloading = self._systemd.reloading
-        agent.logs = self._logs
-        self._agent = agent
-        watchdog = LoopWatchdog(logger)
+        watchdog = LoopWatchdog(logger, self._gc_pacer.tick)
+        environment = Environment(
+            self._node_id, self._data_dir, self._supervisor, self._reread, logs=self._logs,
+            reloading=self._systemd.reloading, stalls=watchdog.stalls, has_crashed=self._crash_marker.was_left,
+        )  # fmt: skip
         watchdog.start()
-        agent.telemetry.stalls = watchdog.stalls
-        agent.telemetry.has_crashed = self._crash_marker.was_left
         # loop.add_signal_handler is avoided: closing the loop would restore SIGUSR1's default, which kills the process.
-        before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(agent.telemetry.dump, STDERR))
+        before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(self._dump_metrics))
         thread_hook, threading.excepthook = threading.excepthook, partial(self._thread_died, loop)
         try:
-            return await self._run_agent(agent, watchdog)
+            return await self._run_agent(environment)
         finally:
             threading.excepthook = thread_hook
             signal.signal(signal.SIGUSR1, before)
             self._systemd.stop_watchdog()
             watchdog.stop()
+
+    def _dump_metrics(self) -> None:
+        if self._agent is not None:
+            self._agent.telemetry.dump(STDERR)
 
     def _warn(self, config: RuntimeConfig) -> None:
         for warning in config.warnings:
@@ -236,61 +235,64 @@ class _Process:
             keys = ", ".join(config.without_effect)
             self._logger.warning("Configuration keys without effect in this version", extra=pairs(keys=keys))
 
-    async def _run_agent(self, agent: MemberAgent, watchdog: LoopWatchdog) -> int:
-        logger = self._logger
+    async def _run_agent(self, environment: Environment) -> int:
+        logger, supervisor = self._logger, self._supervisor
         try:
             check_after_banner(self._config)
-            started = await self._interruptible(agent.start())
-            if started:
+            agent = await self._interruptible(self._start(environment))
+            if agent is not None:
                 self._write_pid_file()
                 await self._crash_marker.create()
         except Exception as error:
             if isinstance(error, PyconsulError):
                 self._start_failed(error)
-            elif error is not agent.failure:
+            elif error is not supervisor.failure:
                 self.crash(error)
-            await self._stop(agent)
-            logger.info("Exit code", extra=pairs(code=agent.exit_code or 1))
-            return agent.exit_code or 1
+            await self._stop()
+            logger.info("Exit code", extra=pairs(code=supervisor.exit_code or 1))
+            return supervisor.exit_code or 1
         try:
-            code = await self._serve(agent, watchdog) if started else 1
+            code = 1 if agent is None else await self._serve(agent)
         except Exception as error:
             code = 1
-            if error is not agent.failure:
+            if error is not supervisor.failure:
                 self.crash(error)
         logger.info("Requesting shutdown")
         self._systemd.stopping()
-        await self._stop(agent)
-        code = agent.exit_code or code
-        if started and code != FAIL_STOP:
+        await self._stop()
+        code = supervisor.exit_code or code
+        if agent is not None and code != FAIL_STOP:
             await self._crash_marker.remove()
         logger.info("shutdown complete")
         logger.info("Exit code", extra=pairs(code=code))
         return code
 
-    async def _serve(self, agent: MemberAgent, watchdog: LoopWatchdog) -> int:
+    async def _start(self, environment: Environment) -> MemberAgent:
+        async with self._supervisor.until_failure():
+            agent = self._agent = await _open_agent(self._config, environment)
+        await agent.start()
+        return agent
+
+    async def _serve(self, agent: MemberAgent) -> int:
         keep_spare_heap()
-        watchdog.on_tick = tune_gc().tick
+        tune_gc(self._gc_pacer)
         self._systemd.ready()
         self._systemd.start_watchdog()
         if self._config.auto_reload:
             self._tasks.supervise("auto_reload_config", partial(self._reload_on_changes, agent), self._logger)
         return await self._until_shutdown(agent)
 
-    async def _stop(self, agent: MemberAgent) -> None:
+    async def _stop(self) -> None:
         try:
             await self._tasks.stop()
-            await agent.stop()
+            await self._supervisor.stop()
         except Exception as error:
             self.crash(error)
 
     def crash(self, error: BaseException) -> None:
         """Logs an unexpected exception, and makes the process exit with ``FAIL_STOP``."""
         self._forced_exit.arm()
-        if self._agent is None:
-            report("the start", error)
-        else:
-            self._agent.crash(error)
+        self._supervisor.crash(error)
 
     def _thread_died(self, loop: asyncio.AbstractEventLoop, death: threading.ExceptHookArgs) -> None:
         """Fails the agent when a thread dies of an exception. It is called in the dying thread.
@@ -334,9 +336,9 @@ class _Process:
         fields = pairs(error=text) if hint is None else pairs(error=text, hint=hint)
         self._logger.error("Error starting agent", extra=fields)
 
-    async def _interruptible(self, starting: object) -> bool:
-        """Awaits the agent's start and raises its errors. Cancels it and returns False on SIGINT or SIGTERM."""
-        task = asyncio.ensure_future(starting)  # type: ignore[call-overload]
+    async def _interruptible(self, starting: Awaitable[MemberAgent]) -> MemberAgent | None:
+        """Awaits the agent's start and raises its errors. Cancels it and returns None on SIGINT or SIGTERM."""
+        task = asyncio.ensure_future(starting)
         signalled = asyncio.ensure_future(self._signals.get())
         try:
             while not task.done():
@@ -346,23 +348,22 @@ class _Process:
                         self._caught(signalled.result())
                         task.cancel()
                         await asyncio.wait({task})
-                        return False
+                        return None
                     self._logger.warning("Ignoring signal, the agent is still starting", extra=pairs(signal="hangup"))
                     signalled = asyncio.ensure_future(self._signals.get())
-            task.result()
-            return True
+            return task.result()
         finally:
             signalled.cancel()
 
     async def _until_shutdown(self, agent: MemberAgent) -> int:
-        ended = asyncio.ensure_future(agent.ended.wait())
+        ended = asyncio.ensure_future(self._supervisor.ended.wait())
         try:
             while True:
                 signalled = asyncio.ensure_future(self._signals.get())
                 await asyncio.wait({ended, signalled}, return_when=asyncio.FIRST_COMPLETED)
                 if not signalled.done():
                     signalled.cancel()
-                    return agent.exit_code
+                    return self._supervisor.exit_code
                 number = signalled.result()
                 self._caught(number)
                 if number == signal.SIGHUP:
@@ -418,10 +419,6 @@ class _Process:
             self._logger.warning("a changed setting takes effect after a restart", extra=pairs(setting=name))
         self._config = found.config
         return found.config
-
-    def _reloaded(self, config: RuntimeConfig) -> None:
-        if not self._logs.set_level(config.log.level):
-            self._logger.warning("Invalid log level, keeping the old one", extra=pairs(level=config.log.level))
 
     def _write_pid_file(self) -> None:
         if not self._config.pid_file:

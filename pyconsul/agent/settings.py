@@ -41,6 +41,7 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
         raft=config.raft.in_effect,
         ca_config=dict(config.connect.ca_config) if config.connect.enabled else None,
         bootstrap_entries=tuple(bootstrap_entries(config)),
+        acl_default_policy=config.acl.default_policy if config.acl.enabled else "",
         replicates_tokens=config.acl.enable_token_replication,
         initial_management=config.acl.tokens.initial_management if config.acl.enabled else None,
         autopilot={
@@ -69,9 +70,7 @@ def agent_tokens(config: RuntimeConfig) -> AgentTokens:
     return AgentTokens(**matching_fields(AgentTokens, config.acl.tokens))
 
 
-def gossip_config(
-    config: RuntimeConfig, tags: dict[str, str], node_id: str, data_dir: Path, logger: Logger, wan: bool
-) -> GossipConfig:
+def gossip_config(config: RuntimeConfig, node_id: str, data_dir: Path, logger: Logger, wan: bool) -> GossipConfig:
     """Returns the settings of the LAN or the WAN pool. In the WAN pool, a node is called ``<node>.<datacenter>``.
 
     A stored keyring takes precedence over the configured key, except with ``-dev`` or ``disable_keyring_file``. Raises
@@ -97,7 +96,6 @@ def gossip_config(
         advertise_address=advertise.host,
         advertise_port=advertise.port,
         default_port=8302 if wan else 8301,
-        tags=tags,
         keyring=ring,
         verify_incoming=config.encrypt_verify_incoming,
         verify_outgoing=config.encrypt_verify_outgoing,

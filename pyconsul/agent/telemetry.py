@@ -39,19 +39,18 @@ LATE_SECONDS = 0.005
 class Telemetry:
     """The agent's registry of metrics (``metrics``), and the loop that sends each interval to the sinks.
 
-    This class sets the gauges of the process, and calls ``set_gauges`` for the agent's others. ``stalls`` counts how
-    often the event loop was blocked, and is None without a watchdog. ``has_crashed`` says whether the agent's previous
-    run crashed.
+    This class sets the gauges of the process. ``stalls`` counts how often the event loop was blocked, and is None
+    without a watchdog. ``has_crashed`` says whether the agent's previous run crashed.
     """
 
     def __init__(
-        self, config: TelemetryConfig, set_gauges: Callable[[], None], clock: Clock, logger: logging.Logger
-    ) -> None:
+        self, config: TelemetryConfig, clock: Clock, logger: logging.Logger, stalls: StallCounter | None = None,
+        has_crashed: bool = False,
+    ) -> None:  # fmt: skip
         self.metrics = Metrics(naming_of(config), config.prometheus_retention_seconds)
-        self.stalls: StallCounter | None = None
-        self.has_crashed = False
+        self._stalls = stalls
+        self._has_crashed = has_crashed
         self._process = ProcessGauges(self.metrics, clock.wall())
-        self._set_others = set_gauges
         self._clock = clock
         self._logger = logger
         self._sinks = sinks_of(config)
@@ -62,18 +61,18 @@ class Telemetry:
     def configure(self, config: TelemetryConfig) -> None:
         self.metrics.naming = naming_of(config)
 
-    async def run(self) -> None:
-        """Collects and sends the metrics at the end of each interval, until it is cancelled."""
+    async def run(self, set_gauges: Callable[[], None]) -> None:
+        """Collects and sends the metrics at the end of each interval. ``set_gauges`` sets the agent's other gauges."""
         with self._process:
-            self._set_gauges()  # Requests may read the gauges before the first interval is over.
+            self._set_gauges(set_gauges)  # Requests may read the gauges before the first interval is over.
             while True:
                 # Sleep slightly past the interval: a timer that fires early would cause an empty interval.
                 await asyncio.sleep(INTERVAL_SECONDS - self._clock.wall() % INTERVAL_SECONDS + LATE_SECONDS)
                 with errors_logged(self._logger, "failed to collect metrics"):
+                    self._set_gauges(set_gauges)
                     await self.end_interval()
 
     async def end_interval(self) -> None:
-        self._set_gauges()
         interval = self.metrics.end_interval(self._clock.wall())
         self._recent.append(interval)
         for sink in self._sinks:
@@ -97,6 +96,6 @@ class Telemetry:
         except Exception as error:
             self._logger.warning("Failed to write the metrics", extra=pairs(error=error))
 
-    def _set_gauges(self) -> None:
-        self._process.set(self.stalls, self.has_crashed)
-        self._set_others()
+    def _set_gauges(self, set_others: Callable[[], None]) -> None:
+        self._process.set(self._stalls, self._has_crashed)
+        set_others()

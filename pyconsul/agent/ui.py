@@ -1,18 +1,18 @@
-"""Mounts the web UI on the HTTP API, if it is enabled."""
+"""Finds the files of the web UI, if it is enabled."""
 
 import logging
 from pathlib import Path
 
+from pyconsul.api.app import WebUi
 from pyconsul.api.context import Api
-from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul.system.log import pairs
 
 
-def mount_ui(api: Api, config: RuntimeConfig, logger: logging.Logger) -> None:
-    ui = config.ui
+def open_ui(api: Api, logger: logging.Logger) -> WebUi | None:
+    config, ui = api.config, api.config.ui
     if not ui.is_served:
-        return
+        return None
     from pyconsul.api.ui.files import BuiltFiles, FolderFiles
     from pyconsul.api.ui.handler import UiHandler
 
@@ -25,6 +25,5 @@ def mount_ui(api: Api, config: RuntimeConfig, logger: logging.Logger) -> None:
         )
     except ConfigError as error:  # A checkout may lack the built UI. The rest of the agent still works.
         logger.error("Cannot serve the web page", extra=pairs(error=error))
-        return
-    api.ui_path = ui.content_path.encode()
-    api.ui_handler = UiHandler(files, api, by_token=config.acl.enabled)
+        return None
+    return UiHandler(files, ui.content_path, api, by_token=config.acl.enabled)

@@ -14,18 +14,17 @@ from pyconsul.system.tasks import Tasks, errors_logged
 class UserEvents:
     """Receives user events. The HTTP API lists those in ``buffer``.
 
-    ``node`` and ``state`` decide which events' filters match this agent.
+    ``state`` decides which events' filters match this agent.
     """
 
     def __init__(
-        self, node: str, state: LocalState, read_key: Callable[[str], Awaitable[bytes | None]],
+        self, state: LocalState, read_key: Callable[[str], Awaitable[bytes | None]],
         write: Callable[[Command[bool]], Awaitable[bool]], tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
         """Sets up the event buffer and remote exec, which uses ``read_key`` and ``write`` for its jobs and results."""
         self.buffer = EventBuffer()
-        self._node = node
         self._state = state
-        self._remote_exec = RemoteExec(node, read_key, write, logger)
+        self._remote_exec = RemoteExec(state.node, read_key, write, logger)
         self._tasks = tasks
         self._logger = logger
 
@@ -33,7 +32,7 @@ class UserEvents:
         """Handles an event from gossip. ``runs_commands``: whether remote exec is enabled."""
         tags = self._state.tags_by_service()
         if event.name != EVENT_NAME:
-            self.buffer.receive(event.name, event.payload, event.ltime, self._node, tags)
+            self.buffer.receive(event.name, event.payload, event.ltime, self._state.node, tags)
         elif runs_commands:
             self._tasks.start(self._execute(self._remote_exec.receive(event.payload, event.ltime, tags)))
 

@@ -7,14 +7,13 @@ from collections.abc import Iterable
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, Member
-from pyconsul.gossip.pool.config import SERVER_ROLE, GossipConfig
+from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.membership import server_of
-from pyconsul.system.clock import Clock, Random
+from pyconsul.server.secondary.primary import Primary
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
-from pyconsul.telemetry.metrics import Metrics
 
 FLOOD_JOIN_SECONDS = 60.0
 
@@ -22,18 +21,20 @@ FLOOD_JOIN_SECONDS = 60.0
 class Wan:
     """A server's membership in the WAN gossip pool, which keeps the WAN router's list of servers current.
 
-    The caller starts and stops ``pool``.
+    ``primary`` is the primary datacenter, if that is another one. The caller stops ``pool``.
     """
 
     def __init__(
-        self, config: GossipConfig, datacenter: str, wan_router: WanRouter, clock: Clock, random: Random, tasks: Tasks,
-        logger: logging.Logger, metrics: Metrics | None = None,
-    ) -> None:  # fmt: skip
-        self.pool = GossipPool(config, clock, random, self._changed, logger, metrics)
-        self._datacenter = datacenter
+        self, pool: GossipPool, wan_router: WanRouter, primary: Primary | None, tasks: Tasks, logger: logging.Logger
+    ) -> None:
+        self.pool = pool
         self._wan_router = wan_router
+        self._primary = primary
         self._tasks = tasks
         self._logger = logger
+
+    async def start(self, tags: dict[str, str]) -> None:
+        await self.pool.start(self._changed, tags)
 
     def flood_join(self, members: Iterable[Member]) -> None:
         """Joins the live servers among these LAN members to the WAN pool, unless they are already alive there."""
@@ -43,7 +44,7 @@ class Wan:
         known = {member.name for member in pool.members() if member.status == ALIVE}
         for member in members:
             port = member.tags.get("wan_join_port", "")
-            name = f"{member.name}.{self._datacenter}"
+            name = f"{member.name}.{self._wan_router.datacenter}"
             if member.status == ALIVE and port.isdigit() and name not in known:
                 self._tasks.start(self._join(f"{name}/{join_host_port(member.address_text, int(port))}"))
 
@@ -68,4 +69,6 @@ class Wan:
                 "Handled event for server in area", extra=pairs(event=event.kind, server=member.name, area="wan")
             )
         servers = map(server_of, self.pool.members(SERVER_ROLE))
-        self._wan_router.update([server for server in servers if server is not None])
+        grown = self._wan_router.update([server for server in servers if server is not None])
+        if self._primary is not None and self._primary.datacenter in grown:
+            self._primary.on_server_added()

@@ -253,7 +253,7 @@ class Endpoint(AccessRules):
         """Counts the call against the read or write rate ``limit``. Raises CallerError if that limit refuses it."""
         limits = call.api.request_limits
         try:
-            limits.admit(limit, partial(limits.operation_of, call))
+            limits.admit(limit, partial(call.api.operation_of, call))
         except CallerError as error:
             call.caller.from_server(error)
             raise

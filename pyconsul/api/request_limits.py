@@ -4,7 +4,6 @@ import math
 import sys
 from collections import Counter
 from collections.abc import Callable
-from typing import Any
 
 from pyconsul.api.limits import RateLimit
 from pyconsul.config.sections import DISABLED, ENFORCING, Limits
@@ -48,11 +47,6 @@ class RequestLimits:
 
     def __init__(self, clock: Clock, metrics: Metrics, is_leader: Callable[[], bool]) -> None:
         self.is_on = False
-        self.operation_of: Callable[[Any], str] = lambda call: call.access_rules.route
-        """Returns the operation label of a ``Call`` for the metric of exceeded rate limits.
-
-        A server replaces this function with one that uses the names of Consul's RPC methods.
-        """
         self.intentions_reserve = ReadReserve(clock)
         self._clock = clock
         self._metrics = metrics

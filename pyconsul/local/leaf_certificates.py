@@ -7,7 +7,6 @@ is requested again.
 
 import asyncio
 import logging
-from collections.abc import Callable
 from functools import partial
 
 import msgspec
@@ -49,7 +48,9 @@ class LeafCertificate(msgspec.Struct, frozen=True):
 class LeafCertificateCache:
     """The cache of leaf certificates, by service name."""
 
-    def __init__(self, ca: Callable[[], CaApi], clock: Clock, random: Random, logger: logging.Logger) -> None:
+    def __init__(
+        self, ca: CaApi, clock: Clock, random: Random, logger: logging.Logger, secrets: dict[str, str] | None = None
+    ) -> None:
         self._ca = ca
         self._clock = clock
         self._random = random
@@ -60,8 +61,10 @@ class LeafCertificateCache:
         self._renewing: dict[str, asyncio.Task[None]] = {}
         self._tasks = Tasks(reported_as("renewing a certificate"))
         self._watches = Watches()
-        self.secrets: dict[str, str] = {}
-        """The secret of the last token that requested each service's certificate. Servers need it for renewals."""
+        self.secrets = {} if secrets is None else secrets
+        """The secret of the last token that requested each service's certificate. A client agent's ``ca`` shares
+        this dict, because the servers need the token for renewals.
+        """
 
     def get(self, service: str) -> LeafCertificate | None:
         """Returns a service's cached certificate, or None if it is missing or expired; then call ``obtain``."""
@@ -108,7 +111,7 @@ class LeafCertificateCache:
 
     async def _issue(self, service: str) -> None:
         private_key, request = await in_x509_thread(lambda x509: x509.new_csr())
-        certificate = await self._ca().certify(service, request)
+        certificate = await self._ca.certify(service, request)
         old = self._cache.get(service)
         index = max(certificate.index, old.index + 1 if old is not None else 0)
         self._cache[service] = LeafCertificate(certificate, private_key, index)
@@ -117,7 +120,7 @@ class LeafCertificateCache:
 
     async def _renew(self, service: str) -> None:
         while True:
-            await until_due(self._ca(), self._cache[service].certificate, self._clock, self._random)
+            await until_due(self._ca, self._cache[service].certificate, self._clock, self._random)
             last_used = self._last_used[service]
             if self._clock.monotonic() - last_used > UNUSED_SECONDS:
                 self._forget(service)

@@ -18,9 +18,10 @@ catalog:
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 
 from pyconsul.codec.ip import parse_ip
+from pyconsul.local.cluster import PoolMember
 from pyconsul.local.sync_status import SyncStatus
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID, Node
 from pyconsul.state.catalog import Catalog
@@ -37,34 +38,31 @@ class NodeOwnership:
     - Conflict: ``is_owner`` is False, and ``status.conflict`` says why.
     """
 
-    def __init__(self, status: SyncStatus, logger: logging.Logger) -> None:
-        self.rivals: Callable[[], Sequence[str]] = tuple
-        """Returns host:port of each other agent that claims this node name in gossip."""
-        self.holds_name: Callable[[], Awaitable[bool]] | None = None
-        """Asks whether the servers' gossip lists this agent's address for its node name. None without gossip."""
+    def __init__(self, member: PoolMember, status: SyncStatus, logger: logging.Logger) -> None:
         self.is_owner = False
         """Whether the agent owns the node. Only ``decide`` and ``lose`` set it, always with ``status.conflict``."""
         self.takes_over = False
         """Whether the catalog's node had another ID at the last decision, and this agent has not written it since."""
         self._known_rivals: set[str] = set()
-        """The result of ``rivals`` on which the last decision was based."""
+        """The rivals on which the last decision was based."""
+        self._member = member
         self._status = status
         self._logger = logger
 
     @property
     def is_left_out(self) -> bool:
         """Whether another agent may own the node name, so that this agent's gossip could be taken for the owner's."""
-        return not self.is_owner and bool(self._status.conflict or self.rivals())
+        return not self.is_owner and bool(self._status.conflict or self._member.rivals())
 
     def is_settled(self) -> bool:
         """Returns whether this agent owns the node, and no new agent has claimed its name since that was decided."""
-        return self.is_owner and self._known_rivals.issuperset(self.rivals())
+        return self.is_owner and self._known_rivals.issuperset(self._member.rivals())
 
     async def decide(self, node: Node, catalog: Catalog) -> bool:
         """Decides from the catalog and gossip whether this agent owns the node, and returns the decision."""
-        rivals = self.rivals()
+        rivals = self._member.rivals()
         other = other_owner(node, catalog, rivals, self.is_owner)
-        if other and self.holds_name and may_be_misaddressed(node, catalog, rivals) and await self.holds_name():
+        if other and may_be_misaddressed(node, catalog, rivals) and await self._member.holds_name():
             other = ""
         self._known_rivals = set(rivals)
         self.takes_over = has_other_id(catalog.node(node.node), node)

@@ -43,10 +43,10 @@ class SyncSchedule:
     All times are monotonic seconds.
     """
 
-    def __init__(self, clock: Clock, random: Random) -> None:
+    def __init__(self, clock: Clock, random: Random, cluster_size: Callable[[], int]) -> None:
         self.due_at = 0.0
         """When the next full sync is due. Once syncing has begun, only a due full sync moves it to a later time."""
-        self.cluster_size: Callable[[], int] = lambda: 1
+        self._cluster_size = cluster_size
         self._clock = clock
         self._random = random
         self._starting_until = clock.monotonic() + NODE_SECONDS
@@ -126,4 +126,4 @@ class SyncSchedule:
         return (EARLY_RETRY if has_conflict and self.is_starting else RETRY).delay(random=self._random)
 
     def _scale_factor(self) -> int:
-        return math.ceil(math.log2(max(1, self.cluster_size() / SCALE_THRESHOLD))) + 1
+        return math.ceil(math.log2(max(1, self._cluster_size() / SCALE_THRESHOLD))) + 1

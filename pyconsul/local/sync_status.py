@@ -16,15 +16,15 @@ class SyncStatus:
     monotonic seconds.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, on_refused: Callable[[bool], None], disk_problem: Callable[[], str]) -> None:
         self.conflict = ""
         """Says which other agent owns the node; empty if none does."""
-        self.on_refused: Callable[[bool], None] = lambda is_refused: None
-        self.disk_problem: Callable[[], str] = str
         self.waiting_since: float | None = None
         """When the catalog write in progress began, or None if there is none."""
         self.last_failure = ""
         """Why the last sync has ended early; empty if the servers have accepted something since."""
+        self._on_refused = on_refused
+        self._disk_problem = disk_problem
         self._refusals: dict[Subject, str] = {}
         self._doubted: set[Subject] = set()
         self._failure = ""
@@ -43,7 +43,7 @@ class SyncStatus:
         if self.waiting_since is not None and now - self.waiting_since >= LASTING_SECONDS:
             return "a write to the catalog gets no reply"
         more = f" (and {len(self._refusals) - 1} more)" if len(self._refusals) > 1 else ""
-        return next(iter(self._refusals.values()), "") + more or self.disk_problem()
+        return next(iter(self._refusals.values()), "") + more or self._disk_problem()
 
     def failed(self, text: str, now: float) -> None:
         """Records that a sync has failed with this error, and will be retried."""
@@ -60,12 +60,12 @@ class SyncStatus:
         self._refusals[subject] = text
         self._doubted.discard(subject)
         if is_first:
-            self.on_refused(True)
+            self._on_refused(True)
 
     def accepted(self, subject: Subject) -> None:
         self.last_failure = ""
         if self._refusals.pop(subject, None) is not None and not self._refusals:
-            self.on_refused(False)
+            self._on_refused(False)
 
     def compared(self) -> None:
         """Records that a full sync has compared the state with the catalog.

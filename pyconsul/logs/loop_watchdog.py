@@ -95,16 +95,19 @@ class StallCounter:
 
 
 class LoopWatchdog:
-    """Watches the running event loop, which must be in the main thread, from ``start`` to ``stop``."""
+    """Watches the running event loop, which must be in the main thread, from ``start`` to ``stop``.
 
-    def __init__(self, logger: logging.Logger) -> None:
+    ``on_tick`` is called often while the event loop has work, and not at all while it is idle.
+    """
+
+    def __init__(self, logger: logging.Logger, on_tick: Callable[[], None]) -> None:
+        self._on_tick = on_tick
         self._logger = logger
         self._loop = asyncio.get_running_loop()
         self._stack = ""
         self._timer: asyncio.Handle | None = None
         """The handle of the next tick, or None while the watchdog is suspended because the loop is idle."""
         self.stalls = StallCounter(_measure())
-        self.on_tick: Callable[[], None] = lambda: None
 
     def start(self) -> None:
         signal.signal(signal.SIGALRM, self._sample_stack)
@@ -163,7 +166,7 @@ class LoopWatchdog:
             block, count = found
             fields = {"ms": round(block.seconds * 1000), "in": block.stack, "count": count}
             self._logger.warning(MESSAGE, extra=pairs(**fields))
-        self.on_tick()
+        self._on_tick()
 
     def _sample_stack(self, number: int, frame: FrameType | None) -> None:
         frames: list[str] = []

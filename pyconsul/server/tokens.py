@@ -48,10 +48,10 @@ def policies_in(datacenter: str, token: Token, source: str, policies: Iterable[P
     return None if [policy.id for policy in found] == [MANAGEMENT_ID] else sorted(found, key=lambda policy: policy.id)
 
 
-def forwarded_secret(resolver: Resolver, secret: str) -> str:
+def forwarded_secret(resolver: Resolver | None, secret: str) -> str:
     """Returns the secret to forward to another datacenter: empty for a local token, so the anonymous token applies."""
     try:
-        return "" if resolver.resolve(secret).local else secret
+        return "" if resolver is not None and resolver.resolve(secret).local else secret
     except CallerError:  # The other datacenter may know the token.
         return secret
 

@@ -1,4 +1,4 @@
-"""The server-only parts of the API for a server in memory, which has a change feed but no peers and no WAN."""
+"""The parts of a server in memory that stand in for a cluster. It has a change feed, but no peers and no WAN."""
 
 from typing import Any, NoReturn
 
@@ -6,6 +6,24 @@ from pyconsul.api.context import Api, ServerParts
 from pyconsul.api.feed.publisher import Publisher
 from pyconsul.errors import NoLeaderError, NoPathError
 from pyconsul.server.backend import KeyringResponse
+
+
+class LoneMember:
+    """The ``PoolMember`` of an agent that is the only member of its pool."""
+
+    is_leaving = False
+
+    def count(self) -> int:
+        return 1
+
+    def rivals(self) -> list[str]:
+        return []
+
+    async def holds_name(self) -> bool:
+        return False
+
+    def set_flag(self, name: str, is_set: bool) -> None:
+        """Does nothing, because no other member could see a tag."""
 
 
 class _NoDatacenters:
@@ -39,7 +57,8 @@ async def _no_other_server(*request: object) -> NoReturn:
 
 def lone_server_parts(api: Api) -> ServerParts:
     return ServerParts(
-        subscribe=Publisher(api).subscribe,
+        publisher=Publisher(api),
+        operation_of=lambda call: call.access_rules.route,
         forward_dc=_no_path,
         remote_datacenters=_NoDatacenters(),
         measure_server=_no_other_server,

@@ -7,8 +7,10 @@ import re
 from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import count
 
-from pyconsul.agent.client_agent import ClientAgent
-from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.context import Environment
+from pyconsul.agent.open_client import open_client
+from pyconsul.agent.open_server import open_server
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.config.build import load
 from pyconsul.system.clock import seeded_random
 from tests.kit.cluster_host import replace_host
@@ -40,7 +42,7 @@ class Deployment:
     def use(self, role):
         """Makes the client agent use the leader or a follower."""
         host = self.host_of(role)
-        self.agent.servers.prefer(f"{host}:8300")
+        self.agent.rpc.servers.prefer(f"{host}:8300")
         return self.servers[host]
 
     async def send(self, method, target, body="", token=TOKEN, connection=None):
@@ -71,11 +73,12 @@ async def deployed(tmp_path, monkeypatch):
     async with AsyncExitStack() as stack:
         for number, host in enumerate((*HOSTS, AGENT)):
             (folder := tmp_path / host).mkdir()
-            kind, role = (ClientAgent, "") if host == AGENT else (ServerAgent, "-server -bootstrap-expect=3")
+            open_agent, role = (open_client, "") if host == AGENT else (open_server, "-server -bootstrap-expect=3")
             flags = f"{role} -node=n{number} -bind={host} -client={host} -retry-join={HOSTS[0]}"
             config = load([*flags.split(), f"-data-dir={folder}", f"-hcl={SETTINGS}", f"-hcl={ACL}"])
             node_id = f"00000000-0000-4000-8000-{number:012}"
-            agent = agents[host] = kind(config, node_id, folder, logging.getLogger("agent"), random=random)
+            environment = Environment(node_id, folder, Supervisor(logging.getLogger("agent")), random=random)
+            agent = agents[host] = await open_agent(config, environment)
             stack.push_async_callback(agent.stop)
             await agent.start()
         client = agents.pop(AGENT)

@@ -35,6 +35,7 @@ from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response
+from pyconsul.rpc.consul.accounting import operation_of
 from pyconsul.rpc.consul.dispatch import CallHandler, RpcDispatcher
 from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.federation.forward import DatacenterForwarder
@@ -161,7 +162,7 @@ class MemoryAgent:
 
     @property
     def publisher(self) -> Publisher:
-        return self.api.server.subscribe.__self__
+        return self.api.server.publisher
 
     @property
     def store(self) -> Store:
@@ -250,6 +251,7 @@ class MemoryAgent:
 
     @cached_property
     def rpc_endpoints(self) -> RpcEndpoints:
+        self.api.server.operation_of = operation_of
         return RpcEndpoints(self.publisher, self.backend.datacenter, self._wan_router)
 
     @cached_property

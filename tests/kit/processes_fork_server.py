@@ -17,8 +17,8 @@ from pyconsul.agent.process.lazy_modules import OF_ALL_AGENTS, OF_SERVERS
 from pyconsul.system.lazy_import import preload
 
 AT_THE_START = (
-    "pyconsul_cli.main", "pyconsul_cli.commands.agent", "pyconsul.agent.main", "pyconsul.agent.server_agent",
-    "pyconsul.agent.client_agent",
+    "pyconsul_cli.main", "pyconsul_cli.commands.agent", "pyconsul.agent.main", "pyconsul.agent.open_server",
+    "pyconsul.agent.open_client",
 )  # fmt: skip
 OPTIONAL = ("uvloop", "re2")
 REQUEST_BYTES_MAX = 1 << 20

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.server_lan_events import ServerLanEvents
 from pyconsul.gossip.member import SwimNode
 from pyconsul.gossip.messages import Dead, Suspect
 from pyconsul.gossip.pool.pool import GossipPool
@@ -92,7 +92,7 @@ def a_failure_is_told_twice(patch: Patch) -> None:
 
 @bug("cannot renew sessions: No cluster leader")
 def servers_do_not_hear_of_members(patch: Patch) -> None:
-    patch.setattr(ServerAgent, "_members_event", lambda self, event: None)
+    patch.setattr(ServerLanEvents, "_members_changed", lambda self, event, joined_server: None)
 
 
 @bug("cannot renew sessions: No cluster leader")

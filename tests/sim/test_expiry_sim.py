@@ -9,7 +9,6 @@ from functools import partial
 import msgspec
 import pytest
 
-from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.gossip import queries, snapshot, user_events
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.core import GossipCore
@@ -214,13 +213,15 @@ def test_events_and_queries_are_delivered_once_while_buffers_wrap_and_clocks_pas
     nodes = list(cluster.nodes.values())
     fired, answered, heard = [], [], {each.name: [] for each in nodes}
 
+    handle = SimAgent.handle
+
     def hear(agent: SimAgent, event: GossipEvent) -> None:
         if event.name == "numbered":
             heard[agent.node_name].append(int(event.payload))
         else:
-            ServerAgent._lan_event(agent, event)
+            handle(agent, event)
 
-    monkeypatch.setattr(SimAgent, "_lan_event", hear)
+    monkeypatch.setattr(SimAgent, "handle", hear)
 
     async def fire_and_ask(node: Node) -> None:
         node.agent.lan.fire_event("numbered", b"%d" % len(fired))

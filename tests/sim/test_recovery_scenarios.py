@@ -276,7 +276,7 @@ def test_a_server_whose_recovery_was_abandoned_says_so_and_a_second_peers_json_s
         assert await cluster.operator.until(lambda: first.agent)
         cluster.cut_off([])
         assert await cluster.operator.until(lambda: first.says(UNFINISHED))
-        assert "Abandon a recovery" in str(first.agent.leaderless())
+        assert "Abandon a recovery" in str(first.agent.operations.leaderless())
         await first.stop()
         first.write_peers([first])
         first.start()

@@ -47,7 +47,7 @@ class CountingSimulation(AgentSimulation):
 
     async def timed(self, at, method, target, body=None):
         await asyncio.sleep(3 * UNIT_SECONDS)
-        self.client.agent.servers.prefer(self.follower.address)
+        self.client.agent.rpc.servers.prefer(self.follower.address)
         began = self.runtime.now
         self.response = await request(at, method, f"/v1/{target}", json.dumps(body).encode() if body else b"")
         assert self.response.status == 200, self.response

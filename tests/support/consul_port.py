@@ -42,7 +42,7 @@ async def port_of(agent: MemoryAgent, unread_bytes_max: int = BYTES_MAX) -> Asyn
     large = LargeReplies(lambda: listener.unread.bytes, unread_bytes_max)
     endpoints = agent.rpc_endpoints
     listener.protocols.update(
-        protocols(endpoints, listener.time_slices, AutoEncrypt(), RpcDispatcher(endpoints, large))
+        protocols(endpoints, listener.time_slices, AutoEncrypt(gossip_key=str), RpcDispatcher(endpoints, large))
     )
     yield Port(listener, await listener.start("127.0.0.1", 0), agent.backend)
     await listener.stop()

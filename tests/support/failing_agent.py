@@ -26,17 +26,17 @@ async def async_bug(*_: object) -> None:
 
 
 def fail(agent: ServerAgent) -> None:
-    agent._fail(StorageError(CAUSE))
+    agent.supervisor.fail(StorageError(CAUSE))
 
 
-async def fail_and_hang(agent: ServerAgent) -> None:
+async def fail_and_hang(agent: ServerAgent, *_: object) -> None:
     asyncio.get_running_loop().call_soon(fail, agent)
     await asyncio.Event().wait()
 
 
 def stop_with(part: Callable[[], Any]) -> Callable[[ServerAgent], None]:
     def fault(agent: ServerAgent) -> None:
-        agent._started.append(part)
+        agent.supervisor.at_stop(part)
         fail(agent)
 
     return fault
@@ -51,7 +51,7 @@ def exhaust_memory(agent: ServerAgent) -> None:
 
 WHILE_RUNNING: dict[str, Callable[[ServerAgent], object]] = {
     "failure": fail,
-    "task": lambda agent: agent._tasks.start(async_bug()),
+    "task": lambda agent: agent.supervisor.tasks.start(async_bug()),
     "thread": lambda agent: threading.Thread(target=bug).start(),
     "callback": bug,
     "stop-raises": stop_with(async_bug),
@@ -60,8 +60,8 @@ WHILE_RUNNING: dict[str, Callable[[ServerAgent], object]] = {
     "no-memory": exhaust_memory,
 }
 REPLACED: dict[str, tuple[str, Callable[[ServerAgent], object]]] = {
-    "failure-in-start": ("_start_gossip", fail_and_hang),
-    "bug-in-start": ("_start_gossip", async_bug),
+    "failure-in-start": ("_start_lan", fail_and_hang),
+    "bug-in-start": ("_start_lan", async_bug),
     "failure-in-leave": ("_leave_cluster", fail_and_hang),
 }
 

@@ -37,6 +37,7 @@ class LocalApi:
             SystemClock(),
             seeded_random(1),
             make_server_parts=lone_server_parts,
+            resolver=None,
         )
         self.app = App(self.api)
 

@@ -132,10 +132,10 @@ async def pair(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[
         keyring=Keyring([key]) if key is not None else None,
         timings=timings,
     )
-    pool = GossipPool(config, SystemClock(), seeded_random(3), events.append, logging.getLogger("test"))
+    pool = GossipPool(config, SystemClock(), seeded_random(3), logging.getLogger("test"))
     agent = Agent(tmp_path, key)
     try:
-        await pool.start()
+        await pool.start(events.append)
         await agent.ready()
         yield Pair(pool, agent, events)
     finally:
@@ -246,8 +246,8 @@ async def test_serf_agent_and_our_member_see_each_other_alive_for_a_minute(pair:
 @pytest.mark.parametrize("pair", ["encrypted"], indirect=True)
 async def test_joining_serf_with_a_wrong_gossip_key_fails(pair: Pair) -> None:
     config = GossipConfig(name="stranger", bind_address="127.0.0.63", bind_port=0, keyring=Keyring([bytes(32)]))
-    stranger = GossipPool(config, SystemClock(), seeded_random(4), print, logging.getLogger("test"))
-    await stranger.start()
+    stranger = GossipPool(config, SystemClock(), seeded_random(4), logging.getLogger("test"))
+    await stranger.start(print)
     try:
         count, errors = await stranger.join([pair.agent.where])
         assert count == 0

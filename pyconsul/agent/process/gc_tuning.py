@@ -62,8 +62,11 @@ class GcPacer:
         return FULL if self._young_seconds > PASS_SECONDS_MAX / 2 else YOUNG
 
     def tick(self) -> None:
-        """Collects garbage at most once in ``INTERVAL_SECONDS``. Call it often while the event loop has work."""
-        if (now := time.monotonic()) >= self._next_collection:
+        """Collects garbage at most once in ``INTERVAL_SECONDS``. Call it often while the event loop has work.
+
+        It does nothing while the collector is disabled, as during the agent's start.
+        """
+        if gc.isenabled() and (now := time.monotonic()) >= self._next_collection:
             self._next_collection = now + INTERVAL_SECONDS
             gc.collect(self.due)
 
@@ -85,13 +88,11 @@ def _drop_cancellation(task: asyncio.Task[Any]) -> None:
             task.result()
 
 
-def tune_gc() -> GcPacer:
-    """Freezes all current objects, enables the garbage collector, and installs and returns a GcPacer.
+def tune_gc(pacer: GcPacer) -> None:
+    """Freezes all current objects, enables the garbage collector, and installs the pacer.
 
     Call it once everything is loaded. Until then, the collector may be disabled.
     """
     gc.freeze()
     gc.enable()
-    pacer = GcPacer()
     gc.callbacks.append(pacer)
-    return pacer

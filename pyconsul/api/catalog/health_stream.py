@@ -123,7 +123,7 @@ class StreamQuery:
     async def _pieces(self) -> AsyncGenerator[bytes]:
         call, stream, began = self._call, BufferedStream(), False
         subscriber = Subscriber(self._subject, ROWS, call.effective_token, 0, stream, stream.end, label=call.label)
-        subscription = call.api.server.subscribe(subscriber)
+        subscription = call.api.server.publisher.subscribe(subscriber)
         expire = partial(stream.end, ResetError("the wait time is over"))
         due = call.api.timeouts.start(wait_seconds(call.api, call.options.wait_ns), expire)
         try:

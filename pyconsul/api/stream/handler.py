@@ -62,7 +62,7 @@ class ChangeStream:
             subscriber = Subscriber(
                 subject, events.SSE, call.effective_token, index, stream, stream.end, timeline, call.options.mode, label
             )
-            subscription = self._subscription = api.server.subscribe(subscriber, LogSubscription)
+            subscription = self._subscription = api.server.publisher.subscribe(subscriber, LogSubscription)
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
             try:
                 while self._begin_to_send(await stream.read()):

@@ -21,19 +21,20 @@ NODE_PLACEHOLDER = b'data-node=""'
 
 
 class UiHandler:
-    """The handler that serves the web UI's files below ``api.ui_path``. ``by_token`` says whether ACLs are enabled."""
+    """The ``WebUi`` (api/app.py) that serves these files below ``path``. ``by_token`` says whether ACLs are enabled."""
 
-    def __init__(self, files: UiFiles, api: Api, by_token: bool) -> None:
+    def __init__(self, files: UiFiles, path: str, api: Api, by_token: bool) -> None:
+        self.path = path.encode()
         self._files = files
         self._api = api
         self._by_token = by_token
 
-    def __call__(self, request: Request, path: bytes) -> Response:
+    def serve(self, request: Request, rest: bytes) -> Response:
         if request.method not in (b"GET", b"HEAD"):
             return Response(405, b"", ALLOW)
-        name = path.decode("utf-8", "replace")
+        name = rest.decode("utf-8", "replace")
         if name == INDEX:
-            return Response(301, b"", b"Location: %b\r\n" % quote(self._api.ui_path).encode())
+            return Response(301, b"", b"Location: %b\r\n" % quote(self.path).encode())
         asset = self._files.find(name)
         if asset is None:
             if name.startswith(ASSETS):

@@ -4,7 +4,9 @@ import asyncio
 import ipaddress
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+import msgspec
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import CallerError, ConfigError
@@ -46,25 +48,17 @@ NAME_CONFLICT = (
 class GossipPool:
     """One member of a gossip pool.
 
-    ``on_event`` is called on the event loop, in order, for every event that the application should know of. User events
-    are dropped while too many are queued. ``log`` is the agent's logger (``agent.server`` or ``agent.client``);
-    messages go to its children ``serf.POOL`` and ``memberlist.POOL``.
+    ``log`` is the agent's logger (``agent.server`` or ``agent.client``); messages go to its children ``serf.POOL`` and
+    ``memberlist.POOL``.
     """
 
     def __init__(
-        self,
-        config: GossipConfig,
-        clock: Clock,
-        random: Random,
-        on_event: Callable[[GossipEvent], None],
-        log: logging.Logger,
-        metrics: Metrics | None = None,
+        self, config: GossipConfig, clock: Clock, random: Random, log: logging.Logger, metrics: Metrics | None = None
     ) -> None:
         self._metrics = GossipMetrics(metrics, config.pool)
         self.config = config
         self._clock = clock
         self._random = random
-        self._on_event = on_event
         self._log = PoolLog(clock, log, config.pool)
         self._security = Security(
             nonce=secrets.token_bytes,
@@ -90,9 +84,13 @@ class GossipPool:
 
     # --- lifecycle ---------------------------------------------------------------------------------------------
 
-    async def start(self) -> None:
-        """Binds UDP and TCP to the same port and becomes the first member. Raises ConfigError or StorageError."""
-        config = self.config
+    async def start(self, on_event: Callable[[GossipEvent], None], more_tags: Mapping[str, str] = frozendict()) -> None:
+        """Binds UDP and TCP to the same port and becomes the first member. Raises ConfigError or StorageError.
+
+        ``on_event`` is called on the event loop, in order, for every event that the application should know of. User
+        events are dropped while too many are queued. ``more_tags`` are added to the tags of the configuration.
+        """
+        config = self.config = msgspec.structs.replace(self.config, tags={**more_tags, **self.config.tags})
         lines: list[str] | None = None
         if config.snapshot_path is not None:
             file, lines = await asyncio.to_thread(MemberSnapshotFile.open, config.snapshot_path)
@@ -113,7 +111,7 @@ class GossipPool:
             core = await asyncio.to_thread(self._make_core, lines)
             self._udp = UdpEndpoint(udp)
             driver = self._driver = CoreDriver(
-                core, config, self._clock, self._log, self._udp, self._streams, self._records, self._on_event
+                core, config, self._clock, self._log, self._udp, self._streams, self._records, on_event
             )
             self._joining = Joining(
                 driver.enter, driver.exchanges, config, self._port, self._clock, self._random, self._log
@@ -313,6 +311,11 @@ class GossipPool:
         driver = self._enter()
         driver.core.serf.set_tags(tags)
         driver.flush()
+
+    def set_flag(self, name: str, is_set: bool) -> None:
+        """Adds a tag with the value 1 to those of the start, or removes it. A member that leaves keeps its tags."""
+        if self.running and not self.is_leaving:
+            self.set_tags({**self.config.tags, name: "1"} if is_set else dict(self.config.tags))
 
     async def leave(self, on_sent: Callable[[], Awaitable[None]] | None = None) -> None:
         """Leaves gracefully: broadcasts the leave, and waits for it to propagate. The pool keeps running.

@@ -29,10 +29,10 @@ class AutoEncrypt(msgspec.Struct):
     an empty string if there is none.
     """
 
-    allowed: bool = False
+    gossip_key: Callable[[], str]
+    is_allowed: bool = False
     roots: list[str] = []
     verify_server_hostname: bool = False
-    gossip_key: Callable[[], str] = str
 
 
 class InsecureHandlers:
@@ -67,7 +67,7 @@ class InsecureHandlers:
 
     async def _sign(self, given: Argument, time_slices: TimeSlices) -> Any:
         settings, api = self._settings, self._endpoints.api
-        if not settings.allowed:
+        if not settings.is_allowed:
             raise CallerError(NOT_ALLOWED, 500)
         theirs, ours = given.text("Datacenter"), api.backend.datacenter
         if theirs not in ("", ours):

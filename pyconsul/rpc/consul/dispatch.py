@@ -11,7 +11,7 @@ from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.peer_errors import FORWARDED_PREFIX, without_rpc_prefix
-from pyconsul.rpc.consul.accounting import counting, label_of, operation_of
+from pyconsul.rpc.consul.accounting import counting, label_of
 from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
 from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of, has_value
 from pyconsul.rpc.consul.handlers import declaration_of, handler_for
@@ -24,6 +24,7 @@ from pyconsul.rpc.wire import hops
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, as_bytes, encode_reply, pack
 from pyconsul.rpc.wire.router import WanRouter, timeout_for
+from pyconsul.server.tokens import forwarded_secret
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.names import RPC_REQUEST, RPC_REQUEST_ERROR
 
@@ -49,7 +50,6 @@ class RpcDispatcher:
         metrics = endpoints.api.metrics
         self._requests, self._errors = metrics.count(RPC_REQUEST), metrics.count(RPC_REQUEST_ERROR)
         self._meter = endpoints.api.meter
-        endpoints.api.request_limits.operation_of = operation_of
 
     def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         self._requests.total += 1
@@ -146,7 +146,7 @@ class RpcDispatcher:
             if (relaying := self.relay(call, result, time_slices, done)) is not None:
                 pending.hand_over(relaying)
 
-        payload, secret = call.argument, router.forwarded_secret(argument.token)
+        payload, secret = call.argument, forwarded_secret(self._endpoints.api.resolver, argument.token)
         if secret != argument.token:
             fields = argument.with_token(secret)
             payload = packed_argument(fields) if isinstance(payload, str) else fields

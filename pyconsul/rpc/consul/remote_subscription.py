@@ -33,6 +33,7 @@ from pyconsul.rpc.consul.subscription_messages import (
 from pyconsul.rpc.wire.calls import as_bytes
 from pyconsul.rpc.wire.grpc_status import ABORTED, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, GrpcStatusError
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.tokens import forwarded_secret
 from pyconsul.system.time_slices import TimeSlices
 
 POLL_SECONDS = 5.0
@@ -69,7 +70,7 @@ async def remote_events(
     """Yields the framed gRPC events of a subscription to a remote datacenter. Raises GrpcStatusError when it fails."""
     wan_router = endpoints.router
     if wan_router is not None:
-        secret = as_bytes(wan_router.forwarded_secret(to_text(request.secret)))
+        secret = as_bytes(forwarded_secret(endpoints.api.resolver, to_text(request.secret)))
         forwarded, began = encode_request(msgspec.structs.replace(request, secret=secret)), False
         try:
             async with aclosing(wan_router.stream(to_text(request.datacenter), SUBSCRIBE, forwarded)) as pieces:

@@ -41,7 +41,7 @@ class SickServerRouter:
         self._dialer = dialer
         self._datacenter = datacenter
         self._leader: ConsulRpcClient | None = None
-        forwarder.on_leader_changed = self._leader_changed
+        forwarder.health.watch(self._drop_former_leader)  # The forwarder has begun to watch first, so it is up to date.
 
     def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         if (self.forwarder.health.reads is not None or self.forwarder.is_shedding) and self.is_misplaced(call):
@@ -95,9 +95,9 @@ class SickServerRouter:
     def _refuse(self, call: RpcCall, done: OnReply) -> None:
         done(encode_reply(call, EMPTY_RESULT, str(self.forwarder.health.error())))
 
-    def _leader_changed(self) -> None:
-        former, self._leader = self._leader, None
-        if former is not None:
+    def _drop_former_leader(self) -> None:
+        if (former := self._leader) is not None and former.address != self.forwarder.leader_address:
+            self._leader = None
             asyncio.get_running_loop().call_later(OLD_LEADER_SECONDS, former.close, "the leader has changed")
 
 

@@ -26,6 +26,7 @@ from pyconsul.rpc.federation import snapshots
 from pyconsul.rpc.wire import hops
 from pyconsul.rpc.wire.calls import as_bytes, as_wire_string
 from pyconsul.rpc.wire.router import RemoteCall, WanRouter, timeout_for
+from pyconsul.server.tokens import forwarded_secret
 
 WITH_ADDRESSES = frozenset(
     (
@@ -48,7 +49,7 @@ class DatacenterForwarder:
         Raises CallerError if the datacenter is unknown or unreachable, or if the request is invalid.
         """
         self._router.servers(datacenter)
-        secret = self._router.forwarded_secret(call.effective_token)
+        secret = forwarded_secret(call.api.resolver, call.effective_token)
         if call.access_rules is ENDPOINTS[SAVE_SNAPSHOT]:
             return in_task(snapshots.save(self._router, datacenter, secret, call.options.mode))
         if call.access_rules is ENDPOINTS[RESTORE_SNAPSHOT]:

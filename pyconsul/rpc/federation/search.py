@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.acl.resolver import Resolver
 from pyconsul.dns.names import CONNECT, INGRESS
 from pyconsul.errors import DecodeError, NotFoundError, PyconsulError
 from pyconsul.model.catalog import Health, Service
@@ -14,6 +15,7 @@ from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.rpc.consul import responses
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import KeyringResponse, LookupResult
+from pyconsul.server.tokens import forwarded_secret
 from pyconsul.system.log import pairs
 from pyconsul.system.time_slices import in_steps
 
@@ -29,8 +31,11 @@ class RemoteSearch:
     ``nearest`` returns all datacenters sorted by distance, the local one first.
     """
 
-    def __init__(self, router: WanRouter, nearest: Callable[[], list[str]], logger: logging.Logger) -> None:
+    def __init__(
+        self, router: WanRouter, resolver: Resolver | None, nearest: Callable[[], list[str]], logger: logging.Logger
+    ) -> None:
         self._router = router
+        self._resolver = resolver
         self._nearest = nearest
         self._logger = logger
 
@@ -38,7 +43,7 @@ class RemoteSearch:
         return datacenter in self._router.datacenters()
 
     async def _call(self, datacenter: str, method: str, secret: str, **fields: Any) -> Any:
-        argument = {"Token": self._router.forwarded_secret(secret), "AllowStale": True, **fields}
+        argument = {"Token": forwarded_secret(self._resolver, secret), "AllowStale": True, **fields}
         found = await self._router.call(datacenter, method, argument, SEARCH_SECONDS)
         if not isinstance(found, dict):
             raise DecodeError(f"unreadable answer to {method} from datacenter {datacenter}")
@@ -73,7 +78,7 @@ class RemoteSearch:
 
     async def _call_all(self, method: str, secret: str, **fields: Any) -> list[Any]:
         """Calls a method in all remote datacenters concurrently. Raises PyconsulError if any of the calls fails."""
-        argument = {"Token": self._router.forwarded_secret(secret), **fields}
+        argument = {"Token": forwarded_secret(self._resolver, secret), **fields}
         others = self._router.datacenters()
         return await asyncio.gather(*(self._router.call(name, method, argument, FAN_OUT_SECONDS) for name in others))
 

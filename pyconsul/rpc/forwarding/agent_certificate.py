@@ -40,11 +40,11 @@ FIRST_CERTIFICATE_SECONDS_MAX = 2.0
 class AutoEncryptHandlers:
     """The server side of ``auto_encrypt``, which signs the certificates of client agents.
 
-    ``allowed`` is the setting ``auto_encrypt.allow_tls``. ``sign`` takes a node's name and its CSR.
+    ``is_allowed`` is the setting ``auto_encrypt.allow_tls``. ``sign`` takes a node's name and its CSR.
     """
 
     def __init__(self, sign: Callable[[str, str], Awaitable[Certificate]], resolver: Resolver | None) -> None:
-        self.allowed = False
+        self.is_allowed = False
         self._sign = sign
         self._resolver = resolver
         self._rpc = RpcServer()
@@ -59,7 +59,7 @@ class AutoEncryptHandlers:
         self._replies.start(self._certify(*argument), reply)
 
     async def _certify(self, secret: str, node: str, request: str) -> Certificate:
-        if not self.allowed:
+        if not self.is_allowed:
             raise CallerError(NOT_ALLOWED, 500)
         if self._resolver is not None:
             (await resolve_token(self._resolver, secret)).require("node:write", node)

@@ -103,17 +103,16 @@ class WanRouter:
         self.hold_seconds = 0.0
         """For how long a call is retried while all servers refuse it for lack of a leader."""
         self.in_flight: dict[RemoteCall, None] = {}
-        self.on_server_added: Callable[[str], None] = lambda datacenter: None
-        """Called when a datacenter gains a live server."""
-        self.forwarded_secret: Callable[[str], str] = str
-        """Gives the token secret with which a request is forwarded to another datacenter."""
         self._servers: dict[str, ServerList] = {}
         self._callers: dict[str, ConsulRpcClient] = {}
         """The RPC client for each remote server, by its address."""
         self._failure_throttle = LogThrottle(LOG_SECONDS)
 
-    def update(self, servers: Collection[ServerInfo]) -> None:
-        """Updates the routing table from a list of the servers of all datacenters, whatever their gossip status."""
+    def update(self, servers: Collection[ServerInfo]) -> set[str]:
+        """Updates the routing table from a list of the servers of all datacenters, whatever their gossip status.
+
+        Returns the datacenters that have gained a live server.
+        """
         before = {name: len(servers) for name, servers in self._servers.items()}
         found: dict[str, list[ServerInfo]] = {}
         for server in servers:
@@ -125,9 +124,6 @@ class WanRouter:
         for name, alive in found.items():
             self._servers[name].update(alive)
         addresses = {server.rpc_address for alive in found.values() for server in alive}
-        for name, alive in found.items():
-            if len(alive) > before.get(name, 0):
-                self.on_server_added(name)
         leaving = {server.rpc_address for server in servers if server.status in (LEAVING, LEFT)}
         for address in self._callers.keys() - addresses:
             # Only a responsive server is drained, because force-leave marks dead servers as left, too.
@@ -135,6 +131,7 @@ class WanRouter:
                 self._drain(address)
             else:
                 self._callers.pop(address).close(GONE)  # Closing the client makes its pending calls fail over.
+        return {name for name, alive in found.items() if len(alive) > before.get(name, 0)}
 
     def _drain(self, address: str) -> None:
         """Takes streams and repeatable calls away from a server that leaves, and lets it finish its writes.

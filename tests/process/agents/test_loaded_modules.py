@@ -33,8 +33,8 @@ def loaded_by(code: str) -> set[str]:
     ("module", "unwanted"),
     [
         ("pyconsul.agent.main", RARELY_NEEDED | OF_SERVERS),
-        ("pyconsul.agent.client_agent", RARELY_NEEDED | OF_SERVERS),
-        ("pyconsul.agent.server_agent", RARELY_NEEDED),
+        ("pyconsul.agent.open_client", RARELY_NEEDED | OF_SERVERS),
+        ("pyconsul.agent.open_server", RARELY_NEEDED),
     ],
 )
 def test_importing_an_agent_does_not_load_rarely_needed_modules(module: str, unwanted: set[str]) -> None:

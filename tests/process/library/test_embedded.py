@@ -16,7 +16,7 @@ import pytest
 
 import pyconsul
 import pyconsul.testing
-from pyconsul.agent import member_agent
+from pyconsul.agent import member_agent, supervisor
 from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.watches.runner import AgentWatches
 from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageError
@@ -194,7 +194,7 @@ def test_a_failed_threaded_server_stops_even_if_a_component_hangs_or_raises_on_s
     monkeypatch.setattr(Telemetry, "run", AsyncMock(side_effect=error))
     monkeypatch.setattr(LeafCertificateCache, "stop", AsyncMock(side_effect=ZeroDivisionError))
     monkeypatch.setattr(AgentWatches, "stop", lambda self: asyncio.Event().wait())
-    monkeypatch.setattr(member_agent, "PART_STOP_SECONDS_MAX", 1.0)
+    monkeypatch.setattr(supervisor, "PART_STOP_SECONDS_MAX", 1.0)
     with pyconsul.Server(tmp_path, bind=block.address(1)) as server:
         assert server.wait(30)
         assert server.failure is error

@@ -37,8 +37,7 @@ async def work_in_steps(count):
 async def main():
     logger, ticks = logging.getLogger("agent"), asyncio.Queue()
     logger.addHandler(Printed())
-    watch = loop_watchdog.LoopWatchdog(logger)
-    watch.on_tick = lambda: ticks.put_nowait(None)
+    watch = loop_watchdog.LoopWatchdog(logger, lambda: ticks.put_nowait(None))
     watch.start()
     while not watch.stalls.is_idle:
         await ticks.get()

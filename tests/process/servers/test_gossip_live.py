@@ -58,10 +58,10 @@ class Pools:
         on_event = on_event or self.events[name].append
         options = {"tags": {"role": "node", "n": str(number)}, "timings": FAST, "bind_port": 0, **options}
         config = GossipConfig(name=name, bind_address=f"127.0.0.{number}", **options)
-        pool = GossipPool(config, SystemClock(), seeded_random(number), on_event, logging.getLogger("test"))
+        pool = GossipPool(config, SystemClock(), seeded_random(number), logging.getLogger("test"))
         pool._log.bad = Mock(wraps=pool._log.bad)
         self.all.append(pool)
-        await pool.start()
+        await pool.start(on_event)
         return pool
 
     def received(self, name: str, kind: str) -> list[GossipEvent]:
@@ -338,9 +338,8 @@ async def test_a_port_in_use_is_an_error_with_the_address(pools: Pools) -> None:
             GossipConfig(name="x", bind_address="192.0.2.1"),
             SystemClock(),
             seeded_random(1),
-            print,
             logging.getLogger("t"),
-        ).start()
+        ).start(print)
 
 
 async def test_an_exception_in_the_event_callback_is_logged_and_does_not_stop_gossip(

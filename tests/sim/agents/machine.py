@@ -9,7 +9,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pyconsul.agent.client_agent import ClientAgent
+from pyconsul.agent.context import Environment
+from pyconsul.agent.open_client import open_client
+from pyconsul.agent.open_server import open_server
 from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.storage.peers_file import NAME as PEERS_FILE
@@ -121,24 +125,25 @@ class AgentMachine(Machine):
 
     async def _live(self) -> None:
         runtime, config = self.cluster.runtime, self._configuration()
-        kind = ServerAgent if self.is_server else ClientAgent
-        agent = kind(config, self.node_id, DATA, AGENT_LOG, self._configuration, self.process, runtime.random)
+        supervisor = Supervisor(AGENT_LOG)
+        environment = Environment(self.node_id, DATA, supervisor, self._configuration, self.process, runtime.random)
         try:
+            agent = await (open_server if self.is_server else open_client)(config, environment)
             await agent.start()
         except Exception as error:
             self._start_failed(error)
             return
         self.agent = agent
-        await agent.ended.wait()
-        if agent.failure is not None or not self._is_leaving:
+        await supervisor.ended.wait()
+        if supervisor.failure is not None or not self._is_leaving:
             await self._ended(agent)
 
     def _start_failed(self, error: Exception) -> None:
         self.cluster.runtime.failures.append(error)
 
     async def _ended(self, agent: ServerAgent | ClientAgent) -> None:
-        note_exception(agent.failure)
-        self.cluster.runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
+        note_exception(failure := agent.supervisor.failure)
+        self.cluster.runtime.failures.append(Violation(f"{self.name} has ended by itself: {failure!r}"))
 
     async def terminate(self, power: bool = False) -> None:
         """As a server does at SIGTERM. ``power``: the machine is switched off then."""

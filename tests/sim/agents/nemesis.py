@@ -74,7 +74,7 @@ class Nemesis:
             if ready.status != 200 or each.agent is None:
                 return f"{each.name} is not ready: {ready}"
         for each in cluster.clients:
-            if len(each.agent.servers) < SERVERS:
+            if len(each.agent.rpc.servers) < SERVERS:
                 return f"{each.name} does not know all servers"
         health = await request(cluster.servers[0], "GET", "/v1/operator/autopilot/health")
         return (
@@ -87,7 +87,7 @@ class Nemesis:
         while sum(each.leads for each in cluster.servers) != 1:
             await asyncio.sleep(POLL_SECONDS)
         candidates = [each for each in cluster.servers if each.leads == (role == "leader")]
-        used = {server.rpc_address for each in cluster.clients if (server := each.agent.servers.current)}
+        used = {server.rpc_address for each in cluster.clients if (server := each.agent.rpc.servers.current)}
         return self._runtime.random.choice([each for each in candidates if each.address in used] or candidates)
 
     async def _while_sick(self) -> None:

@@ -3,14 +3,16 @@
 Real: how gossip events reach the server, joining and joining again, rejoining by the member snapshot, leaving in order.
 """
 
-import asyncio
 import logging
+from functools import partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from pyconsul.agent.joining import RetryJoin, rejoin
-from pyconsul.agent.old_members import OldMembers
+from pyconsul.agent.joining import RetryJoin, joins_exhausted, rejoin
+from pyconsul.agent.operations import AgentOperations
 from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.server_lan_events import ServerLanEvents
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.errors import StorageError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check
@@ -33,26 +35,27 @@ DRAIN_SECONDS = 0.5
 class SimAgent(ServerAgent):
     """One life of it."""
 
+    force_leave = AgentOperations.force_leave
+
     def __init__(self, owner: Node, server: ConsensusServer, process: Process, logger: logging.Logger) -> None:
-        # Not Agent's: that makes the parts for HTTP and for local services too.
+        # It does not call ServerAgent's constructor, which takes the parts for HTTP and for local services too.
         cluster, settings = owner.cluster, server.config
-        self.config: Any = SimpleNamespace(leave_drain_seconds=DRAIN_SECONDS)
         self.node_id = settings.node_id
         self.node_name = settings.node_name
         self.datacenter = settings.datacenter
-        self.metrics = server.metrics
-        self.ended = asyncio.Event()
-        self.exit_code = 0
-        self.wan = self._wan = None
-        ownership = SimpleNamespace(is_left_out=False)
-        self.local: Any = SimpleNamespace(sync=SimpleNamespace(schedule_full_sync=lambda: None, ownership=ownership))
+        self.supervisor = Supervisor(logger)
+        self.supervisor.tasks = Tasks(cluster.runtime.failures.append)
+        self.supervisor.at_stop(server.stop)
+        self.wan = None
+        sync = SimpleNamespace(schedule_full_sync=lambda: None, ownership=SimpleNamespace(is_left_out=False))
+        self.local = SimpleNamespace(sync=sync)
+        self._context = SimpleNamespace(
+            config=SimpleNamespace(leave_drain_seconds=DRAIN_SECONDS), supervisor=self.supervisor, logger=logger,
+            role="server", role_logger=logger,
+        )  # fmt: skip
         self._server = server
-        self._logger = self._part_logger = logger
-        self._tasks = Tasks(cluster.runtime.failures.append)
+        self._events = ServerLanEvents(self._context, sync, None, server, None)
         self._join_tasks = Tasks(cluster.runtime.failures.append)
-        self._started = [server.stop]
-        self._left = False
-        self._old_members = OldMembers(logger)
         self._owner = owner
         self._process = process
         self._checker: GossipChecker = cluster.gossip_checker
@@ -64,26 +67,31 @@ class SimAgent(ServerAgent):
             timings=setting.timings, snapshot_path=settings.data_dir / "serf" / "local.snapshot",
             merge_check=lan_merge_check(self.node_name, self.node_id, self.datacenter),
         )  # fmt: skip
-        self.lan = GossipPool(config, process, cluster.runtime.random, self._heard, logger)
+        self.lan = GossipPool(config, process, cluster.runtime.random, logger)
 
     async def start(self) -> None:
         """What ServerAgent does after the server has started. Raises ConfigError, StorageError."""
         self._checker.watch(self._owner, self.lan)
-        self._server.membership = Membership(self.lan)
-        await self.lan.start()
-        self._started.append(self.lan.stop)
+        self._server.gossip.attach(Membership(self.lan))
+        await self.lan.start(self._heard)
+        self.supervisor.at_stop(self.lan.stop)
         self._process.spawn(self._end_when_left)
         others = [each.host for each in self._owner.cluster.nodes.values() if each is not self._owner]
         addresses = others if self._owner.cluster.setting.joins_all else others[:1]
-        self._tasks.start(RetryJoin(self.lan, addresses, 30.0, 0, self._logger, self._fail).run())
-        self._tasks.start(rejoin(self.lan))
+        supervisor = self.supervisor
+        retry = RetryJoin(self.lan, addresses, 30.0, 0, supervisor.logger, partial(joins_exhausted, supervisor))
+        supervisor.tasks.start(retry.run())
+        supervisor.tasks.start(rejoin(self.lan))
 
     def _heard(self, event: GossipEvent) -> None:
         self._checker.event(self._owner, event)
-        self._lan_event(event)
+        self.handle(event)
+
+    def handle(self, event: GossipEvent) -> None:
+        self._events.receive(event)
 
     async def _end_when_left(self) -> None:
-        await self.ended.wait()
+        await self.supervisor.ended.wait()
         try:
             await self.stop()
         except StorageError as error:

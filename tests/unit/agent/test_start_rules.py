@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from pyconsul.agent.auto_join.errors import DiscoveryError
+from pyconsul.agent.context import Environment
 from pyconsul.agent.node_id import setup_node_id
-from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.open_server import open_server
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.config.build import load, validate_files
 from pyconsul.errors import PyconsulError
@@ -109,19 +111,18 @@ def no_lookups(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def start(file: str) -> str:
     """Why an agent does not start; "" if it does."""
-    agent = None
+    supervisor = Supervisor(logging.getLogger("agent"))
     try:
         config = load(["-config-file", file])
         check_before_banner(config)
         node_id = setup_node_id(config.node_id, config.data_dir, None)
         check_after_banner(config)
-        agent = ServerAgent(config, node_id, Path(config.data_dir), logging.getLogger("agent"))
+        agent = await open_server(config, Environment(node_id, Path(config.data_dir), supervisor))
         await agent.start()
     except PyconsulError as error:
         return str(error)
     finally:
-        if agent is not None:
-            await agent.stop()
+        await supervisor.stop()
     return ""
 
 

@@ -35,10 +35,11 @@ def config(**given: object) -> TelemetryConfig:
 
 
 async def end_interval(settings: TelemetryConfig) -> None:
-    telemetry = Telemetry(settings, lambda: metrics.set(RAFT_PEERS, 3), SystemClock(), LOGGER)
+    telemetry = Telemetry(settings, SystemClock(), LOGGER)
     metrics = telemetry.metrics
     metrics.naming = naming_of(settings, lambda: "host1")
     metrics.count(RAFT_APPLY).total += 2
+    metrics.set(RAFT_PEERS, 3)
     await telemetry.end_interval()
 
 
@@ -117,7 +118,7 @@ def test_gauge_names_include_the_hostname_only_if_an_external_sink_is_configured
 
 
 async def test_metrics_dump_covers_the_last_minute_and_does_not_block_on_a_full_pipe() -> None:
-    telemetry = Telemetry(config(), lambda: None, SystemClock(), LOGGER)
+    telemetry = Telemetry(config(), SystemClock(), LOGGER)
     for number in range(8):
         telemetry.metrics.set(RAFT_PEERS, number)
         await telemetry.end_interval()

@@ -26,9 +26,15 @@ async def test_a_failed_wan_join_of_a_server_known_from_lan_gossip_is_retried(mo
         logging.getLogger("test"),
     )
     router = WanRouter("dc1", str, Dialer(), random)
-    wan = Wan(GossipConfig(name="a.dc1", bind_address="127.0.0.1"), "dc1", router, clock, random, tasks, logger)
+    wan = Wan(
+        GossipPool(GossipConfig(name="a.dc1", bind_address="127.0.0.1"), clock, random, logger),
+        router,
+        None,
+        tasks,
+        logger,
+    )
     tags = {"role": SERVER_ROLE, "wan_join_port": "8302"}
-    lan = GossipPool(GossipConfig(name="b", bind_address="127.0.0.1", tags=tags), clock, random, print, logger)
+    lan = GossipPool(GossipConfig(name="b", bind_address="127.0.0.1", tags=tags), clock, random, logger)
     tried: asyncio.Queue[Sequence[str]] = asyncio.Queue()
 
     async def refused(addresses: Sequence[str]) -> tuple[int, list[str]]:
@@ -36,8 +42,8 @@ async def test_a_failed_wan_join_of_a_server_known_from_lan_gossip_is_retried(mo
         return 0, ["connection refused"]
 
     monkeypatch.setattr(wan.pool, "join", refused)
-    await lan.start()
-    await wan.pool.start()
+    await lan.start(print)
+    await wan.start({})
     try:
         tasks.start(wan.keep_flood_joining(lan))
         async with asyncio.timeout(60):

@@ -5,11 +5,13 @@ import gzip
 import json
 from base64 import b64encode
 from collections.abc import Callable, Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
 import pytest
 
+from pyconsul.api.app import App
 from pyconsul.api.call import token_of
 from pyconsul.api.query import Query, QueryCache
 from pyconsul.codec.filters import Filters
@@ -546,7 +548,7 @@ async def test_the_root_redirects_to_the_web_ui_only_if_it_is_enabled() -> None:
     agent = MemoryAgent(agent_config(ui_config={"enabled": True}))
     assert (await agent.fetch("GET", "/")).headers["Location"] == "/ui/"
     assert (await agent.fetch("GET", "/ui/")).status == 404
-    agent.api.ui_handler = lambda request, path: Response(200, path)
+    agent.app = App(agent.api, ui=SimpleNamespace(path=b"/ui/", serve=lambda request, rest: Response(200, rest)))
     assert (await agent.fetch("GET", "/ui/index.html")).body == b"index.html"
     assert (await agent.fetch("GET", "/ui")).headers["Location"] == "/ui/"
 

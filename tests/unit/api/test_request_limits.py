@@ -114,7 +114,7 @@ async def test_requests_above_the_limit_are_not_forwarded_to_another_datacenter(
 
 @pytest.mark.access_control
 async def test_token_resolution_above_the_limit_is_forwarded_to_the_primary_datacenter() -> None:
-    router = Mock(datacenter="dc1", forwarded_secret=str)
+    router = Mock(datacenter="dc1")
     agent = MemoryAgent(limited(read_rate=0), wan_router=router)
     reply = agent.call("ACL.TokenRead", TokenID="a", TokenIDType="secret", AllowStale=True, Datacenter="dc2")
     on_reply = router.begin.call_args.args[3]

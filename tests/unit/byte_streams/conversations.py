@@ -133,7 +133,9 @@ def tls_contexts(files: Files) -> tuple[ssl.SSLContext, ssl.SSLContext]:
 
 def server_port(link: Link, agent: MemoryAgent) -> Listener:
     port = Listener(LOGGER)
-    port.protocols.update(protocols(agent.rpc_endpoints, port.time_slices, AutoEncrypt(), agent.dispatcher))
+    port.protocols.update(
+        protocols(agent.rpc_endpoints, port.time_slices, AutoEncrypt(gossip_key=str), agent.dispatcher)
+    )
     link.callback(FairTicker(port.time_slices, SWEEP_SECONDS, port.sweep).cancel)
     link.listen(port._accept)
     return port

@@ -13,7 +13,9 @@ from itertools import count
 
 import pytest
 
-from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.context import Environment
+from pyconsul.agent.open_server import open_server
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.api.router import Router
 from pyconsul.codec.utf8 import to_text
 from pyconsul.config.build import load
@@ -113,7 +115,8 @@ async def clients(tmp_path, monkeypatch, caplog):
             flags = f"-server -bootstrap-expect=3 -node=n{number} -bind={host} -client={host} -retry-join={HOSTS[0]}"
             config = load([*flags.split(), f"-data-dir={folder}", f"-hcl={SETTINGS}"])
             node_id = f"00000000-0000-4000-8000-{number:012}"
-            agent = ServerAgent(config, node_id, folder, logging.getLogger("agent"), random=random)
+            environment = Environment(node_id, folder, Supervisor(logging.getLogger("agent")), random=random)
+            agent = await open_server(config, environment)
             stack.push_async_callback(agent.stop)
             await agent.start()
             servers[host] = agent.consensus

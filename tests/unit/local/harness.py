@@ -8,6 +8,7 @@ from pathlib import Path
 from unittest import mock
 
 from pyconsul.errors import NoLeaderError
+from pyconsul.local.cluster import CatalogAccess, DirectCatalog
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.persistence import LocalFiles, hashes_of
 from pyconsul.local.services import LocalServices
@@ -20,6 +21,7 @@ from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.storage.files import Files
 from pyconsul.system.clock import Clock, SystemClock, seeded_random
+from pyconsul.testing.lone_server import LoneMember
 
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", {}, {})
 
@@ -96,12 +98,32 @@ class WallClock:
         return self.now
 
 
+class Member(LoneMember):
+    """The agent's view of gossip, which the test sets. ``flags`` records the calls of ``set_flag``."""
+
+    def __init__(self, rivals=(), has_name=False, size=1):
+        self.claimed_by, self.has_name, self.size, self.flags = rivals, has_name, size, []
+
+    def count(self):
+        return self.size
+
+    def rivals(self):
+        return self.claimed_by
+
+    async def holds_name(self):
+        return self.has_name
+
+    def set_flag(self, name, is_set):
+        self.flags.append(is_set)
+
+
 def local(
-    replicated: Replicated, files: LocalFiles | None = None, clock: Clock | None = None, scripts: bool = False
-) -> LocalServices:
+    replicated: Replicated, files: LocalFiles | None = None, clock: Clock | None = None, scripts: bool = False, *,
+    member: Member | None = None, access: CatalogAccess | None = None,
+) -> LocalServices:  # fmt: skip
     return LocalServices(
-        state(), lambda: replicated, lambda: NODE, clock or SystemClock(), seeded_random(1),
-        logging.getLogger("agent"), files, scripts,
+        state(), access or DirectCatalog(replicated), member or Member(), lambda: NODE, clock or SystemClock(),
+        seeded_random(1), logging.getLogger("agent"), files, scripts,
     )  # fmt: skip
 
 

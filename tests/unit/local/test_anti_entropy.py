@@ -182,7 +182,7 @@ async def test_missing_servers_are_logged_as_an_error_only_after_a_startup_grace
 ) -> None:
     clock = WallClock()
     here = local(Replicated(), clock=clock)
-    here.sync.read = AsyncMock(side_effect=NoServersError)
+    here.sync._catalog.read = AsyncMock(side_effect=NoServersError)
     assert not await here.sync.sync_full() and "ERROR" not in caplog.text
     clock.passed += NODE_SECONDS
     assert not await here.sync.sync_full() and "ERROR" in caplog.text

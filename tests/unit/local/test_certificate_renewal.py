@@ -48,7 +48,7 @@ class FailingCa(SameRoot):
         self.error: PyconsulError | None = None
         self.requests = 0
         authority: Any = self
-        self.cache = LeafCertificateCache(lambda: authority, self.clock, seeded_random(1), logging.getLogger("agent"))
+        self.cache = LeafCertificateCache(authority, self.clock, seeded_random(1), logging.getLogger("agent"))
 
     async def certify(self, name: str, request: str) -> Certificate:
         self.requests += 1

@@ -19,7 +19,7 @@ from pyconsul.local.services import LocalServices
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.clock import SystemClock
 from tests.releases import layouts
-from tests.unit.local.harness import Replicated, WallClock, local, service, ttl
+from tests.unit.local.harness import Member, Replicated, WallClock, local, service, ttl
 
 
 async def test_services_and_check_statuses_are_restored_after_a_restart(tmp_path: Path) -> None:
@@ -327,8 +327,7 @@ async def test_reload_with_a_check_of_an_unknown_service_fails_and_changes_nothi
 async def test_full_sync_interval_grows_with_the_cluster_size() -> None:
     pauses = []
     for size in (1, 128, 129, 5000):
-        here = local(Replicated())
-        here.sync.schedule.cluster_size = lambda size=size: size  # type: ignore[misc]
+        here = local(Replicated(), member=Member(size=size))
         here.sync.schedule.due_at = SystemClock().monotonic()
         before = here.sync.schedule.due_at
         assert await here.sync.sync_full_if_due()

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from pyconsul.codec.duration import SECOND
+from pyconsul.local.cluster import DirectCatalog
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.saved import SavedReport
@@ -18,6 +19,7 @@ from pyconsul.model.catalog import CRITICAL, PASSING, Node, Service
 from pyconsul.storage.files import Files
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.local_backend import LocalBackend
+from pyconsul.testing.lone_server import LoneMember
 
 MANY = 1000
 NODE = Node("", "here", "127.0.0.1", "dc1")
@@ -27,7 +29,9 @@ def local(files=None):
     backend, random = LocalBackend(), seeded_random(1)
     logger = logging.getLogger("agent")
     state = LocalState(NODE.node, random)
-    return LocalServices(state, lambda: backend.consensus, lambda: NODE, SystemClock(), random, logger, files, False)
+    return LocalServices(
+        state, DirectCatalog(backend.consensus), LoneMember(), lambda: NODE, SystemClock(), random, logger, files, False
+    )
 
 
 def many(count=MANY, **check):

@@ -8,6 +8,7 @@ import pytest
 
 from pyconsul.errors import NoLeaderError, PermissionDeniedError
 from pyconsul.local.catalog_diff import mark_differences, mark_synced
+from pyconsul.local.cluster import DirectCatalog
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.local.sync_schedule import NODE_SECONDS, STAGGER_SECONDS
@@ -17,6 +18,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, SystemClock, seeded_random
+from pyconsul.testing.lone_server import LoneMember
 from tests.unit.local.harness import WallClock, planned, state
 
 LAN = {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
@@ -67,8 +69,9 @@ class Agent:
 
     def __init__(self, replicated: Replicated, clock: Clock | None = None) -> None:
         self.node = NODE
+        self.catalog = DirectCatalog(replicated)
         self.local = LocalServices(
-            LocalState("here", seeded_random(1)), lambda: replicated, lambda: self.node, clock or SystemClock(),
+            LocalState("here", seeded_random(1)), self.catalog, LoneMember(), lambda: self.node, clock or SystemClock(),
             seeded_random(1), logging.getLogger("agent"),
         )  # fmt: skip
 
@@ -190,7 +193,7 @@ async def test_a_node_that_the_leader_registers_during_a_sync_gets_its_metadata_
 async def with_hidden_node(replicated: Replicated, clock: WallClock) -> Agent:
     """An agent with the service ``web``, whose token may not read its node: ACLs filter all of it from each read."""
     agent = Agent(replicated, clock)
-    agent.local.sync.read = AsyncMock(return_value=Replicated())
+    agent.catalog.read = AsyncMock(return_value=Replicated())
     await agent.local.configure([(Service("here", "web", "web"), [])], [])
     return agent
 

@@ -10,6 +10,7 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.formats import FORMAT
 from pyconsul.local import check_runner, last_run
 from pyconsul.local.check_runner import EARLY_RUNS_MAX, Probe
+from pyconsul.local.cluster import DirectCatalog
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.last_run import BRIEF_SECONDS, LastRun
 from pyconsul.local.persistence import LocalFiles
@@ -17,6 +18,7 @@ from pyconsul.local.services import EARLY_RESULTS_SECONDS, LocalServices
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.testing.lone_server import LoneMember
 from tests.kit.virtual_time import elapsed
 from tests.releases import layouts
 from tests.unit.local.harness import NODE, Replicated, full_disk, service, state, ttl
@@ -57,8 +59,8 @@ class Host:
         self.catalog.written.clear()
         clock = SystemClock()
         self.agent = LocalServices(
-            state(), lambda: self.catalog, lambda: NODE, clock, LateRandom(), logging.getLogger("agent"),
-            LocalFiles(self.folder), True, last_run=LastRun(self.folder, clock),
+            state(), DirectCatalog(self.catalog), LoneMember(), lambda: NODE, clock, LateRandom(),
+            logging.getLogger("agent"), LocalFiles(self.folder), True, last_run=LastRun(self.folder, clock),
         )  # fmt: skip
         await self.agent.load(had_left)
         await self.agent.configure(configured, ())

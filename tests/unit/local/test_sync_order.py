@@ -17,6 +17,7 @@ from collections.abc import Callable
 import pytest
 
 from pyconsul.errors import CallerError, RateLimitError
+from pyconsul.local.cluster import DirectCatalog
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.sync_plan import CHECKS_PER_WRITE
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Service
@@ -131,8 +132,9 @@ async def test_check_is_synced_with_its_service_only_if_its_own_token_has_servic
     async def may_write(secret: str, name: str) -> bool:
         return (secret, name) == ("writes", "web")
 
-    here = local(catalog := WatchedCatalog())
-    here.sync.may_write = may_write
+    access = DirectCatalog(catalog := WatchedCatalog())
+    access.may_write = may_write
+    here = local(catalog, access=access)
     catalog.denies = lambda command: isinstance(command, Register) and command.service is None
     await here.configure([(service(), [])], [ttl(each, secret=each) for each in ("reads", "writes")])
     await here.sync.sync_changes()

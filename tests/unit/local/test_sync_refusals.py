@@ -1,7 +1,6 @@
 """An agent that does not own its node changes nothing, and one that cannot sync says so."""
 
 from collections.abc import Callable
-from functools import partial
 from unittest import mock
 
 import msgspec
@@ -11,11 +10,11 @@ from pyconsul.errors import ApplyError, CallerError, NoLeaderError, RateLimitErr
 from pyconsul.local.services import LocalServices
 from pyconsul.local.sync_status import LASTING_SECONDS
 from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, Check, Node
-from pyconsul.rpc.forwarding.own_catalog import read_own_or_leaders
+from pyconsul.rpc.forwarding.own_catalog import ServerCatalog
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.telemetry.names import ACL_BLOCKED
-from tests.unit.local.harness import NODE, Replicated, WallClock, local, service, ttl
+from tests.unit.local.harness import NODE, Member, Replicated, WallClock, local, service, ttl
 
 OTHER_ID = "99999999-2222-3333-4444-555555555555"
 EXPIRED = CallerError("ACL not found", 403)
@@ -56,10 +55,8 @@ async def test_agent_writes_nothing_if_another_live_agent_owns_its_node_name(
     holder: dict[str, str], rivals: list[str]
 ) -> None:
     replicated = held_by(**holder)
-    here = local(replicated)
-    here.sync.ownership.rivals = lambda: rivals
     # In a split pool, the servers may list this agent for the name although another agent owns it.
-    here.sync.ownership.holds_name = mock.AsyncMock(return_value=bool(rivals or holder.get("id")))
+    here = local(replicated, member=Member(rivals, has_name=bool(rivals or holder.get("id"))))
     await sync_in_every_way(here)
     assert replicated.written == [] and here.sync.ownership.is_left_out and here.sync.status.is_failing
     assert NODE.address in here.sync.problem() and (rivals or [holder["address"]])[0] in here.sync.problem()
@@ -68,8 +65,7 @@ async def test_agent_writes_nothing_if_another_live_agent_owns_its_node_name(
 @pytest.mark.parametrize("rivals", [[], ["10.0.0.2:8301"]])
 async def test_agent_syncs_despite_another_catalog_address_if_servers_confirm_its_name(rivals: list[str]) -> None:
     replicated = held_by(id="", address="here.example.test")
-    here = local(replicated)
-    here.sync.ownership.rivals, here.sync.ownership.holds_name = lambda: rivals, mock.AsyncMock(return_value=True)
+    here = local(replicated, member=Member(rivals, has_name=True))
     await here.register_service(service(), [])
     assert await here.sync.sync_full() and set(replicated.services()) == {"web"} and not here.sync.ownership.is_left_out
 
@@ -77,9 +73,9 @@ async def test_agent_syncs_despite_another_catalog_address_if_servers_confirm_it
 async def test_an_agent_that_has_announced_its_leave_does_not_revive_its_node() -> None:
     """Its instances came back without ``serfHealth``, and stayed in DNS for up to a minute after it had exited."""
     replicated = Replicated()
-    here = local(replicated)
+    here = local(replicated, member=(member := Member()))
     await here.register_service(service(), [])
-    here.sync.is_leaving = lambda: True
+    member.is_leaving = True
     replicated.apply(Deregister("here"))
     replicated.written.clear()
     await here.register_service(service(port=1), [ttl(status=PASSING)])
@@ -92,8 +88,7 @@ async def test_name_conflict_in_gossip_blocks_the_sync_if_the_node_is_not_visibl
     replicated = Replicated()
     replicated.apply(Deregister("here"))
     replicated.written.clear()
-    here = local(replicated)
-    here.sync.ownership.rivals = lambda: ["10.0.0.2:8301"]
+    here = local(replicated, member=Member(["10.0.0.2:8301"]))
     await sync_in_every_way(here)
     assert replicated.written == []
 
@@ -128,19 +123,19 @@ async def test_sync_takes_over_a_failed_agents_node_before_writing_services() ->
 @pytest.mark.parametrize("rival", ["10.0.0.2:8301", "10.0.0.1:9301"])
 async def test_owner_of_a_node_name_keeps_syncing_when_another_agent_claims_it(rival: str) -> None:
     replicated = Replicated()
-    here = local(replicated)
+    here = local(replicated, member=(member := Member()))
     assert await here.sync.sync_full()
-    here.sync.ownership.rivals = lambda: [rival]
+    member.claimed_by = [rival]
     await here.register_service(service(), [])
     assert set(replicated.services()) == {"web"} and not here.sync.ownership.is_left_out
 
 
 async def test_agent_stops_syncing_once_another_agent_has_taken_over_its_node_name() -> None:
     replicated = Replicated()
-    here = local(replicated)
+    here = local(replicated, member=(member := Member()))
     assert await here.sync.sync_full()
     replicated.machine = held_by(id=OTHER_ID, address="10.0.0.2").machine
-    here.sync.ownership.rivals = lambda: ["10.0.0.2:8301"]
+    member.claimed_by = ["10.0.0.2:8301"]
     await sync_in_every_way(here)
     assert replicated.written == []
 
@@ -149,9 +144,8 @@ async def test_agent_stops_syncing_once_another_agent_has_taken_over_its_node_na
 async def test_expired_token_is_reported_as_a_sync_error_until_the_catalog_is_in_sync(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    replicated, told = Replicated(), list[bool]()
-    here = local(replicated)
-    here.sync.status.on_refused = told.append
+    replicated, member = Replicated(), Member()
+    here, told = local(replicated, member=member), member.flags
     await here.register_service(service(), [ttl(status=PASSING)])
 
     async def write(command: Command[bool]) -> bool:
@@ -238,8 +232,9 @@ async def test_sync_read_stuck_at_an_unhealthy_local_server_moves_to_the_leader(
         is_sick = True
         watchers[0]()
 
-    own.configure_mock(**{"read_now.return_value": None, "read_then": hold, "health.watch": watch})
-    here = local(leader)
-    here.sync.read = partial(read_own_or_leaders, own, leader, lambda: is_sick)  # type: ignore[arg-type]
+    own.configure_mock(
+        **{"read_now.return_value": None, "read_then": hold, "health.watch": watch, "write": leader.write}
+    )
+    here = local(leader, access=ServerCatalog(own, leader, lambda: is_sick))
     await here.register_service(service(), [])
     assert await here.sync.sync_full() and set(leader.services()) == {"web"} and not watchers

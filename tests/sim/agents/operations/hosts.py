@@ -135,9 +135,9 @@ class Host(AgentMachine):
 
     async def _ended(self, agent: ServerAgent | ClientAgent) -> None:
         process = self.process
-        if agent.failure is None:  # it has left
+        if agent.supervisor.failure is None:  # it has left
             await agent.stop()
-        elif not (isinstance(agent.failure, LogConflictError) or self.cluster.history.is_forfeit(self)):
+        elif not (isinstance(agent.supervisor.failure, LogConflictError) or self.cluster.history.is_forfeit(self)):
             await super()._ended(agent)
         self._exit(process)
 

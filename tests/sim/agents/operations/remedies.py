@@ -78,7 +78,7 @@ class Remedies:
 
     async def _help_election(self) -> bool:
         servers = self._cluster.servers
-        advice = {each: str(found) for each in servers if each.agent and (found := each.agent.leaderless())}
+        advice = {each: str(found) for each in servers if each.agent and (found := each.agent.operations.leaderless())}
         for host, text in advice.items():
             self._cluster.log("--", f"doctor at {host.name}: {text}")
         said = " ".join(advice.values())

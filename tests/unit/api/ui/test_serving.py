@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from pyconsul.api.app import App
 from pyconsul.api.ui.files import DIST, BuiltFiles, FolderFiles, UiFiles
 from pyconsul.api.ui.handler import UiHandler
 from pyconsul.api.ui.headers import SECURITY_HEADERS, accepted_codings
@@ -28,8 +29,7 @@ class Answer:
 
 def serving(files: UiFiles, content_path: str = "/ui/", by_token: bool = False, **settings: Any) -> MemoryAgent:
     agent = MemoryAgent(agent_config(**{"ui_config": {"enabled": True}, **settings}))
-    agent.api.ui_path = content_path.encode()
-    agent.api.ui_handler = UiHandler(files, agent.api, by_token)
+    agent.app = App(agent.api, ui=UiHandler(files, content_path, agent.api, by_token))
     return agent
 
 

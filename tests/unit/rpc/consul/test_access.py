@@ -153,11 +153,11 @@ async def test_the_keyring_is_listed_with_a_token_that_is_resolved_remotely() ->
 async def test_an_agent_without_a_certificate_may_call_auto_encrypt_sign_but_not_other_methods(
     endpoints: RpcEndpoints,
 ) -> None:
-    settings = AutoEncrypt(allowed=False, roots=["a root"])
+    settings = AutoEncrypt(gossip_key=str, is_allowed=False, roots=["a root"])
     answers = InsecureHandlers(endpoints, settings)
     request = request_for("spiffe://dummy.trustdomain/agent/client/dc/dc1/id/host1")
     assert "AllowTLS must be enabled" in await ask(answers, "AutoEncrypt.Sign", CSR=request)
-    settings.allowed = True
+    settings.is_allowed = True
     assert "lacks permission 'node:write' on \"host1\"" in await ask(answers, "AutoEncrypt.Sign", "", CSR=request)
     assert "mismatched datacenter" in await ask(answers, "AutoEncrypt.Sign", CSR=request, Datacenter="dc2")
     found = await ask(answers, "AutoEncrypt.Sign", CSR=request)

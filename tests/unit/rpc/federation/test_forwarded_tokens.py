@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, closing, suppress
-from functools import partial
 from typing import Any
 
 import pytest
@@ -32,7 +31,6 @@ from pyconsul.rpc.wire.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMEN
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.server.tags import ServerInfo
-from pyconsul.server.tokens import forwarded_secret
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.changes.feed import SERVICE
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
@@ -70,8 +68,7 @@ class Federation:
 
     async def start(self) -> None:
         here, there = LocalBackend(), LocalBackend(datacenter="dc2")
-        resolver = await tokens_of(here, MANAGEMENT)
-        self.wan_router.forwarded_secret = partial(forwarded_secret, resolver)
+        self.resolver = resolver = await tokens_of(here, MANAGEMENT)
         here.consensus.apply(AclSet(Token("l", LOCAL, local=True)))
         self.far = await self._stack.enter_async_context(served_port(there, await tokens_of(there, MANAGEMENT)))
         self.near = await self._stack.enter_async_context(served_port(here, resolver, self.wan_router))
@@ -138,6 +135,7 @@ async def status_of(events: Follower) -> int:
 async def test_no_forwarding_path_sends_a_local_token_to_another_datacenter(federation: Federation) -> None:
     """The anonymous token of the other one counts."""
     server = await local_server(DEFAULT_CONFIG, LocalBackend())
+    server.app.api.resolver = federation.resolver
     server.app.api.server.forward_dc = DatacenterForwarder(federation.wan_router)
 
     async def over_http(method: bytes, target: bytes) -> int:
@@ -158,7 +156,7 @@ async def test_no_forwarding_path_sends_a_local_token_to_another_datacenter(fede
         await client.call("ConfigEntry.Apply", packed_argument(entry))
     await client.close()
 
-    search = RemoteSearch(federation.wan_router, lambda: ["dc1", "dc2"], logging.getLogger("test"))
+    search = RemoteSearch(federation.wan_router, federation.resolver, lambda: ["dc1", "dc2"], logging.getLogger("test"))
     assert len((await search.service("dc2", "public", "", False, LOCAL)).instances) == 1
     query = PreparedQuery(service=ServiceQuery("public", failover=Failover(nearest_n=1)))
     assert len((await search.fail_over(query, LOCAL)).instances) == 1

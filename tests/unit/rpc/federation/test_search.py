@@ -34,7 +34,7 @@ class Answered(WanRouter):
 
 def searching(answer: Answer) -> tuple[RemoteSearch, Answered]:
     wan_router = Answered(answer)
-    return RemoteSearch(wan_router, lambda: NEAREST, logging.getLogger("test")), wan_router
+    return RemoteSearch(wan_router, None, lambda: NEAREST, logging.getLogger("test")), wan_router
 
 
 @pytest.mark.parametrize(

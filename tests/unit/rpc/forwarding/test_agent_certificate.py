@@ -38,7 +38,7 @@ async def test_only_an_authorized_agent_gets_a_certificate(allowed: bool, may_wr
     store = LocalBackend().consensus.store
     resolver = TokenResolver(lambda: store, SystemClock(), "dc1", default=may_write)
     certificates = AutoEncryptHandlers(sign, resolver)
-    certificates.allowed = allowed
+    certificates.is_allowed = allowed
     listener = Listener(logging.getLogger("test"))
     listener.protocols[CERTIFY_PROTOCOL] = certificates.accept
     client = RpcClient(f"127.0.0.1:{await listener.start('127.0.0.1', 0)}", protocol=CERTIFY_PROTOCOL)

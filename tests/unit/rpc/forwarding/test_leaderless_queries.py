@@ -6,7 +6,9 @@ from contextlib import AsyncExitStack, closing
 
 import pytest
 
-from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.context import Environment
+from pyconsul.agent.open_server import open_server
+from pyconsul.agent.supervisor import Supervisor
 from pyconsul.config.build import load
 from pyconsul.system.clock import seeded_random
 from tests.kit.cluster_host import replace_host
@@ -28,7 +30,8 @@ async def test_a_blocking_query_fails_about_ten_seconds_after_the_quorum_is_lost
             flags = f"-server -bootstrap-expect=2 -node=n{number} -bind={host} -client={host} -retry-join={HOSTS[0]}"
             config = load([*flags.split(), f"-data-dir={folder}", SETTINGS])
             node_id = f"00000000-0000-4000-8000-{number:012}"
-            agents[host] = ServerAgent(config, node_id, folder, logging.getLogger("agent"), random=random)
+            environment = Environment(node_id, folder, Supervisor(logging.getLogger("agent")), random=random)
+            agents[host] = await open_server(config, environment)
             stack.push_async_callback(agents[host].stop)
             await agents[host].start()
         await until(lambda: all(each.consensus.leader_address() for each in agents.values()), "a leader")
