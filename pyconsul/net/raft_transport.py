@@ -165,22 +165,18 @@ class _Peer:
 
 
 class RaftTransport:
-    """Sends serialized Raft messages to peers, and passes received ones to ``on_payloads``.
+    """Sends serialized Raft messages to peers, and receives theirs.
 
-    ``on_payloads`` raises DecodeError for a malformed message. It is called with an empty list when another part of a
-    large message has arrived. The owner may set these callbacks, each of which takes the peer's address:
+    The owner may set these callbacks, each of which takes the peer's address:
 
     - ``on_lost``: a connection broke, was replaced or could not be made, so messages in flight are probably lost.
     - ``on_lossy``: a stalled connection was replaced, and this has happened several times in quick succession.
     - ``on_progress``: large messages are being sent, and the peer's host has just acknowledged a part of them.
     """
 
-    def __init__(
-        self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialer: Dialer | None = None
-    ) -> None:
+    def __init__(self, logger: logging.Logger, dialer: Dialer | None = None) -> None:
         self.dialer = dialer or Dialer()
         self.logger = logger
-        self._on_payloads = on_payloads
         self._peers: dict[str, _Peer] = {}
         self._unreachable: set[str] = set()
         self._hosts: set[str] = set()
@@ -214,9 +210,13 @@ class RaftTransport:
             self._peers.pop(address).close()
             self._unreachable.discard(address)
 
-    def accept(self) -> FrameConnection:
-        """Creates the protocol for an incoming Raft connection. The ``Listener`` uses this as its factory."""
-        connection = FrameConnection(lambda _, payloads: self._on_payloads(payloads), self._incoming_closed)
+    def accept(self, on_payloads: Callable[[list[bytes]], None]) -> FrameConnection:
+        """Creates the protocol for an incoming Raft connection, which passes its messages to ``on_payloads``.
+
+        ``on_payloads`` raises DecodeError for a malformed message. It is called with an empty list when another part of
+        a large message has arrived.
+        """
+        connection = FrameConnection(lambda _, payloads: on_payloads(payloads), self._incoming_closed)
         connection.reports_progress = True
         return connection
 

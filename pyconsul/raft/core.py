@@ -4,10 +4,10 @@ The core is a plain state machine. Time enters through ``tick``, messages throug
 ``propose``, and finished work through ``persisted``, ``applied`` and the snapshot methods. ``ready`` returns everything
 there is to do. Nothing in here waits, reads a clock or touches a disk. The modules ``on_*`` handle one family of
 messages each. The fields, the queries on them and the changes of role are in state.py. Outside this package, only a
-few fields may be set, such as ``unsaved_votes``, ``keeps_leader`` and ``check_remaining``.
+few fields may be set, such as ``unsaved_votes`` and ``keeps_leader``.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from pyconsul.errors import CallerError, NotLeaderError, OverloadedError, PeerError
@@ -225,16 +225,18 @@ class Raft(RaftState):
         if self.transfer is not None:
             raise OverloadedError("leadership is being transferred")
 
-    def propose_configuration(self, change: MembershipChange) -> int:
+    def propose_configuration(self, change: MembershipChange, check_remaining: Callable[[Sequence[str]], None]) -> int:
         """Appends a configuration that differs by one server, and returns its index. The change takes effect at once.
 
         Raises NotLeaderError on any server but the leader, and CallerError if no voter would be left. Raises RetryError
         while another change is uncommitted, no entry of this term is committed, leadership is being transferred, or the
-        change depends on servers that do not replicate the log yet. Errors of ``check_remaining`` are passed on.
+        change depends on servers that do not replicate the log yet.
+
+        ``check_remaining`` gets the voters that a removal or demotion would leave, and raises to refuse that change.
         """
         if self.role is not LEADER:
             raise NotLeaderError()
-        return on_config.propose(self, change)
+        return on_config.propose(self, change, check_remaining)
 
     def read_index(self, context: int, lease: bool = False) -> None:
         """Asks for the index that a state machine must have applied to answer a read that begins now.

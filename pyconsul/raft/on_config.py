@@ -3,6 +3,8 @@
 See the Raft dissertation, chapter 4 and section 3.10.
 """
 
+from collections.abc import Callable, Sequence
+
 from pyconsul.errors import CallerError, RetryError
 from pyconsul.raft import on_commit, on_read, on_vote
 from pyconsul.raft.config import AddVoter, MembershipChange, changed, encode_configuration
@@ -46,7 +48,7 @@ def members_changed(raft: RaftState) -> None:
         raft.transfer = None
 
 
-def propose(raft: RaftState, change: MembershipChange) -> int:
+def propose(raft: RaftState, change: MembershipChange, check_remaining: Callable[[Sequence[str]], None]) -> int:
     """Appends a membership change and returns its index. ``Raft.propose_configuration`` lists the errors."""
     if raft.transfer is not None:
         raise RetryError("leadership is being transferred")
@@ -62,7 +64,7 @@ def propose(raft: RaftState, change: MembershipChange) -> int:
         raise RetryError(f"without the vote of {change.id}, a majority needs servers that do not follow the log yet")
     voters = [server.id for server in configuration.servers if server.voter]
     if len(voters) < len(raft.voters):
-        raft.check_remaining(voters)
+        check_remaining(voters)
     index = raft.log.last_index + 1
     raft.log.append([Entry(raft.term, index, CONFIG, encode_configuration(configuration))])
     raft.configurations.append(index, configuration)

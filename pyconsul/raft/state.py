@@ -85,8 +85,6 @@ class RaftState:
         self.is_alone = False
         """Whether this server is the only voter, and so a majority by itself."""
         self.read_members()
-        self.check_remaining: Callable[[Sequence[str]], None] = lambda voters: None
-        """A callback that gets the voters left after a removal or demotion, and raises to refuse that change."""
 
         self.ticks = 0
         # Ticks since the last message of a leader. Starting at 0 protects, for one election timeout, a lease that this

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, Member
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
+from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import Configuration
 from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.tags import ServerInfo, parse_server
@@ -42,6 +43,40 @@ class Membership:
         """Announces that a failed member will not come back."""
         if self.pool.running:
             await self.pool.force_leave(name, False)
+
+
+class GossipView:
+    """What a server knows from gossip. It knows no member until ``attach`` is called.
+
+    Gossip starts after the server, because its tags announce the server's port and Raft state. A single server may
+    already lead by then.
+    """
+
+    def __init__(self, core: Raft) -> None:
+        self._core = core
+        self._membership: Membership | None = None
+
+    def attach(self, membership: Membership) -> None:
+        self._membership = membership
+
+    def membership(self) -> Membership | None:
+        """Returns the members of the LAN pool, or None before ``attach``."""
+        return self._membership
+
+    def servers(self) -> list[ServerInfo]:
+        """Returns all members that are servers, in any status."""
+        return self._membership.servers() if self._membership is not None else []
+
+    def servers_by_id(self) -> dict[str, ServerInfo]:
+        return by_id(self.servers(), self._core.configuration)
+
+    def server(self, server_id: str) -> ServerInfo | None:
+        return self.servers_by_id().get(server_id) if server_id else None
+
+    def describe(self, server_id: str) -> tuple[str, str] | None:
+        """Returns the node name of a server and its Raft protocol version, if gossip knows them."""
+        server = self.server(server_id)
+        return None if server is None else (server.name, server.raft_version)
 
 
 def server_of(member: Member) -> ServerInfo | None:

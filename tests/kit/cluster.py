@@ -17,12 +17,15 @@ import msgspec
 import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED, VERSIONS, Member
+from pyconsul.server.assembly import open_consensus_server
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.health.readiness import why_not_ready
 from pyconsul.server.membership import Membership
+from pyconsul.server.peer_rpc.connections import Connections
 from pyconsul.server.tags import server_tags
 from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.telemetry.metrics import Metrics
 from tests.kit.cluster_host import LATENCY_SECONDS, replace_host
 from tests.kit.virtual_time import until
 
@@ -105,9 +108,12 @@ class Cluster:
 
     async def start(self, number: int) -> ConsensusServer:
         config = self._configs[number]
-        server = ConsensusServer(config, SystemClock(), self._random, LOGGER, self.fatal.append)
-        server.membership = Membership(self.gossip)
-        await server.open()
+        clock, metrics = SystemClock(), Metrics()
+        connections = Connections(config, clock, metrics, LOGGER)
+        server = await open_consensus_server(
+            config, connections, clock, self._random, LOGGER, self.fatal.append, metrics, primary=None
+        )
+        server.gossip.attach(Membership(self.gossip))
         await server.start()
         self.servers[number] = server
         self.announce(number)

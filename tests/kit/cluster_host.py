@@ -18,7 +18,7 @@ import pytest
 from pyconsul.gossip.pool import pool
 from pyconsul.net import listener
 from pyconsul.net.http import server as http_server
-from pyconsul.server import consensus_server
+from pyconsul.server.replication import raft_loop
 from pyconsul.server.replication.disk_writer import DiskWriter, Item
 from pyconsul.storage import raft_storage
 from pyconsul.storage.files import Files
@@ -39,7 +39,7 @@ def replace_host(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(loop, "create_server", network.create_server)
     patch.setattr(loop, "create_connection", network.create_connection)
     patch.setattr(loop, "run_in_executor", _run_on_loop)
-    patch.setattr(consensus_server, "DiskWriter", _ThreadlessWriter)
+    patch.setattr(raft_loop, "DiskWriter", _ThreadlessWriter)
     patch.setattr(raft_storage, "Files", _UnsyncedFiles)
 
 

@@ -69,13 +69,13 @@ class Actors:
                 self.cluster.log(leader, "hands leadership over", to=target)
                 self.checker.count(self.checker.operations, "transfer")
             else:
-                leader.core.propose_configuration(change)
+                leader.core.propose_configuration(change, lambda voters: None)
                 self.cluster.log(leader, "changes the configuration:", change=change)
                 self.checker.count(self.checker.operations, "membership change")
         except PyconsulError as error:
             self.cluster.log(leader, "refuses:", error=error)
             if "add it without a vote first" in str(error):
-                leader.core.propose_configuration(AddNonVoter(target, address))
+                leader.core.propose_configuration(AddNonVoter(target, address), lambda voters: None)
         self.cluster.pump(leader)
 
     def nemesis(self) -> None:

@@ -51,7 +51,7 @@ def a_server_that_does_not_answer_is_taken_for_new(patch: Patch) -> None:
 
 @bug("bootstrap-and-two rebuild:leftovers", "two logs are taken for one")
 def a_server_follows_any_leader_that_gossip_knows(patch: Patch) -> None:
-    patch.setattr(Peers, "may_send", lambda self, server_id: server_id != self._core.id)
+    patch.setattr(Peers, "may_send", lambda self, server_id, may_follow: server_id != self._core.id)
 
 
 @bug("expect-3 shrink-by-two", "does not heal after shrink-by-two: there is no leader")

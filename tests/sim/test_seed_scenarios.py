@@ -13,6 +13,7 @@ from pyconsul.gossip.member import FAILED, LEFT
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.session import Session
 from pyconsul.model.verification import DIFFERS
+from pyconsul.rpc.forwarding.preconditions import PreconditionHandlers
 from pyconsul.server.backend import result_of
 from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.state.fsm.commands import KVSet, SessionCreate, SessionDestroy
@@ -71,7 +72,9 @@ def test_a_deposed_leader_refuses_a_forwarded_session_renewal(cluster: Scripted,
     call: tuple[Any, Any] = rpc_methods.RENEW_SESSION, SESSION_ID.encode()
     if is_optimistic:
         call = rpc_methods.RENEW_SESSION_IF, rpc_methods.PreconditionArgument("", 0, "", old.raft.core.term, call[1])
-    old.server.consensus.precondition_holds = lambda *arguments: True
+    handlers = PreconditionHandlers(old.server.consensus, None)
+    handlers._holds = lambda *arguments: True
+    handlers.register(old.server.connections.rpc)
     renewal = new.process.loop.create_task(new.server.consensus._call(old.address, *call))
     cluster.wait(0.1)
     old.process.go_on(input_first=True)
@@ -139,7 +142,8 @@ def test_the_cluster_stays_writable_if_an_operator_tries_to_remove_all_voters_bu
     cluster.until(lambda: healthy.name not in leader.raft.core.peers or healthy.name in leader.raft.core.voters)
     cluster.run_at(leader, leader.server.consensus.write(KVSet(b"a", b"0")))
     cluster.until(lambda: corrupted.raft.machine.store.kv.get(b"a"))
-    cluster.runtime.push(0.0, IO, corrupted.server.verifier.repair.start, corrupted.process)
+    verifier = corrupted.server.verifier
+    cluster.runtime.push(0.0, IO, lambda: verifier.repair.start(verifier._request), corrupted.process)
     cluster.wait(0.1)  # it asks the follower before the leader
     try_to_remove(cluster, leader, leader)
     cluster.wait(30.0)

@@ -166,7 +166,7 @@ class Story:
             "demote": DemoteVoter(whom),
             "remove": RemoveServer(whom),
         }
-        self.actors[name].raft.propose_configuration(changes[what])
+        self.actors[name].raft.propose_configuration(changes[what], lambda voters: None)
 
     def do_transfer(self, name: str, to: str) -> None:
         self.actors[name].raft.transfer_leadership(to)

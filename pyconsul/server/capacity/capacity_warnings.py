@@ -8,6 +8,11 @@ from pyconsul.codec.numbers import format_mib
 from pyconsul.model.capacity import Capacity
 from pyconsul.model.server_health import DATA_DIR, DISK, LEFT_OUT_COPIES, MEMORY, QUOTA, REFUSAL, SNAPSHOT
 from pyconsul.server.capacity.disk_limits import SMALL_BYTES
+from pyconsul.server.capacity.quota import Quota
+from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.snapshotter import Snapshotter
+from pyconsul.storage.left_out import describe_copies
+from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.memory import memory_bytes, memory_limit
 
 NEAR_SHARE = 0.8
@@ -16,6 +21,13 @@ DISK_FACTOR = 2
 """The disk warning is given below this multiple of the free space at which growth is refused."""
 LIMIT_SECONDS = 10.0
 """How often the memory limit is read, since it can be changed while the server runs."""
+
+
+def measure_capacity(raft: RaftLoop, storage: RaftStorage, snapshots: Snapshotter, quota: Quota) -> Capacity:
+    """Returns the state's size and the room for it. Only the leader's ``refusal`` considers other servers' disks."""
+    space = snapshots.space
+    sizes = raft.machine.store.size, max(0, quota.quota_bytes), space.free_bytes, space.needed_bytes
+    return Capacity(*sizes, quota.refusal(), snapshots.error, space.error, describe_copies(storage.left_out.sizes))
 
 
 def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_bytes: int) -> dict[str, str]:
@@ -55,7 +67,7 @@ class CapacityWarnings:
         self, capacity: Callable[[], Capacity], is_leader: Callable[[], bool], now: Callable[[], float]
     ) -> None:
         self.limit_bytes = 0
-        self._capacity = capacity
+        self.capacity = capacity
         self._is_leader = is_leader
         self._now = now
         self._resident_bytes = 0
@@ -66,4 +78,4 @@ class CapacityWarnings:
             _, self._resident_bytes = memory_bytes()
             if (now := self._now()) - self._limit_read_at >= LIMIT_SECONDS:
                 self.limit_bytes, self._limit_read_at = memory_limit(), now
-        return warnings_of(self._capacity(), self._is_leader(), self._resident_bytes, self.limit_bytes)
+        return warnings_of(self.capacity(), self._is_leader(), self._resident_bytes, self.limit_bytes)

@@ -46,11 +46,13 @@ LATE = "this server takes more than a second to report its health"
 class PeerHealth:
     """The leader's collection of health reports, by which it finds sick servers and chooses a successor.
 
-    On a follower, it answers the leader's requests.
+    On a follower, it answers the leader's requests. ``autopilot_state()`` returns the result of autopilot's last check,
+    or None if there is none.
     """
 
     def __init__(
-        self, raft: RaftLoop, own: HealthApi, pool: RpcPool, clock: Clock, logger: logging.Logger,
+        self, raft: RaftLoop, own: HealthApi, pool: RpcPool, autopilot_state: Callable[[], AutopilotState | None],
+        clock: Clock, logger: logging.Logger,
     ) -> None:  # fmt: skip
         self._raft = raft
         self._reconfigured = asyncio.Event()
@@ -59,7 +61,7 @@ class PeerHealth:
         self._clock = clock
         self._logger = logger
         self._reports: dict[str, HealthReport] = {}
-        self.autopilot_state: Callable[[], AutopilotState | None] = lambda: None
+        self._autopilot_state = autopilot_state
         self._summary: AutopilotSummary | None = None
         self._summary_until = 0.0
 
@@ -78,7 +80,7 @@ class PeerHealth:
         return self._summary if self._clock.monotonic() < self._summary_until else None
 
     def _own_summary(self) -> AutopilotSummary:
-        state = self.autopilot_state()
+        state = self._autopilot_state()
         return AutopilotSummary() if state is None else AutopilotSummary(state.healthy, state.failure_tolerance)
 
     def _on_has_disk_space(self, argument: None, reply: Reply) -> None:

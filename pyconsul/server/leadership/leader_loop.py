@@ -215,18 +215,15 @@ class LeaderLoop:
         return names
 
     async def _act(self, action: Action | AutopilotConfigSet, member: str) -> None:
-        core = self._raft.core
         try:
             if isinstance(action, AddServer):
                 server = action.server
                 self._logger.info("adding server to raft", extra=pairs(id=server.id, address=server.address))
                 change = AddVoter(server.id, server.address) if server.voter else AddNonVoter(server.id, server.address)
-                core.propose_configuration(change)
-                self._raft.wake()
+                self._raft.propose_configuration(change)
             elif isinstance(action, DropServer):
                 self._logger.info("removing server from raft", extra=pairs(id=action.id))
-                core.propose_configuration(RemoveServer(action.id))
-                self._raft.wake()
+                self._raft.propose_configuration(RemoveServer(action.id))
             else:
                 self._log_catalog_change(action, member)
                 await self._write(action)

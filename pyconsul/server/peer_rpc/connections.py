@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Callable
+from functools import partial
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import ConfigError
@@ -27,16 +28,17 @@ class Connections:
 
     def __init__(self, config: ServerConfig, clock: Clock, metrics: Metrics, logger: logging.Logger) -> None:
         self.port = config.rpc_port
-        limits = config.limits
-        self.listener = Listener(
-            logger.getChild("rpc"), limits.rpc_handshake_timeout_seconds, limits.rpc_max_conns_per_client, clock
-        )
+        limits, rpc_logger = config.limits, logger.getChild("rpc")
         self.dialer = Dialer()
-        self.dialer.bind(config.bind_address, logger.getChild("rpc"))
+        self.dialer.bind(config.bind_address, rpc_logger)
+        self.raft_transport = RaftTransport(logger.getChild("raft"), self.dialer)
+        self.listener = Listener(
+            rpc_logger, limits.rpc_handshake_timeout_seconds, limits.rpc_max_conns_per_client, clock,
+            self.raft_transport.is_peer_host,
+        )  # fmt: skip
         self.pool = self.new_pool()
         self.rpc = RpcServer(metrics.count(RPC_REQUEST), metrics.count(RPC_REQUEST_ERROR))
         self._config = config
-        self._transport: RaftTransport | None = None
 
     @property
     def own_address(self) -> str:
@@ -47,15 +49,9 @@ class Connections:
         """Returns a new RPC pool that shares no connection with any other pool. The caller must close it."""
         return rpc_methods.RpcPool(self.dialer)
 
-    def create_raft_transport(self, receive: Callable[[list[bytes]], None], logger: logging.Logger) -> RaftTransport:
-        """Creates the Raft transport. Incoming messages go to ``receive``."""
-        self._transport = transport = RaftTransport(logger, receive, self.dialer)
-        self.listener.protocols[RAFT_PROTOCOL] = transport.accept
-        self.listener.is_peer_host = transport.is_peer_host
-        return transport
-
-    async def listen(self) -> None:
-        """Opens the server port. Raises ConfigError if it is not available."""
+    async def listen(self, receive: Callable[[list[bytes]], None]) -> None:
+        """Opens the server port, whose Raft messages go to ``receive``. Raises ConfigError if it is not available."""
+        self.listener.protocols[RAFT_PROTOCOL] = partial(self.raft_transport.accept, receive)
         self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept
         host, port = self._config.bind_address, self._config.rpc_port
         try:
@@ -68,13 +64,11 @@ class Connections:
 
     def redial(self) -> None:
         """Replaces the outgoing Raft connections and those of ``pool``, without interrupting calls in progress."""
-        if self._transport is not None:
-            self._transport.redial()
+        self.raft_transport.redial()
         self.pool.redial()
 
     async def close(self) -> None:
         """Closes the server port, and then the connections to other servers."""
         await self.listener.stop()
         self.pool.close()
-        if self._transport is not None:
-            self._transport.close()
+        self.raft_transport.close()

@@ -214,9 +214,9 @@ class RpcPool:
         return [each.connection for each in clients if each is not None and each.connection is not None]
 
     def _add(self, clients: dict[str, RpcClient], address: str) -> RpcClient:
-        client = clients[address] = RpcClient(address, self._dialler)
-        client.on_redial = partial(self._replace, clients)
-        client.on_large_call = self._note_speed
+        client = clients[address] = RpcClient(
+            address, self._dialler, on_redial=partial(self._replace, clients), on_large_call=self._note_speed
+        )
         return client
 
     def _note_speed(self, size: int, seconds: float) -> None:

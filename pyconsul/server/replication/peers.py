@@ -27,8 +27,6 @@ class Peers:
         self.known_addresses: dict[str, str] = {}
         self.silent_voters: list[str] = []
         """While this server campaigns: the IDs of the voters that do not respond to it."""
-        self.may_follow: Callable[[str], bool] = lambda server_id: True
-        """Whether a server outside the configuration belongs to this cluster (server/lifecycle/outside_leaders.py)."""
         self._core = core
         self._transport = transport
         self._configured: dict[str, str] = {}
@@ -46,12 +44,12 @@ class Peers:
         if address is not None:
             self._transport.send(address, _encode(message))
 
-    def may_send(self, server_id: str) -> bool:
+    def may_send(self, server_id: str, may_follow: Callable[[str], bool]) -> bool:
         """Returns whether Raft messages from ``server_id`` are accepted.
 
         A sender outside the configuration may be a leader that was added without this server's knowledge. Its messages
-        are accepted only while no other leader is known: by a new server at once, and by any other server if the sender
-        belongs to the same cluster.
+        are accepted only while no other leader is known: by a new server at once, and by any other server if
+        ``may_follow`` says that the sender belongs to the same cluster.
         """
         core, configured = self._core, self._configured
         if server_id == core.id:
@@ -60,7 +58,7 @@ class Peers:
             return True
         if core.leader_id:
             return False
-        return not configured or (server_id in self.known_addresses and self.may_follow(server_id))
+        return not configured or (server_id in self.known_addresses and may_follow(server_id))
 
     def at(self, address: str) -> list[str]:
         """Returns the IDs of this leader's followers that have this address."""

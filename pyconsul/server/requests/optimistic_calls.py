@@ -62,8 +62,11 @@ class OptimisticCalls:
     policy, and empty without ACLs.
     """
 
-    def __init__(self, raft: RaftLoop, health: ServerHealth, catch_up: Callable[[Callable[[Any], None]], None]) -> None:
-        self.default_policy = ""
+    def __init__(
+        self, raft: RaftLoop, health: ServerHealth, catch_up: Callable[[Callable[[Any], None]], None],
+        default_policy: str,
+    ) -> None:  # fmt: skip
+        self.default_policy = default_policy
         self._declined_term = 0
         """The last term whose leader could not check preconditions, because it has other ACL settings."""
         self._raft = raft

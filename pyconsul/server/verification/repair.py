@@ -41,29 +41,26 @@ POLL_SECONDS = 0.05
 class Repair:
     """Quarantines and repairs this server, and serves snapshots to other servers that are being repaired.
 
-    - ``on_service`` is called when this server goes out of service, or back into service.
-    - ``on_done`` is called after a successful repair.
+    - ``healthy_voters()`` returns the best candidates for taking over leadership from this server.
     - ``error`` says why the last repair failed.
     - ``count`` is the number of successful repairs since the server started.
     """
 
     def __init__(
         self, raft: RaftLoop, snapshots: Snapshotter, files: QuarantineFiles, dispute: Dispute, pool: RpcPool,
-        clock: Clock, tasks: Tasks, logger: logging.Logger,
+        healthy_voters: Callable[[], list[Progress]], clock: Clock, tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
         self.is_quarantined = False
         self.is_running = False
         self.error = ""
         self.count = 0
-        self.on_service: Callable[[], None] = lambda: None
-        self.healthy_voters: Callable[[], list[Progress]] = list
-        self.on_done: Callable[[], None] = lambda: None
         self._raft = raft
         self._snapshots = snapshots
         self._files = files
         self._dispute = dispute
         self._copying = asyncio.Lock()
         self._pool = pool
+        self._healthy_voters = healthy_voters
         self._clock = clock
         self._tasks = tasks
         self._logger = logger
@@ -77,7 +74,7 @@ class Repair:
         if await self._in_thread(self._files.is_marked):
             self._logger.error("this server stays out of service until its state is verified or repaired")
             self.is_quarantined = True
-            self._raft.take_out_of_service(DIVERGED)
+            self._raft.out_of_service = DIVERGED  # Nothing is served yet, so there is nothing to end.
 
     async def copies(self) -> list[str]:
         """Returns the paths of the saved copies of this server's former states; none if they cannot be listed."""
@@ -111,9 +108,8 @@ class Repair:
                 self._logger.error("failed to record the quarantine for the next start", extra=pairs(error=error))
 
         self.is_quarantined = quarantined
-        self._raft.take_out_of_service(DIVERGED if quarantined else "")
         self._raft.writer.run(mark)
-        self.on_service()
+        self._raft.take_out_of_service(DIVERGED if quarantined else "")
         self.tick()
 
     def tick(self) -> None:
@@ -130,19 +126,22 @@ class Repair:
             if peer.id in core.voters and core.ticks - peer.last_contact < core.config.election_ticks
         ]
         agreeing = [each for each in in_contact if each in self._majority] or in_contact
-        if successors := [peer.id for peer in self.healthy_voters() if peer.id in agreeing] or agreeing:
+        if successors := [peer.id for peer in self._healthy_voters() if peer.id in agreeing] or agreeing:
             core.transfer_leadership(successors[core.random.randrange(len(successors))])
             self._raft.wake()
 
     # At the server that is repaired
 
-    def start(self) -> None:
-        """Starts replacing the state of this quarantined server by that of the majority, unless a repair is running."""
+    def start(self, on_done: Callable[[], None]) -> None:
+        """Starts replacing the state of this quarantined server by that of the majority, unless a repair is running.
+
+        ``on_done`` is called if the repair succeeds.
+        """
         if not self.is_running:
-            self._tasks.start(self._run())
+            self._tasks.start(self._run(on_done))
             self.is_running = True
 
-    async def _run(self) -> None:
+    async def _run(self, on_done: Callable[[], None]) -> None:
         try:
             transfer_seconds = TRANSFER_TICKS_MAX * self._raft.tick_seconds
             await self._until(lambda: not self._raft.is_leader, transfer_seconds, "leadership is transferred")
@@ -163,7 +162,7 @@ class Repair:
             self.count += 1
             self._logger.warning("this server's state was replaced by the majority's", extra=pairs(index=meta.index))
             self.release()
-            self.on_done()
+            on_done()
         finally:
             self.is_running = False
 

@@ -14,9 +14,9 @@ from pyconsul.local import last_run, persistence
 from pyconsul.net import connection, listener, retransmission
 from pyconsul.net.http import server as http_server
 from pyconsul.net.http.protocol import HttpProtocol
-from pyconsul.server import consensus_server
+from pyconsul.server import assembly
 from pyconsul.server.backups import archives
-from pyconsul.server.replication import startup
+from pyconsul.server.replication import raft_loop, startup
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.history import key_history
 from pyconsul.storage import text_file
@@ -66,7 +66,7 @@ def _bind(host: str, port: int, one_family: bool = False) -> SimSocket:
 def surroundings(cluster: AgentSimulation) -> Iterator[None]:
     """Also lets the history see what the servers apply, and what they have after a recovery."""
     ids = random.Random(f"IDs of {cluster.runtime.seed}")
-    apply, open_stored, scratch_file = StateMachine.apply, consensus_server.open_stored, archives._scratch_file
+    apply, open_stored, scratch_file = StateMachine.apply, assembly.open_stored, archives._scratch_file
 
     seen: dict[int, tuple[int, object]] = {}
 
@@ -94,7 +94,7 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
             stack.enter_context(mock.patch.object(module, "Files", lambda: current_node().files))
         for target, name, value in (
             (startup, "RaftStorage", SimStorage),
-            (consensus_server, "DiskWriter", SimDiskWriter),
+            (raft_loop, "DiskWriter", SimDiskWriter),
             (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
             (last_run, "boot_id", lambda: str(current_node().boots)),
             (listener._Accepted, "__hash__", in_order),
@@ -109,7 +109,7 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
             (key_history, "PACE_MAX", key_history.PACE_MAX if cluster.setting.coalesces else key_history.LOCK_PACE - 1),
             (uuid, "uuid4", lambda: uuid.UUID(int=ids.getrandbits(128), version=4)),
             (StateMachine, "apply", watched_apply),
-            (consensus_server, "open_stored", watched_open),
+            (assembly, "open_stored", watched_open),
         ):
             stack.enter_context(mock.patch.object(target, name, value))
         try:

@@ -69,7 +69,7 @@ class SimAgent(ServerAgent):
     async def start(self) -> None:
         """What ServerAgent does after the server has started. Raises ConfigError, StorageError."""
         self._checker.watch(self._owner, self.lan)
-        self._server.membership = Membership(self.lan)
+        self._server.gossip.attach(Membership(self.lan))
         await self.lan.start()
         self._started.append(self.lan.stop)
         self._process.spawn(self._end_when_left)

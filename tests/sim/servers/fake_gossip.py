@@ -51,7 +51,7 @@ class Hearsay(Gossip):
     # Gossip
 
     async def join(self, node: Node, server: ConsensusServer) -> None:
-        server.membership = self  # type: ignore[assignment]
+        server.gossip.attach(self)  # type: ignore[arg-type]
         self.announce(node.name, ALIVE)
         server.members_changed(True)
 

@@ -20,7 +20,6 @@ from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.config import RaftConfig
-from pyconsul.server import consensus_server
 from pyconsul.server.leadership import autopilot_runner, leader_loop, lost_members
 from pyconsul.server.peer_rpc import connections, rpc_methods
 from pyconsul.server.replication import raft_loop, snapshot_sender, startup
@@ -50,10 +49,12 @@ def current_node() -> Node:
 class SimTransport:
     """RaftTransport: payloads to addresses."""
 
-    def __init__(self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialer: Dialer) -> None:
+    def __init__(self, logger: logging.Logger, dialer: Dialer) -> None:
         self._node = current_node()
-        self._node.on_payloads = on_payloads
-        self.accept = self.is_peer_host = None
+        self.is_peer_host = None
+
+    def accept(self, on_payloads: Callable[[list[bytes]], None]) -> None:
+        """Nobody connects: the network delivers to ``Node.on_payloads``."""
 
     def send(self, address: str, payload: bytes) -> None:
         self._node.cluster.network.send(self._node, address, payload)
@@ -71,7 +72,9 @@ class SimTransport:
 class SimListener:
     """Listener: the node is reachable while its process runs."""
 
-    def __init__(self, logger: logging.Logger, handshake_seconds: float, per_address: int, clock: Clock) -> None:
+    def __init__(
+        self, logger: logging.Logger, handshake_seconds: float, per_address: int, clock: Clock, is_peer_host: None
+    ) -> None:
         self.protocols: dict[Any, Any] = {}
         self.time_slices = TimeSlices(clock)
 
@@ -269,7 +272,7 @@ def surroundings(cluster: ServerSimulation) -> Iterator[None]:
             (connections, "RaftTransport", SimTransport),
             (connections, "Listener", SimListener),
             (connections, "RpcServer", SimRpcServer),
-            (consensus_server, "DiskWriter", SimDiskWriter),
+            (raft_loop, "DiskWriter", SimDiskWriter),
             (startup, "RaftConfig", config),
             (StateMachine, "apply_bytes", apply_bytes),
             (leader_loop, "UNKNOWN_GRACE_SECONDS", grace),

@@ -11,10 +11,13 @@ from pyconsul.config.setting import default
 from pyconsul.errors import CorruptionError, PyconsulError, StorageError
 from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AnyMessage
+from pyconsul.server.assembly import open_consensus_server
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.peer_rpc.connections import Connections
 from pyconsul.server.replication.raft_loop import RaftListener, RaftLoop
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.telemetry.metrics import Metrics
 from tests.sim.runtime import IO, Crash, Process, SimFiles, Violation, io_error, note_exception, os_error
 from tests.sim.servers.defects import Injected
 from tests.sim.servers.log import LOGGER
@@ -87,9 +90,12 @@ class Node:
         )  # fmt: skip
 
         async def live() -> None:
-            server = ConsensusServer(config, process, runtime.random, LOGGER, self.failed)
+            metrics = Metrics()
+            connections = Connections(config, process, metrics, LOGGER)
             try:
-                await server.open()
+                server = await open_consensus_server(
+                    config, connections, process, runtime.random, LOGGER, self.failed, metrics, primary=None
+                )
             except CorruptionError as error:
                 raise Violation(f"{self.name} does not start after a crash: {error}") from error
             except (PyconsulError, Injected) as error:
@@ -97,6 +103,7 @@ class Node:
                 cluster.log(self, f"does not start: {error}")
                 self.die(False)
                 return
+            self.on_payloads = server.raft.receive
             self._watch(server)
             cluster.checker.starts(self, server)
             core = server.raft.core

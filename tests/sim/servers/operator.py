@@ -51,7 +51,7 @@ class Operator:
             elif change == "force-leave":
                 self.cluster.gossip.drop(leader, target, self.runtime.chance(0.3))
             else:
-                core.propose_configuration(change)
+                raft.propose_configuration(change)
         except PyconsulError as error:
             self.cluster.log(leader, f"refuses {change}: {error}")
         else:

@@ -7,14 +7,13 @@ from functools import partial
 
 import pytest
 
-from pyconsul.api import precondition
 from pyconsul.api.endpoint import Write
 from pyconsul.api.forwarding import OPTIMISTIC
 from pyconsul.errors import InvariantError, NotAppliedError, PyconsulError, RpcError
 from pyconsul.net.rpc import UNKNOWN, RpcFailure
+from pyconsul.rpc.forwarding import preconditions
 from pyconsul.server.backend import ReadMode, result_of
 from pyconsul.server.peer_rpc import rpc_methods
-from pyconsul.server.peer_rpc.consensus_rpc import ConsensusHandlers
 from pyconsul.server.requests import command_checks
 from pyconsul.server.requests.optimistic_calls import ENTRIES_MAX
 from pyconsul.state import locks
@@ -467,15 +466,17 @@ async def test_declaring_an_optimistically_authorized_endpoint_with_an_async_han
 
 
 def the_followers_view_of_the_token_is_enough(cluster):
-    cluster.leader.consensus.precondition_holds = lambda secret, index, command: True
+    cluster.patch.setattr(preconditions, "precondition_holds", lambda *arguments: True)
 
 
 def the_followers_view_of_the_session_is_enough(cluster):
-    cluster.patch.setattr(precondition, "DECIDED_BY_TOKEN", {commands.SessionDestroy})
+    cluster.patch.setattr(preconditions, "DECIDED_BY_TOKEN", {commands.SessionDestroy})
 
 
 def a_new_leader_knows_the_state(cluster):
-    cluster.patch.setattr(ConsensusHandlers, "_when_current", lambda self, argument, reply, then: then())
+    cluster.patch.setattr(
+        preconditions.PreconditionHandlers, "_when_current", lambda self, argument, reply, then: then()
+    )
 
 
 @pytest.mark.parametrize(

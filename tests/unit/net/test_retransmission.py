@@ -12,6 +12,7 @@ import pytest
 from pyconsul.net.connection import configure_socket
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.net.listener import Listener
+from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.net.retransmission import LIMITS, TCP_RTO_MIN_US, in_flight, limit_backoff
 from tests.unit.net.transports import LOGGER, deafen, transport
 
@@ -66,10 +67,10 @@ async def test_a_raft_connection_whose_packets_are_dropped_is_replaced_and_later
     monkeypatch.setattr("pyconsul.net.raft_transport.CHECK_SECONDS", 0.005)
     monkeypatch.setattr("pyconsul.net.raft_transport.STALL_SECONDS", 0.01)
     monkeypatch.setattr("pyconsul.net.connection.USER_TIMEOUT_SECONDS", 600)  # or the kernel would end it
-    sender, _, lost = transport()
-    receiver, received, _ = transport()
+    sender, lost = transport()
+    receiver, received = RaftTransport(LOGGER), asyncio.Queue()
     listener = Listener(LOGGER)
-    listener.protocols[RAFT_PROTOCOL] = receiver.accept
+    listener.protocols[RAFT_PROTOCOL] = lambda: receiver.accept(received.put_nowait)
     address = f"127.0.0.1:{await listener.start('127.0.0.1', 0)}"
     try:
         sender.send(address, b"first")

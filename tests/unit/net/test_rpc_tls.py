@@ -6,6 +6,7 @@ import socket
 import ssl
 import threading
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -94,8 +95,8 @@ async def port(certificates: Certificates) -> AsyncIterator[Port]:
         for payload in payloads:
             found.received.put_nowait(payload)
 
-    raft = RaftTransport(logging.getLogger("test"), take)
-    listener.protocols.update({RPC_PROTOCOL: rpc.accept, RAFT_PROTOCOL: raft.accept, CERTIFY_PROTOCOL: rpc.accept})
+    raft = partial(RaftTransport(logging.getLogger("test")).accept, take)
+    listener.protocols.update({RPC_PROTOCOL: rpc.accept, RAFT_PROTOCOL: raft, CERTIFY_PROTOCOL: rpc.accept})
     context = certificates.context("server", accepts=True)
     listener.tls = TlsServer(context, TimeSlices(SystemClock()), listener.refusals, 30.0, for_agents=True)
     found.address = f"127.0.0.1:{await listener.start('127.0.0.1', 0)}"
@@ -122,7 +123,7 @@ async def may(port: Port, dialer: Dialer, method: Method[bytes, bytes], protocol
 
 async def may_speak_raft(port: Port, dialer: Dialer) -> bool:
     """A message that is refused tells so by the lost connection."""
-    transport = RaftTransport(logging.getLogger("test"), lambda payloads: None, dialer)
+    transport = RaftTransport(logging.getLogger("test"), dialer)
     lost = asyncio.Event()
     transport.on_lost = lambda address: lost.set()
     transport.send(port.address, b"vote")

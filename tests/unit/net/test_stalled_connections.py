@@ -29,7 +29,7 @@ class Link:
     def __init__(self) -> None:
         self.process = Process(Runtime(1), "sender", 1.0, lambda: 0.0, None)
         self.dials, self.lost, self.lossy = [], [], []
-        self.transport = RaftTransport(logging.getLogger("test"), Mock(), SimpleNamespace(dial=self._dial))
+        self.transport = RaftTransport(logging.getLogger("test"), SimpleNamespace(dial=self._dial))
         self.transport.on_lost, self.transport.on_lossy = self.lost.append, self.lossy.append
 
     async def _dial(self, *_):

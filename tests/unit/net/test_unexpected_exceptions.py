@@ -103,7 +103,7 @@ async def test_raft_peer_is_redialed_after_an_exception_in_the_dial(monkeypatch:
     monkeypatch.setattr("pyconsul.net.raft_transport.REDIAL", RetryPolicy(0.0))
     delivered = asyncio.Event()
     dialer = Mock(dial=AsyncMock(side_effect=[MemoryError, Mock(in_flight=None, send_now=lambda _: delivered.set())]))
-    transport = RaftTransport(logging.getLogger("test"), Mock(), dialer)
+    transport = RaftTransport(logging.getLogger("test"), dialer)
     transport.on_lost = lambda address: transport.send(address, b"again")
     transport.send("peer:8300", b"first")
     await asyncio.wait_for(delivered.wait(), 30)

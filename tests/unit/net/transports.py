@@ -14,13 +14,12 @@ from pyconsul.net.raft_transport import RaftTransport
 LOGGER = logging.getLogger("test")
 
 
-def transport() -> tuple[RaftTransport, asyncio.Queue[list[bytes]], asyncio.Queue[str]]:
-    """One, what it receives, and what it loses."""
-    received: asyncio.Queue[list[bytes]] = asyncio.Queue()
+def transport() -> tuple[RaftTransport, asyncio.Queue[str]]:
+    """One, and what it loses."""
     lost: asyncio.Queue[str] = asyncio.Queue()
-    made = RaftTransport(LOGGER, received.put_nowait)
+    made = RaftTransport(LOGGER)
     made.on_lost = lost.put_nowait
-    return made, received, lost
+    return made, lost
 
 
 SO_ATTACH_FILTER = 26

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from pyconsul.raft.config import RaftConfig, encode_configuration
+from pyconsul.raft.config import MembershipChange, RaftConfig, encode_configuration
 from pyconsul.raft.core import Raft, RaftRole
 from pyconsul.raft.messages import (
     CONFIG,
@@ -122,6 +122,10 @@ class Bench:
                 if voter != raft.id:
                     self.ack(voter)
         return self.forget() if settle else self
+
+    def reconfigure(self, change: MembershipChange) -> int:
+        """Proposes the change, and accepts whichever voters it leaves."""
+        return self.raft.propose_configuration(change, lambda voters: None)
 
     def ack(self, sender: str, index: int | None = None, read_round: int | None = None) -> Bench:
         """The follower has stored all up to ``index`` (default: everything) and answers the newest round."""

@@ -182,7 +182,7 @@ class Run:
         action = self.random.randrange(4)
         try:
             if action == 0:
-                self.raft.propose_configuration(self.random.choice(changes))
+                self.raft.propose_configuration(self.random.choice(changes), lambda voters: None)
             elif action == 1:
                 self.raft.transfer_leadership(None)
             else:
@@ -208,9 +208,7 @@ class Run:
 
 
 def state_of(raft: Raft) -> bytes:
-    return pickle.dumps(
-        {name: value for name, value in vars(raft).items() if name not in ("random", "check_remaining")}
-    )
+    return pickle.dumps({name: value for name, value in vars(raft).items() if name != "random"})
 
 
 def outcomes_of(seeds: range) -> Counter[tuple[RaftRole, str]]:

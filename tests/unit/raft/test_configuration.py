@@ -96,7 +96,7 @@ def with_newcomers(*names: str) -> Bench:
 
 def test_4_1_a_configuration_is_in_force_when_appended() -> None:
     bench = with_newcomers("d")
-    assert bench.raft.propose_configuration(AddVoter("d", "d:8300")) == 3
+    assert bench.reconfigure(AddVoter("d", "d:8300")) == 3
     assert (bench.raft.configuration_index, len(bench.raft.voters)) == (3, 4)
     assert "d" in bench.raft.progress()
     bench.ack("b")
@@ -116,33 +116,33 @@ def test_4_1_follower_uses_the_newest_configuration_and_reverts_if_it_is_truncat
 
 def test_4_1_membership_change_is_refused_while_another_is_uncommitted() -> None:
     bench = with_newcomers("d", "e")
-    bench.raft.propose_configuration(AddVoter("d", "d:8300"))
+    bench.reconfigure(AddVoter("d", "d:8300"))
     with pytest.raises(RetryError, match="under way"):
-        bench.raft.propose_configuration(AddVoter("e", "e:8300"))
+        bench.reconfigure(AddVoter("e", "e:8300"))
     bench.ack("b").ack("c")
-    bench.raft.propose_configuration(AddVoter("e", "e:8300"))
+    bench.reconfigure(AddVoter("e", "e:8300"))
 
 
 def test_4_1_membership_change_is_refused_until_an_entry_of_the_leaders_term_is_committed() -> None:
     bench = Bench().lead(settle=False)
     with pytest.raises(RetryError, match="term"):
-        bench.raft.propose_configuration(AddVoter("d", "d:8300"))
+        bench.reconfigure(AddVoter("d", "d:8300"))
     with pytest.raises(NotLeaderError):
-        Bench().raft.propose_configuration(AddVoter("d", "d:8300"))
+        Bench().reconfigure(AddVoter("d", "d:8300"))
 
 
 def test_4_2_1_server_cannot_become_a_voter_before_it_replicates_the_log() -> None:
     bench = Bench().lead()
     with pytest.raises(RetryError, match="d does not follow the log yet"):
-        bench.raft.propose_configuration(AddVoter("d", "d:8300"))
-    bench.raft.propose_configuration(AddNonVoter("d", "d:8300"))
+        bench.reconfigure(AddVoter("d", "d:8300"))
+    bench.reconfigure(AddNonVoter("d", "d:8300"))
     bench.ack("b").ack("c")
     with pytest.raises(RetryError, match="d does not follow the log yet"):
-        bench.raft.propose_configuration(AddVoter("d", "d:8300"))
+        bench.reconfigure(AddVoter("d", "d:8300"))
     bench.ack("d")
-    bench.raft.propose_configuration(AddVoter("d", "d:8300"))
+    bench.reconfigure(AddVoter("d", "d:8300"))
     bench.ack("b").ack("c")
-    bench.raft.propose_configuration(AddVoter("b", "moved:8300"))
+    bench.reconfigure(AddVoter("b", "moved:8300"))
 
 
 @pytest.mark.parametrize("change", [RemoveServer("b"), DemoteVoter("b"), RemoveServer("a")])
@@ -152,9 +152,9 @@ def test_removing_a_voter_is_refused_if_quorum_would_need_a_server_with_an_empty
     """
     bench = Bench().lead(settle=False).ack("b")
     with pytest.raises(RetryError, match=f"without the vote of {change.id}, a majority needs servers that do not"):
-        bench.raft.propose_configuration(change)
+        bench.reconfigure(change)
     bench.ack("c")
-    bench.raft.propose_configuration(change)
+    bench.reconfigure(change)
 
 
 def test_4_2_1_a_nonvoter_gets_entries_but_does_not_count_for_their_commit() -> None:
@@ -169,7 +169,7 @@ def test_4_2_1_a_nonvoter_gets_entries_but_does_not_count_for_their_commit() -> 
 
 def test_4_2_1_new_server_that_rejects_the_probe_is_sent_the_whole_log() -> None:
     bench = Bench().lead()
-    bench.raft.propose_configuration(AddNonVoter("n", "n:8300"))
+    bench.reconfigure(AddNonVoter("n", "n:8300"))
     bench.forget()
     bench.raft.step(AppendReply("n", "a", 2, False, 0, 1, 0, 0))
     (probe,) = [message for message in bench.take(AppendRequest) if message.to == "n"]
@@ -178,7 +178,7 @@ def test_4_2_1_new_server_that_rejects_the_probe_is_sent_the_whole_log() -> None
 
 def test_4_2_2_a_leader_that_removes_itself_leads_until_that_is_committed_without_counting_itself() -> None:
     bench = Bench().lead()
-    bench.raft.propose_configuration(RemoveServer("a"))
+    bench.reconfigure(RemoveServer("a"))
     bench.ack("b")
     assert (bench.raft.role, bench.raft.commit_index) == (RaftRole.LEADER, 2)
     bench.ack("c")
@@ -205,7 +205,7 @@ def test_4_2_2_a_server_whose_removal_is_not_committed_may_campaign() -> None:
 
 def test_a_removed_server_is_told_of_its_removal_and_then_forgotten() -> None:
     bench = Bench().lead()
-    bench.raft.propose_configuration(RemoveServer("c"))
+    bench.reconfigure(RemoveServer("c"))
     assert "c" in [message.to for message in bench.take(AppendRequest)]
     bench.ack("b")
     assert bench.raft.commit_index == 3
@@ -213,7 +213,7 @@ def test_a_removed_server_is_told_of_its_removal_and_then_forgotten() -> None:
     bench.tick()
     assert "c" not in bench.raft.progress()
     bench = Bench().lead()
-    bench.raft.propose_configuration(RemoveServer("c"))
+    bench.reconfigure(RemoveServer("c"))
     bench.ack("b")
     for _ in range(10):
         bench.tick().drain()
@@ -226,7 +226,7 @@ def test_removing_a_voter_commits_entries_that_the_smaller_quorum_already_has() 
     bench.raft.propose([b"x"])
     bench.drain()
     assert bench.raft.commit_index == 2
-    bench.raft.propose_configuration(RemoveServer("b"))
+    bench.reconfigure(RemoveServer("b"))
     assert bench.raft.commit_index == 3
 
 
@@ -294,7 +294,7 @@ def test_3_10_lagging_transfer_target_is_caught_up_first_while_proposals_are_ref
     with pytest.raises(OverloadedError):
         bench.raft.propose([b"y"])
     with pytest.raises(RetryError):
-        bench.raft.propose_configuration(AddVoter("d", "d:8300"))
+        bench.reconfigure(AddVoter("d", "d:8300"))
     bench.ack("b")
     assert bench.take(TimeoutNow) == [TimeoutNow("a", "b", 2)]
 
@@ -352,12 +352,12 @@ def test_leadership_transfer_is_refused_in_a_single_server_cluster() -> None:
 
 def test_transfer_target_must_be_a_voter_and_cannot_be_demoted_during_the_transfer() -> None:
     bench = Bench().lead()
-    bench.raft.propose_configuration(DemoteVoter("b"))
+    bench.reconfigure(DemoteVoter("b"))
     with pytest.raises(CallerError, match="not a voter"):
         bench.raft.transfer_leadership("b")
     bench.raft.transfer_leadership("c")
     with pytest.raises(RetryError, match="being transferred"):
-        bench.raft.propose_configuration(DemoteVoter("c"))
+        bench.reconfigure(DemoteVoter("c"))
 
 
 # ---- settings

@@ -42,7 +42,7 @@ def test_a_leader_elected_by_others_replicates_its_no_op_while_its_own_disk_sync
 
 def test_the_last_contact_of_a_new_member_starts_at_the_tick_of_its_addition() -> None:
     raft = Bench().lead().tick(3).raft
-    raft.propose_configuration(AddNonVoter("d", "d:8300"))
+    raft.propose_configuration(AddNonVoter("d", "d:8300"), lambda voters: None)
     assert raft.progress()["d"].last_contact == 3
 
 

@@ -68,7 +68,7 @@ def test_a_candidate_that_lost_the_election_knows_no_leader_and_follows_the_winn
 
 def test_a_leader_whose_removal_is_committed_knows_no_leader() -> None:
     bench = Bench().lead()
-    bench.raft.propose_configuration(RemoveServer("a"))
+    bench.reconfigure(RemoveServer("a"))
     bench.ack("b").ack("c")
     assert (bench.raft.role, bench.raft.leader_id) == (RaftRole.FOLLOWER, "")
 
@@ -107,14 +107,14 @@ def test_server_absent_from_an_uncommitted_configuration_campaigns_only_if_it_wa
 
 def test_the_address_of_a_voter_can_change_although_it_does_not_answer() -> None:
     bench = Bench().lead(settle=False).ack("b")
-    assert bench.raft.propose_configuration(AddVoter("c", "elsewhere:8300")) == 3
+    assert bench.reconfigure(AddVoter("c", "elsewhere:8300")) == 3
 
 
 def test_a_voter_with_only_the_first_entry_counts_for_the_quorum_after_a_removal() -> None:
     bench = Bench().lead(settle=False).ack("b")
     with pytest.raises(RetryError):
-        bench.raft.propose_configuration(RemoveServer("b"))
-    assert bench.ack("c", index=1).raft.propose_configuration(RemoveServer("b")) == 3
+        bench.reconfigure(RemoveServer("b"))
+    assert bench.ack("c", index=1).reconfigure(RemoveServer("b")) == 3
 
 
 def test_a_leader_refuses_to_transfer_leadership_to_itself_and_says_why() -> None:
@@ -189,7 +189,7 @@ def test_an_empty_log_is_not_taken_for_a_peers_json_recovery_that_a_leader_must_
 def test_membership_change_is_refused_before_the_first_commit_and_during_a_transfer() -> None:
     bench = Bench().lead(settle=False)
     with pytest.raises(RetryError, match=r"^the leader has not committed an entry of its term yet$"):
-        bench.raft.propose_configuration(RemoveServer("c"))
+        bench.reconfigure(RemoveServer("c"))
     bench.ack("b").raft.transfer_leadership("b")
     with pytest.raises(RetryError, match=r"^leadership is being transferred$"):
-        bench.raft.propose_configuration(RemoveServer("c"))
+        bench.reconfigure(RemoveServer("c"))

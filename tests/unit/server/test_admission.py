@@ -67,7 +67,7 @@ async def test_a_leader_adds_no_new_server_while_gossip_also_has_a_server_of_ano
 
 async def test_a_leader_outside_the_configuration_is_accepted_once_it_becomes_reachable(cluster: Cluster) -> None:
     leader, away = await cluster.lose_a_follower()
-    may_follow, away_id = leader.raft.peers.may_follow, cluster._configs[away].node_id
+    may_follow, away_id = leader.may_follow, cluster._configs[away].node_id
     for _ in range(2):
         assert not may_follow(away_id)
         await asyncio.sleep(10)
@@ -84,7 +84,7 @@ async def test_a_non_member_candidate_is_ignored_at_first_and_then_accepted_for_
     await cluster.start_voters()
     voter, candidate, _ = cluster.running
     await until(lambda: all(each.consensus.store.timeline.origin for each in cluster.running), "all know their origin")
-    may_follow, tick_seconds = voter.raft.peers.may_follow, voter.raft.tick_seconds
+    may_follow, tick_seconds = voter.may_follow, voter.raft.tick_seconds
     assert not may_follow(candidate.config.node_id)
     await asyncio.sleep((2 * ELECTION_TICKS << DOUBLINGS_MAX) * tick_seconds)
     assert may_follow(candidate.config.node_id)

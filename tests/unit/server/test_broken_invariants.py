@@ -19,7 +19,7 @@ LOG = logging.getLogger("test")
 @pytest.fixture
 def raft() -> Mock:
     configuration = Configuration((Server("s2", "10.0.0.2:8300", False),))
-    return Mock(core=Mock(configuration=configuration, propose_configuration=Mock(side_effect=InvariantError)))
+    return Mock(core=Mock(configuration=configuration), propose_configuration=Mock(side_effect=InvariantError))
 
 
 async def test_a_leader_task_that_raises_invariant_error_is_not_retried() -> None:

@@ -113,9 +113,8 @@ async def test_a_server_of_another_cluster_at_a_voters_former_address_does_not_r
         return server == info
 
     async with leading(StateMachine(Store()), write, {"s2": moved, "y2": stranger}, may_join=is_ours) as (loop, _):
-        core: Any = loop._raft.core
-        core.configuration, core.propose_configuration = ours, changes.append
-        loop._raft.wake = lambda: None  # type: ignore[method-assign]
+        raft: Any = loop._raft
+        raft.core.configuration, raft.propose_configuration = ours, changes.append
         await asyncio.wait_for(registered.wait(), 10.0)
     assert changes == [AddVoter("s2-id", "10.0.0.12:8300")]
 

@@ -6,7 +6,7 @@ None of them is forgotten when a question fails.
 import logging
 from collections.abc import Callable
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
@@ -15,8 +15,6 @@ from pyconsul.raft.messages import ReadState
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.health.own_health import ServerHealth
-from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.read_rounds import WAIT_SECONDS_MAX, ReadRounds
 from pyconsul.system.clock import SystemClock, seeded_random
 from tests.kit.virtual_time import until
@@ -48,11 +46,10 @@ class Raft:
 
 def site(hold_seconds: float = 5.0) -> tuple[Raft, Consensus, dict[str, ReadMeta | PyconsulError]]:
     raft = Raft()
-    leader = Expiry(SystemClock(), logging.getLogger("test"), cast(Any, None), cast(Any, None), 10.0)
-    health = ServerHealth(raft, SystemClock(), logging.getLogger("test"))
-    consensus = Consensus(
-        cast(RaftLoop, raft), health, leader, None, SystemClock(), seeded_random(1), hold_seconds, lambda _: None
-    )
+    clock, logger = SystemClock(), logging.getLogger("test")
+    config = SimpleNamespace(rpc_hold_seconds=hold_seconds, session_ttl_min_seconds=10.0, acl_default_policy="")
+    health = ServerHealth(raft, clock, logger)
+    consensus = Consensus(config, raft, health, None, None, lambda _: None, clock, seeded_random(1), logger)
     return raft, consensus, {}
 
 

@@ -40,9 +40,9 @@ async def test_each_cause_of_not_being_ready_is_reported(cluster: Cluster, monke
     await until_readiness(follower, "")
 
     with monkeypatch.context() as patch:
-        patch.setattr(follower.raft, "receive", lambda payloads: None)
+        patch.setattr(follower.raft, "_receive", lambda payloads: None)
         assert await why_not_ready(follower, "") in (readiness.UNCONFIRMED, readiness.NO_LEADER)
-        patch.setattr(other.raft, "receive", lambda payloads: None)
+        patch.setattr(other.raft, "_receive", lambda payloads: None)
         assert await why_not_ready(leader, "") in (readiness.NO_QUORUM, readiness.NO_LEADER)
 
 

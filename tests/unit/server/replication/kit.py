@@ -24,7 +24,7 @@ from pyconsul.config.setting import default
 from pyconsul.raft import messages
 from pyconsul.raft.messages import AnyMessage, Configuration
 from pyconsul.server.config import ELECTION_TICKS, ServerConfig
-from pyconsul.server.replication import startup
+from pyconsul.server.replication import raft_loop, startup
 from pyconsul.server.replication.disk_writer import DiskWriter, Item
 from pyconsul.server.replication.raft_loop import RaftListener, RaftLoop
 from pyconsul.server.replication.recovery import open_storage, recover, replay_log
@@ -155,10 +155,14 @@ class _Writer(DiskWriter):
 
 
 class Listener(RaftListener):
-    """Ignores all but a failure. A test replaces the methods that it wants to observe."""
+    """Allows everything, and ignores all but a failure and a full disk. A test replaces the methods that it needs."""
 
-    def __init__(self, failed: Callable[[BaseException], None]) -> None:
+    def __init__(self, failed: Callable[[BaseException], None], disk_full_changed: Callable[[bool], None]) -> None:
         self.failed = failed
+        self.disk_full_changed = disk_full_changed
+
+    def may_follow(self, server_id: str) -> bool:
+        return True
 
 
 class Replica:
@@ -180,7 +184,7 @@ class Replica:
     # Lifecycle
 
     def open(self, skip: tuple[str, ...] = ()) -> None:
-        """Wires the parts as ConsensusServer does."""
+        """Wires the parts as ``open_consensus_server`` does."""
         self.process = clock = _Process(self.cluster.runtime, self.id, 1.0, lambda: 0.0, self)
         self.disk, self.executor = Thread(self), Thread(self)
         clock.loop = loop = _Loop(self)
@@ -194,19 +198,17 @@ class Replica:
             stored = self.run(startup.open_stored(config, clock, seeded_random(ord(self.id)), LOGGER, _find_none))
         loop.is_starting = False
         self.storage, machine, self.core, applier, _ = stored
-        writer = _Writer(
-            self.storage, loop, self.core.stored, lambda error: self.raft.fail(error), lambda full: self.on_full(full)
-        )
-        writer.start_in(self.disk)
         self.connections: set[str] = set()
         self.transport = SimpleNamespace(send=self.cluster.send, keep_only=partial(setattr, self, "connections"))
-        self.snapshots = Snapshotter(self.storage, LOGGER, self.timing, clock)
         self.metrics = Metrics()
-        self.listener = Listener(self.failures.append)
-        self.raft: RaftLoop = self.call(
-            RaftLoop, self.core, machine, writer, self.transport, self.snapshots, clock, LOGGER, TICK,
-            applier, self.listener, self.metrics,
-        )  # fmt: skip
+        with mock.patch.object(raft_loop, "DiskWriter", _Writer):
+            self.raft: RaftLoop = self.call(
+                RaftLoop, self.core, machine, self.storage, self.transport, clock, LOGGER, TICK, applier, self.metrics
+            )
+        self.raft.writer.start_in(self.disk)
+        self.snapshots = self.call(Snapshotter, self.raft, self.storage, LOGGER, self.timing, clock)
+        self.listener = Listener(self.failures.append, lambda full: self.on_full(full))
+        self.raft.attach(self.listener, self.snapshots)
         self.on_full = self.raft.set_disk_full
 
     def start(self) -> None:

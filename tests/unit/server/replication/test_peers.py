@@ -11,7 +11,7 @@ from tests.unit.server.replication.kit import Replica, ReplicaSet, address
 
 
 def change(leader: Replica, what: MembershipChange) -> None:
-    leader.call(leader.core.propose_configuration, what)
+    leader.call(leader.raft.propose_configuration, what)
     leader.call(leader.raft.wake)
 
 
@@ -38,7 +38,7 @@ def test_a_non_members_message_is_ignored_while_there_is_a_leader_or_if_it_is_of
     for each in (leader, follower):
         each.raft.peers.known_addresses.update(gossiped="g:8300")
         each.receive(later_term("gossiped", each.id))
-    follower.raft.peers.may_follow = lambda server_id: False
+    follower.listener.may_follow = lambda server_id: False
     cluster.isolate(follower)
     cluster.until(lambda: not follower.core.leader_id)
     follower.receive(later_term("gossiped", follower.id))

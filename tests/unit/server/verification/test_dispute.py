@@ -141,7 +141,7 @@ async def test_a_repair_fails_if_the_servers_to_copy_from_have_an_unresolved_sta
         corrupt(each)
         await leader.operators.verify()
     repair = quarantined.verifier.repair
-    repair.start()
+    repair.start(lambda: pytest.fail("the repair has succeeded"))
     await until(lambda: not repair.is_running, "the end of the repair")
     assert "without a majority" in repair.error and repair.is_quarantined and not leader.raft.out_of_service
 

@@ -41,7 +41,7 @@ async def test_the_last_voter_in_service_is_neither_removed_nor_demoted_but_the_
             await leader.operators.remove_peer(id_, address)
     for change in (RemoveServer, DemoteVoter):
         with pytest.raises(CallerError, match=REFUSAL):
-            core.propose_configuration(change(core.id))
+            leader.raft.propose_configuration(change(core.id))
     await leader.operators.remove_peer(quarantined.config.node_id, "")
     assert core.voters == (core.id,)
 
