@@ -43,6 +43,7 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
         bootstrap_entries=tuple(bootstrap_entries(config)),
         replicates_tokens=config.acl.enable_token_replication,
         initial_management=config.acl.tokens.initial_management if config.acl.enabled else None,
+        acl_default_policy=config.acl.default_policy if config.acl.enabled else "",
         autopilot={
             "CleanupDeadServers": autopilot.cleanup_dead_servers,
             "LastContactThreshold": format_seconds(autopilot.last_contact_threshold_seconds),
