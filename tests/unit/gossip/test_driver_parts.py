@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import logging
 import socket
 import threading
 from pathlib import Path
@@ -9,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from pyconsul.errors import ConfigError, PeerError
-from pyconsul.gossip.context import AppendToSnapshot
+from pyconsul.gossip.context import AppendToSnapshot, WriteLog
 from pyconsul.gossip.foreign import server_refusal
 from pyconsul.gossip.member import FAILED, LEFT, NONE, Member
 from pyconsul.gossip.pool.config import address_filter, lan_merge_check, wan_merge_check
-from pyconsul.gossip.pool.rate_limited_log import RateLimitedLog, printable
+from pyconsul.gossip.pool.pool_log import PoolLog, printable
 from pyconsul.gossip.pool.resolve import resolve, with_default_port
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.gossip.pool.snapshot_writer import RecordWriter
@@ -30,27 +31,29 @@ class FixedClock(SystemClock):
         return self.time
 
 
-def test_rate_limited_log_reports_the_number_of_suppressed_lines() -> None:
+def test_pool_log_reports_the_number_of_suppressed_invalid_messages(caplog: pytest.LogCaptureFixture) -> None:
     clock = FixedClock()
-    lines: list[str] = []
-    log = RateLimitedLog(clock, lines.append, interval=10.0)
+    log = PoolLog(clock, logging.getLogger("test"), "lan")
     for _ in range(4):
-        log("bad")
+        log.bad("bad")
     clock.time += 11
-    log("worse")
-    log("worst")
-    assert lines == ["bad", "worse (3 more were not logged)"]
+    log.bad("worse")
+    log.bad("worst")
+    assert caplog.messages == ["bad", "worse (3 more were not logged)"]
 
 
-def test_rate_limited_log_allows_a_burst_of_lines() -> None:
+def test_pool_log_allows_a_burst_of_the_cores_lines_for_each_logger(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul.gossip.pool.pool_log.LINES_MAX", 2)
     clock = FixedClock()
-    lines: list[str] = []
-    log = RateLimitedLog(clock, lines.append, interval=10.0, burst=2)
+    log = PoolLog(clock, logging.getLogger("test"), "lan")
     for number in range(5):
-        log(f"{number}")
+        log.core(WriteLog(logger="serf", level=logging.ERROR, text=f"{number}"))
+    log.core(WriteLog(logger="memberlist", level=logging.ERROR, text="other"))
     clock.time += 10
-    log("later")
-    assert lines == ["0", "1", "later (3 more were not logged)"]
+    log.core(WriteLog(logger="serf", level=logging.ERROR, text="later"))
+    assert caplog.messages == ["0", "1", "other", "later (3 more were not logged)"]
 
 
 def test_log_lines_hold_no_control_characters() -> None:

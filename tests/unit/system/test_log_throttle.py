@@ -16,6 +16,11 @@ def test_suppressed_messages_do_not_prolong_the_interval() -> None:
     assert [now for now in (0, 1, 9, 10, 19, 25, 34, 35) if throttle.allows(now=now)] == [0, 10, 25, 35]
 
 
+def test_a_burst_is_counted_from_the_first_message_of_an_interval() -> None:
+    throttle = LogThrottle(10, burst=2)
+    assert [now for now in (0, 8, 9, 10, 11, 19, 20) if throttle.allows(now=now)] == [0, 8, 10, 11, 20]
+
+
 def test_each_subject_has_an_interval_of_its_own() -> None:
     throttle = LogThrottle(10)
     assert throttle.allows("a", now=0) and throttle.allows("b", now=5)
