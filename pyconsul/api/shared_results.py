@@ -11,13 +11,12 @@ from contextlib import aclosing
 from pyconsul.api.body_format import BodyFormat
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response, StreamedResponse
-from pyconsul.state.cache import ENTRY_BYTES
-from pyconsul.state.store import Store
+from pyconsul.state.single_version_cache import SingleVersionCache
 from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import TimeSlices
 
 BYTES_MAX = 16 * 1024 * 1024
-"""The size limit for all shared results together. When it would be exceeded, all results are dropped."""
+"""The size limit for all shared results together. When it would be exceeded, the oldest results are dropped."""
 COLLECTED_BYTES_MAX = BYTES_MAX
 """The size up to which a streamed response is buffered for sharing.
 
@@ -50,37 +49,33 @@ Buffering would delay a lone watcher, and a slow one would keep the whole respon
 """
 
 
-class SharedResults:
-    """A cache of the results of blocking queries, by request and permissions, valid until the state changes."""
+class SharedResults(SingleVersionCache[SharedResult]):
+    """A cache of the results of blocking queries, by request and permissions, which also buffers streamed responses.
 
-    __slots__ = ("_applied_index", "_collecting", "_collecting_bytes", "_epoch", "_results", "_time_slices", "size")
+    The version of a result is the store's epoch and applied index.
+    """
+
+    __slots__ = ("_collecting", "_collecting_bytes", "_time_slices")
 
     def __init__(self, clock: Clock) -> None:
-        self._results: dict[Hashable, SharedResult] = {}
-        self.size = self._applied_index = self._collecting_bytes = 0
-        self._epoch: object = None
+        super().__init__(BYTES_MAX, share=1)
         self._collecting: set[asyncio.Task[None]] = set()
+        self._collecting_bytes = 0
         self._time_slices = TimeSlices(clock)
         """A share of the event loop that belongs to no connection, so that a stalled client cannot delay the others."""
 
-    def find(self, store: Store, key: Hashable) -> SharedResult | None:
-        if store.applied_index != self._applied_index or store.epoch is not self._epoch:
-            self._applied_index, self._epoch = store.applied_index, store.epoch
-            self._clear()
-        return self._results.get(key)
-
-    def put(self, key: Hashable, result: SharedResult) -> None:
-        """Stores a result. Call it right after a miss in ``find``, before the state can change."""
-        self._count(ENTRY_BYTES + len(repr(key)) + (len(result.response.body) if result.response else 0))
-        self._results[key] = result
+    def add(self, key: Hashable, version: Hashable, result: SharedResult) -> None:
+        """Stores a result, with the size of its key and body."""
+        self.put(key, version, result, len(repr(key)) + (len(result.response.body) if result.response else 0))
 
     @property
     def may_collect(self) -> bool:
         return len(self._collecting) < COLLECTING_MAX
 
     def collect(
-        self, index: int, stream: StreamedResponse, body_format: BodyFormat, is_filtered: Callable[[], bool]
-    ) -> SharedResult:
+        self, key: Hashable, version: Hashable, index: int, stream: StreamedResponse, body_format: BodyFormat,
+        is_filtered: Callable[[], bool],
+    ) -> SharedResult:  # fmt: skip
         """Starts buffering a streamed response in the background, and returns the result that will hold it.
 
         ``is_filtered`` is called at the end of the stream, to learn whether the ACL filter removed anything.
@@ -97,7 +92,8 @@ class SharedResults:
             if chunks:
                 result.response = Response(stream.status, body_format.whole(chunks), stream.head, stream.is_json)
                 result.filtered_by_acls = is_filtered()
-                self._count(len(result.response.body))
+                if self.find(key, version) is result:
+                    self.add(key, version, result)  # Its size is known only now.
 
         task = result.collecting = asyncio.get_running_loop().create_task(run())
         self._collecting.add(task)
@@ -121,12 +117,3 @@ class SharedResults:
         finally:
             self._collecting_bytes -= size
         return chunks
-
-    def _count(self, size: int) -> None:
-        if self.size + size > BYTES_MAX:
-            self._clear()
-        self.size += size
-
-    def _clear(self) -> None:
-        self._results.clear()
-        self.size = 0

@@ -2,7 +2,7 @@
 
 from collections.abc import Hashable
 
-from pyconsul.state.cache import Cache
+from pyconsul.state.cache import SHARE_MAX, Cache
 
 
 class SingleVersionCache[V](Cache[V]):
@@ -10,8 +10,8 @@ class SingleVersionCache[V](Cache[V]):
 
     __slots__ = ("_version",)
 
-    def __init__(self, bytes_max: int) -> None:
-        super().__init__(bytes_max)
+    def __init__(self, bytes_max: int, share: int = SHARE_MAX) -> None:
+        super().__init__(bytes_max, share)
         self._version: Hashable = None
 
     def put(self, key: Hashable, version: Hashable, value: V, size: int) -> None:

@@ -13,6 +13,7 @@ from pyconsul.api.router import Router
 from pyconsul.api.shared_results import SharedResults
 from pyconsul.rpc.consul.endpoints import ALL_ROUTES
 from pyconsul.state.acl import AclTables
+from pyconsul.state.cache import Cache
 from pyconsul.state.kv import KVTable
 from pyconsul.state.tombstones import Tombstones
 from pyconsul.state.watch import Watches
@@ -95,7 +96,8 @@ BUGS = {
     "a folder misses the delete of all keys":
         (KVTable, "_cleared_up_to", property(lambda _: 0, lambda *_: None), "keys", "/v1/kv/a/?recurse", ASLEEP),
     "a shared result outlives a write":
-        (SharedResults, "_clear", lambda self: None, "keys", "/v1/kv/?recurse", OUTDATED),
+        (SharedResults, "find", lambda self, key, _: Cache.find(self, key, self._version),
+         "keys", "/v1/kv/?recurse", OUTDATED),
     "a query that went with its session has index 1":
         (GetQuery, "respond", ListQuery.respond, "sessions", "/v1/query/QUERY", FALLEN),
     "checks miss their node's metadata":
