@@ -68,8 +68,7 @@ class HistoryPager:
                 assert page.data is not None
                 path = self._files.write(page.data)
                 weakref.finalize(page, self._unused.append, path).atexit = False
-                page.load = partial(self._files.read, path, page.size)
-                page.data = None
+                page.source = partial(self._files.read, path, page.size)
             self._is_failing = False
         except StorageError as error:
             if not self._is_failing:

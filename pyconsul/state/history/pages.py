@@ -114,17 +114,16 @@ class HistorySegment:
 class Page(HistorySegment):
     """A compressed segment of the key history, in memory or on disk.
 
-    Once the page is on disk, ``data`` is None and the callback ``load`` reads it. Another thread sets both attributes,
-    ``load`` first. The page also keeps two bytes of each key's hash, so that a search for one key skips most pages.
+    ``source`` is the page's data. Once the page is on disk, another thread replaces it by a function that reads the
+    file. The page also keeps two bytes of each key's hash, so that a search for one key skips most pages.
     """
 
-    __slots__ = ("__weakref__", "_checksum", "_hashes", "data", "load")
+    __slots__ = ("__weakref__", "_checksum", "_hashes", "source")
 
     def __init__(self, changes: Sequence[Change], data: bytes | None = None) -> None:
         super().__init__(changes)
         data = zlib.compress(_encode(changes), _COMPRESSION_LEVEL) if data is None else data
-        self.data: bytes | None = data
-        self.load: Callable[[], bytes] | None = None
+        self.source: bytes | Callable[[], bytes] = data
         self.size = len(data)
         self._checksum = zlib.crc32(data)
         self._hashes = array("H", sorted({zlib.crc32(change.key) & 0xFFFF for change in changes}))
@@ -144,6 +143,11 @@ class Page(HistorySegment):
             return page
         return Page(changes, data) if changes else None
 
+    @property
+    def data(self) -> bytes | None:
+        """The page's compressed data while it is in memory, otherwise None."""
+        return None if callable(source := self.source) else source
+
     def may_have(self, key: bytes) -> bool:
         wanted = zlib.crc32(key) & 0xFFFF
         at = bisect_left(self._hashes, wanted)
@@ -154,16 +158,16 @@ class Page(HistorySegment):
 
         Raises DiskFullError if too many files are open.
         """
-        data = self.data
-        if data is None and not self.damage:
-            assert self.load is not None
-            try:
-                data = self.load()
-            except DiskFullError:
-                raise
-            except StorageError as error:
-                self.damage = str(error)
-        if data is not None and zlib.crc32(data) != self._checksum:
+        if self.damage:
+            return None
+        try:
+            data = source() if callable(source := self.source) else source
+        except DiskFullError:
+            raise
+        except StorageError as error:
+            self.damage = str(error)
+            return None
+        if zlib.crc32(data) != self._checksum:
             self.damage = "its checksum is wrong"
         return None if self.damage else data
 

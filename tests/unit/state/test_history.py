@@ -143,7 +143,7 @@ def test_history_never_returns_a_wrong_value_and_reports_its_gaps(
         for command, is_restarted in steps:
             if command == "damage":
                 if pages := [page for page in server.store.history.pages if page.size]:
-                    data.draw(st.sampled_from(pages)).data = b"garbage"
+                    data.draw(st.sampled_from(pages)).source = b"garbage"
                 continue
             if isinstance(command, c.HistoryExclude):
                 command = msgspec.structs.replace(command, at=server.now + HOUR)
