@@ -66,10 +66,7 @@ RENEW_SESSION_IF = Method[PreconditionArgument, Session | None]("session.renew-i
 """The optimistic forms of ``APPLY`` and ``RENEW_SESSION``. They give NotAppliedError if the precondition fails."""
 
 LINEAGE = Method[None, Lineage | None]("status.lineage", FORMAT_7)
-"""Returns the server's lineage. The result is None while the server replays its log and does not know the lineage yet.
-
-A server of 0.7.0 also returns None while it waits to learn whether a recovery has left it out.
-"""
+"""Returns the server's lineage, or None while the server replays its log and does not know the lineage yet."""
 
 RaftRow = tuple[str, str, str, bool, str, bool, int]
 """The fields of a RaftPeer."""
