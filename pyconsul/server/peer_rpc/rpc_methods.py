@@ -66,10 +66,7 @@ RENEW_SESSION_IF = Method[PreconditionArgument, Session | None]("session.renew-i
 """The optimistic forms of ``APPLY`` and ``RENEW_SESSION``. They give NotAppliedError if the precondition fails."""
 
 LINEAGE = Method[None, Lineage | None]("status.lineage", FORMAT_7)
-"""Returns the server's lineage. The result is None while the server replays its log and does not know the lineage yet.
-
-A server of 0.7.0 also returns None while it waits to learn whether a recovery has left it out.
-"""
+"""Returns the server's lineage, or None while the server replays its log and does not know the lineage yet."""
 
 RaftRow = tuple[str, str, str, bool, str, bool, int]
 """The fields of a RaftPeer."""
@@ -214,9 +211,9 @@ class RpcPool:
         return [each.connection for each in clients if each is not None and each.connection is not None]
 
     def _add(self, clients: dict[str, RpcClient], address: str) -> RpcClient:
-        client = clients[address] = RpcClient(address, self._dialler)
-        client.on_redial = partial(self._replace, clients)
-        client.on_large_call = self._note_speed
+        client = clients[address] = RpcClient(
+            address, self._dialler, on_redial=partial(self._replace, clients), on_large_call=self._note_speed
+        )
         return client
 
     def _note_speed(self, size: int, seconds: float) -> None:
