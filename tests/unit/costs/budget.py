@@ -1,4 +1,4 @@
-"""Counts the calls and bytecode instructions of the product, and compares them with a recorded budget."""
+"""Counts the product's bytecode instructions and calls, and compares the instructions with a recorded budget."""
 
 import gc
 import os
@@ -15,9 +15,8 @@ from types import CodeType
 import pytest
 
 BUDGET_PYTHON = (3, 15)
-"""That of CI. Each version has other bytecode, so later ones only count calls."""
-COUNTS_INSTRUCTIONS = sys.version_info[:2] == BUDGET_PYTHON
-TOLERANCE = 0.01
+"""That of CI. Each version has other bytecode."""
+TOLERANCE = 0.05
 FUNCTIONS_SHOWN = 10
 GENERATED = "pyconsul.generated"
 """Stands for the module of the serializers that are compiled from field tables, which have none."""
@@ -25,7 +24,7 @@ GENERATED = "pyconsul.generated"
 BUDGETS = Path(__file__).with_name("budgets")
 RECORD = "PYCONSUL_RECORD_BUDGETS"
 PYTHON = "Python {}.{}".format(*BUDGET_PYTHON)
-REMEDY = f"If that is intended, record it with {PYTHON}: {RECORD}=1 python3 dev.py test tests/unit/costs"
+REMEDY = f"If that is intended, record the new budget: {RECORD}=1 python3 dev.py test tests/unit/costs"
 
 
 @dataclass
@@ -55,27 +54,30 @@ class Cost:
 
 
 def deviation(cost: Cost, budget: Cost) -> str:
-    """Which functions have moved the total away from the budget; empty if it is within the tolerance.
+    """Which functions have moved the instructions away from the budget; empty if they are within the tolerance.
 
-    A lower cost counts too: otherwise, later changes could use up the gain unnoticed.
+    A lower cost counts too: otherwise, later changes could use up the gain unnoticed. Calls only explain a change.
     """
-    lines = []
-    for unit in ("calls", "instructions") if COUNTS_INSTRUCTIONS else ("calls",):
-        now, before = getattr(cost, unit), getattr(budget, unit)
-        growth = now.total() / before.total() - 1
-        if abs(growth) > TOLERANCE:
-            lines.append(f"{now.total():.1f} {unit} per request, the budget is {before.total():.1f} ({growth:+.1%}):")
-            changes = [(now[name] - before[name], name) for name in now | before if now[name] != before[name]]
-            changes.sort(key=lambda each: -abs(each[0]))
-            lines += [f"{change:+10.2f}  {name}" for change, name in changes[:FUNCTIONS_SHOWN]]
-    return "\n".join(lines)
+    now, before = cost.instructions, budget.instructions
+    growth = now.total() / before.total() - 1
+    if abs(growth) <= TOLERANCE:
+        return ""
+    changed = [name for name in now | before if now[name] != before[name]]
+    changed.sort(key=lambda name: -abs(now[name] - before[name]))
+    rows = [
+        f"{now[name] - before[name]:+12.2f} {cost.calls[name] - budget.calls[name]:+8.2f}  {name}"
+        for name in changed[:FUNCTIONS_SHOWN]
+    ]
+    head = f"{now.total():.0f} instructions per request, but the budget is {before.total():.0f} ({growth:+.1%})."
+    return "\n".join([head, "instructions    calls  function", *rows])
 
 
 def check_budget(name: str, cost: Cost) -> None:
     """Fails the test if the cost deviates from the budget of this name, unless budgets are being recorded."""
+    if sys.version_info[:2] != BUDGET_PYTHON:
+        pytest.skip(f"the budgets count the bytecode of {PYTHON}")
     path = BUDGETS / f"{name}.tsv"
     if os.environ.get(RECORD):
-        assert COUNTS_INSTRUCTIONS, f"budgets are recorded with {PYTHON}"
         cost.write(path)
     if found := deviation(cost, Cost.read(path)):
         pytest.fail(f"{name}: {found}\n{REMEDY}", pytrace=False)

@@ -44,7 +44,7 @@ async def wake(deployment, watchers):
     ("kind", "role"),
     [("get", "leader"), ("get", "follower"), ("put", "leader"), ("put", "follower"), ("woken_query", "leader")],
 )
-async def test_the_calls_and_instructions_of_a_forwarded_request_match_its_budget(deployment, kind, role):
+async def test_the_instructions_of_a_forwarded_request_match_its_budget(deployment, kind, role):
     deployment.use(role)
     watchers = [await deployment.connect(AGENT) for _ in range(WATCHERS if kind == "woken_query" else 0)]
     run_round = partial(wake, deployment, watchers) if watchers else getattr(deployment, kind)

@@ -61,4 +61,4 @@ async def test_the_disk_operations_and_catalog_writes_of_a_registration_match_it
             costs[name] = dict(Counter(steps))
     finally:
         await here.stop()
-    assert costs == BUDGETS
+    assert costs == BUDGETS, "if that is intended, edit BUDGETS in this file"

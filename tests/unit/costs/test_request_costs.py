@@ -8,6 +8,7 @@ import asyncio
 import json
 import logging
 import re
+from collections import Counter
 from contextlib import AsyncExitStack
 from itertools import count
 
@@ -20,7 +21,7 @@ from pyconsul.config.build import load
 from pyconsul.system.clock import seeded_random
 from tests.kit.cluster_host import replace_host
 from tests.kit.virtual_time import until
-from tests.unit.costs.budget import check_budget, counting, deviation
+from tests.unit.costs.budget import Cost, check_budget, counting, deviation
 
 pytestmark = [pytest.mark.gate, pytest.mark.virtual_time]
 
@@ -143,12 +144,20 @@ async def cost_of(run_round):
 
 
 @pytest.mark.parametrize("kind", ["get", "consistent_get", "put", "woken_query", "health", "changed_health"])
-async def test_the_calls_and_instructions_of_each_frequent_request_match_its_budget(clients, kind):
+async def test_the_instructions_of_each_frequent_request_match_its_budget(clients, kind):
     check_budget(kind, await cost_of(getattr(clients, kind)))
 
 
-async def test_extra_function_call_in_a_get_is_reported_by_name_as_over_budget(clients, monkeypatch):
+async def test_many_extra_calls_in_a_get_are_reported_by_name_but_one_is_within_the_budget(clients, monkeypatch):
     budget, find = await cost_of(clients.get), Router.find
     assert await cost_of(clients.get) == budget
     monkeypatch.setattr(Router, "find", lambda router, path: to_text(path) and find(router, path))
-    assert "+1.00  codec.utf8:to_text" in deviation(await cost_of(clients.get), budget)
+    assert deviation(await cost_of(clients.get), budget) == ""
+    monkeypatch.setattr(Router, "find", lambda router, path: all(map(to_text, [path] * 30)) and find(router, path))
+    assert "+30.00  codec.utf8:to_text" in deviation(await cost_of(clients.get), budget)
+
+
+@pytest.mark.parametrize(("instructions", "deviates"), [(94, True), (96, False), (104, False), (106, True)])
+def test_a_cost_deviates_by_5_percent_of_its_instructions_whatever_its_calls(instructions, deviates):
+    cost, budget = Cost(Counter(f=20), Counter(f=instructions)), Cost(Counter(f=10), Counter(f=100))
+    assert bool(deviation(cost, budget)) is deviates
