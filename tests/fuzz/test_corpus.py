@@ -35,7 +35,11 @@ def test_a_large_input_stays_within_the_limits_and_raises_nothing_unexpected(nam
 
 
 def test_every_target_has_inputs() -> None:
-    assert {path.parent.name for path in INPUTS} == set(TARGETS)
+    unmatched = sorted({path.parent.name for path in INPUTS} ^ set(TARGETS))
+    assert not unmatched, (
+        f"each of {unmatched} needs a function in TARGETS of tests/fuzz/targets.py, "
+        "and a folder with a valid input in tests/fuzz/corpus"
+    )
 
 
 def test_the_judge_reports_excess_work_excess_memory_and_unexpected_exceptions(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -39,7 +39,8 @@ def test_random_walks_apply_every_command_with_success() -> None:
         walk(number, succeeded)
         if len(succeeded) == len(COMMANDS):
             break
-    assert set(succeeded) == set(COMMANDS)
+    missed = sorted(command.__name__ for command in set(succeeded) ^ set(COMMANDS))
+    assert not missed, f"no walk applies {missed} with success: generate valid ones in tests/fuzz/random_commands.py"
 
 
 @pytest.mark.gate

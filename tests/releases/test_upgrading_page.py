@@ -82,4 +82,8 @@ def test_each_setting_that_begins_to_take_effect_is_a_listed_breaking_change(rel
     assert before
     obeyed = {name for name in now if has_effect(name, now) and not has_effect(name, before)}
     patterns = warned_of(release)
-    assert {name for name in obeyed if not is_named(name, patterns)} == set()
+    unnamed = sorted(name for name in obeyed if not is_named(name, patterns))
+    assert not unnamed, (
+        f"an older release ignored {unnamed}. Warn of each in a table with the columns `setting` and `change`, "
+        "in the changelog's breaking changes or in docs/reference/older-releases.md"
+    )

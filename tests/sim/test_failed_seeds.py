@@ -61,7 +61,7 @@ def decorators_of(test: str) -> str:
     for node in ast.parse((ROOT / path).read_text()).body:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name == name and name.startswith("test_"):
             return "\n".join(map(ast.unparse, node.decorator_list))
-    pytest.fail(f"{test} does not exist")
+    pytest.fail(f"{test} does not exist: correct its name in tests/sim/seeds.toml")
 
 
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda each: f"{each.simulator}-{each.seeds[0]}")
@@ -69,4 +69,6 @@ def test_regression_tests_cited_in_seeds_toml_exist_and_are_marked_xfail_exactly
     finding: Finding,
 ) -> None:
     for test in finding.tests:
-        assert ("mark.xfail" in decorators_of(test)) == bool(finding.open_violation), test
+        assert ("mark.xfail" in decorators_of(test)) == bool(finding.open_violation), (
+            f"mark {test} xfail if and only if its finding in tests/sim/seeds.toml has open_violation"
+        )

@@ -76,7 +76,7 @@ class SlowLinks(CountingSimulation):
         names = [each.name for each in (*self.servers, *self.clients)]
         self.network.late = dict.fromkeys(itertools.permutations(names, 2), UNIT_SECONDS / 2)
         others = self.begin(self.write_for_others())
-        assert await self.requests(self.client) == ROUND_TRIPS
+        assert await self.requests(self.client) == ROUND_TRIPS, "if that is intended, edit ROUND_TRIPS"
         assert await self.requests(self.follower) == {name: count - 1 for name, count in ROUND_TRIPS.items()}
         await self.timed(self.follower, "PUT", "session/create", {"TTL": "1h"})
         self.network.late |= dict.fromkeys(itertools.permutations(("users", self.follower.name)), UNIT_SECONDS / 2)
@@ -112,7 +112,7 @@ class SlowDisks(CountingSimulation):
         for each in self.servers:
             each.sync_seconds = lambda: UNIT_SECONDS
         counts = await self.requests(self.client)
-        assert {name: counts[name] for name in SYNCS} == SYNCS
+        assert {name: counts[name] for name in SYNCS} == SYNCS, "if that is intended, edit SYNCS"
 
 
 @pytest.mark.parametrize("kind", [SlowLinks, SlowDisks])

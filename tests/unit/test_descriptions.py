@@ -31,19 +31,23 @@ def test_every_command_group_and_flag_has_a_description() -> None:
     for name in COMMANDS:
         texts[name] = load(name).about
         texts |= {f"{name} -{flag.name}": flag.help for flag in load(name).flags}
-    assert [name for name, text in texts.items() if not text.endswith(".")] == []
-    assert [name for name in (*COMMANDS, *GROUPS) if not synopsis(name)] == []
+    undescribed = [name for name, text in texts.items() if not text.endswith(".")]
+    assert not undescribed, f"in cli/pyconsul_cli, give each a description that ends with a full stop: {undescribed}"
+    unsummarized = [name for name in (*COMMANDS, *GROUPS) if not synopsis(name)]
+    assert not unsummarized, f"in cli/pyconsul_cli/registry.py, give each a summary of one line: {unsummarized}"
 
 
 @pytest.mark.parametrize("public", PUBLIC, ids=lambda each: each.__name__)
 def test_every_public_python_name_has_a_docstring(public: type) -> None:
     generated = f"{public.__name__}("  # by NamedTuple
-    assert public.__doc__ and not public.__doc__.startswith(generated)
-    assert [name for name, text in docstrings_of_members(public).items() if not text] == []
+    assert public.__doc__ and not public.__doc__.startswith(generated), f"give {public.__name__} a docstring"
+    bare = [name for name, text in docstrings_of_members(public).items() if not text]
+    assert not bare, f"give these members of {public.__name__} a docstring, or a leading underscore: {bare}"
 
 
 @pytest.mark.parametrize("name", [name for name in pyconsul.__all__ if f"Async{name}" in pyconsul.__all__])
 def test_blocking_and_asyncio_methods_have_the_same_docstrings(name: str) -> None:
     blocking_texts, async_texts = (docstrings_of_members(getattr(pyconsul, each)) for each in (name, f"Async{name}"))
     shared = (blocking_texts.keys() & async_texts.keys()) - {"campaign"}  # only a task's work can be cancelled
-    assert [member for member in shared if blocking_texts[member] != async_texts[member]] == []
+    different = sorted(member for member in shared if blocking_texts[member] != async_texts[member])
+    assert not different, f"give these members the same docstring in {name} and in Async{name}: {different}"

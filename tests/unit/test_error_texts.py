@@ -8,6 +8,9 @@ from pyconsul.server.verification.repair import DIVERGED
 from tests.kit.memory import MemoryAgent
 
 UUID = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"
+REWORDED = "released agents and clients recognise this error by its text: restore the wording that {} matches"
+AGENTS = REWORDED.format("pyconsul/peer_errors.py")
+CLIENTS = REWORDED.format("pyconsul/client/http/error_texts.py")
 
 
 @pytest.mark.parametrize(
@@ -24,8 +27,8 @@ UUID = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"
 def test_an_error_text_maps_to_the_same_exception_type_after_up_to_two_forwarding_hops(error, kind, text):
     for hops in range(3):
         sent = peer_errors.FORWARDED_PREFIX * hops + str(error)
-        assert type(peer_errors.remote_error(sent)) is kind
-        assert text.matches(sent.encode())
+        assert type(peer_errors.remote_error(sent)) is kind, f"{sent!r}: {AGENTS}"
+        assert text.matches(sent.encode()), f"{sent!r}: {CLIENTS}"
 
 
 @pytest.mark.parametrize(
@@ -40,12 +43,13 @@ def test_an_error_text_maps_to_the_same_exception_type_after_up_to_two_forwardin
 )
 async def test_the_http_error_response_to_a_forwarded_request_maps_to_its_exception_type(method, target, kind):
     reply = await (await MemoryAgent().with_acls()).forward(method, target)
-    assert peer_errors.kind_of_response(reply.status, reply.body) is kind
+    assert peer_errors.kind_of_response(reply.status, reply.body) is kind, f"{reply.body!r}: {AGENTS}"
 
 
 async def test_the_response_for_an_unknown_http_path_is_recognised_as_a_missing_endpoint():
     reply = await MemoryAgent().forward("GET", "/v1/of-a-later-version")
-    assert peer_errors.lacks_endpoint(reply.status, reply.body) and error_texts.NO_ENDPOINT.matches(reply.body)
+    assert peer_errors.lacks_endpoint(reply.status, reply.body), f"{reply.body!r}: {AGENTS}"
+    assert error_texts.NO_ENDPOINT.matches(reply.body), f"{reply.body!r}: {CLIENTS}"
 
 
 def test_a_remote_datacenters_no_leader_error_is_not_taken_for_a_local_one():

@@ -10,7 +10,8 @@ pytestmark = pytest.mark.storage
 def test_gossip_tags_of_servers_and_clients_carry_the_data_format_and_version() -> None:
     server = server_tags("id", "dc1", 8300, False, 3, None)
     client = client_tags("id", "dc1", 0)
-    assert format_of(server) == format_of(client) == FORMAT == max(RELEASES)
+    assert max(RELEASES) == FORMAT, f"in pyconsul/formats.py, format {FORMAT} must have the last line of RELEASES"
+    assert format_of(server) == format_of(client) == FORMAT
     assert server["pyconsul"] == client["pyconsul"] == VERSION
     info = parse_server("a", "127.0.0.1", 1, server)
     assert info is not None and info.format == FORMAT

@@ -87,13 +87,14 @@ def direct_log_searches(text: str) -> Iterator[int]:
 def test_a_test_package_imports_only_itself_and_the_shared_support_code(package: str) -> None:
     """The benchmarks also use the simulator and the floods."""
     imports = [(path, name) for path, name in imports_of(package) if not path.startswith("compat/bench/")]
-    assert imports
-    assert [(path, name) for path, name in imports if not name.startswith((f"{package}.", *SHARED))] == []
+    assert imports, f"IMPORT matches no import in {package}: correct the pattern"
+    found = [f"{path} imports {name[:-1]}" for path, name in imports if not name.startswith((f"{package}.", *SHARED))]
+    assert not found, f"move the shared code to tests/support: {found}"
 
 
 @pytest.mark.parametrize("package", ["tests", "compat"])
 def test_nothing_is_imported_from_a_test_file(package: str) -> None:
-    found = [(path, name) for path, name in imports_of(package) if ".test_" in name]
+    found = [f"{path} imports {name[:-1]}" for path, name in imports_of(package) if ".test_" in name]
     assert not found, f"move what is shared to a module without tests: {found}"
 
 
@@ -150,10 +151,12 @@ def test_the_log_search_detector_flags_checks_for_presence_but_not_for_absence(t
 
 
 def test_no_web_server_of_the_tests_asks_a_resolver_for_its_own_name() -> None:
-    found = [path for top in ("tests", "compat") for path, text in sources(top).items() if "HTTPServer" in text]
-    assert sorted(found) == ["tests/support/web_server.py", "tests/unit/test_layout.py"], "use WebServer"
+    users = {path for top in ("tests", "compat") for path, text in sources(top).items() if "HTTPServer" in text}
+    found = sorted(users - {"tests/support/web_server.py", "tests/unit/test_layout.py"})
+    assert not found, f"use WebServer of tests/support/web_server.py in place of HTTPServer: {found}"
 
 
 def test_every_folder_with_modules_is_a_package() -> None:
     folders = {(ROOT / path).parent for top in ("tests", "compat") for path in sources(top)}
-    assert [folder for folder in folders if not (folder / "__init__.py").exists()] == []
+    found = sorted(str(folder.relative_to(ROOT)) for folder in folders if not (folder / "__init__.py").exists())
+    assert not found, f"add an empty __init__.py to these folders: {found}"

@@ -86,13 +86,23 @@ def links_from_users_pages_to_internals(root):
     ]
 
 
-@pytest.mark.parametrize("find", [pages_outside_the_index, dead_links, dead_paths_in_source, unused_images])
+REMEDIES = {
+    pages_outside_the_index: "add a link without an anchor to docs/README.md for each of these pages",
+    dead_links: "correct these links. The file or heading is missing, or it is Markdown outside docs/ and the root",
+    dead_paths_in_source: "correct these paths in the source, whose page or heading is missing",
+    unused_images: "show these images on a page, or delete them",
+}
+
+
+@pytest.mark.parametrize("find", REMEDIES)
 def test_the_manual_has_no_unindexed_page_dead_link_dead_path_or_unused_image(find):
-    assert not find(ROOT), "\n".join(map(str, find(ROOT)))
+    found = find(ROOT)
+    assert not found, "\n".join([f"{REMEDIES[find]}:", *map(str, found)])
 
 
 def test_no_page_for_users_sends_its_reader_to_the_design_pages():
-    assert links_from_users_pages_to_internals(ROOT) == []
+    found = links_from_users_pages_to_internals(ROOT)
+    assert not found, "\n".join(["drop these links, and say on the users' page what users need to know:", *found])
 
 
 @pytest.mark.parametrize(

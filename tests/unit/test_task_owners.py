@@ -72,5 +72,9 @@ def test_no_task_or_thread_starts_without_a_failure_handler_unless_it_is_listed_
         for node in ast.walk(ast.parse(text))
         if is_bare_start(node)
     )
-    assert found["system/tasks.py"] == 1
-    assert found - Counter({module: count for module, (count, _) in BARE.items()}) == {}
+    assert found["system/tasks.py"], "is_bare_start misses the start of a task in system/tasks.py: correct it"
+    unlisted = found - Counter({module: count for module, (count, _) in BARE.items()})
+    assert not unlisted, (
+        f"a task or thread without a failure handler starts in {', '.join(unlisted)}. Start a task with Tasks "
+        "(pyconsul/system/tasks.py), or count the start in BARE of this file, and say what becomes of its exception"
+    )

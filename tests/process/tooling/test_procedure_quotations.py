@@ -23,4 +23,5 @@ def test_the_manual_has_the_words_that_tests_of_procedures_quote() -> None:
     files = [each for each in (ROOT / "tests/process/procedures").glob("*.py") if each.name != "test_harness.py"]
     quoted = [(file.name, words) for file in files for words in quotations(file.read_bytes())]
     assert quoted
-    assert [(name, words) for name, words in quoted if plain(words) not in manual] == []
+    gone = [f"{name}: {words}" for name, words in quoted if plain(words) not in manual]
+    assert not gone, f"the manual lacks these words. Quote the new ones in tests/process/procedures: {gone}"

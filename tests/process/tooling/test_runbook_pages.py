@@ -32,7 +32,7 @@ def test_quoted_messages_exist_in_the_source(page: str, source_strings: str) -> 
     messages = quoted_messages((REFERENCE / page).read_text(encoding="utf-8"))
     assert messages
     missing = [message for message in messages if message not in source_strings]
-    assert missing == []
+    assert not missing, f"no string of the source has {missing}: correct these quotations in docs/reference/{page}"
 
 
 def test_the_runbook_lists_each_alert_with_the_section_that_its_rule_links() -> None:
@@ -52,4 +52,5 @@ def test_each_runbook_section_has_a_symptom_a_check_with_a_command_and_a_remedy(
 def test_manual_sections_cited_in_program_messages_exist(source_strings: str) -> None:
     cited = citations(source_strings)
     assert any(heading for _, heading in cited)
-    assert [each for each in cited if not is_in_manual(*each)] == []
+    gone = [each for each in cited if not is_in_manual(*each)]
+    assert not gone, f"correct the messages in the source that cite these missing pages or headings: {gone}"

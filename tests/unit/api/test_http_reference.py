@@ -46,7 +46,12 @@ def endpoints_of(text: str) -> list[tuple[str, str]]:
 def test_every_endpoint_has_exactly_one_section_or_row() -> None:
     documented = [endpoint for text in (INDEX, *PAGES.values()) for endpoint in endpoints_of(text)]
     wanted = {(method.decode(), route.template) for route in ROUTES for method in route.endpoints}
-    assert sorted(documented) == sorted(wanted)
+    unmatched = sorted(each for each in {*documented, *wanted} if documented.count(each) != (each in wanted))
+    assert not unmatched, (
+        f"the routes and docs/reference/http differ in {unmatched}. Give each endpoint one section with an example, "
+        "or one row if an example would show nothing new. The example of a row goes into data/http_examples beside "
+        "this file"
+    )
 
 
 def test_every_section_of_an_endpoint_has_an_example_on_its_page() -> None:
@@ -54,7 +59,9 @@ def test_every_section_of_an_endpoint_has_an_example_on_its_page() -> None:
         shown = {(method, target) for _, block in BLOCK.findall(text) for method, target, *_ in examples(block)}
         for method, path in ENDPOINT_HEADING.findall(text):
             beginning = path.partition("{")[0]
-            assert any(each == method and target.startswith(beginning) for each, target in shown), f"{method} {path}"
+            assert any(each == method and target.startswith(beginning) for each, target in shown), (
+                f"add an example to the section of {method} {path} in docs/reference/http, or make it a row"
+            )
 
 
 def test_the_index_page_links_each_endpoint_prefix_to_the_right_page() -> None:
@@ -62,7 +69,9 @@ def test_the_index_page_links_each_endpoint_prefix_to_the_right_page() -> None:
     page_of = {prefix.strip("`"): page or "index" for prefixes, page in rows for prefix in prefixes.split(", ")}
     for page, text in {**PAGES, "index": INDEX}.items():
         for _, path in endpoints_of(text):
-            assert page_of.get(max(filter(path.startswith, page_of), key=len, default="")) == page, path
+            assert page_of.get(max(filter(path.startswith, page_of), key=len, default="")) == page, (
+                f"in docs/reference/http-api.md, link a prefix of {path} to the page {page}"
+            )
 
 
 async def check_examples(blocks: list[str]) -> None:
@@ -104,4 +113,5 @@ def test_the_http_pages_and_headings_that_the_code_cites_exist() -> None:
     for file in (ROOT / "pyconsul").rglob("*.py"):
         for page, cited in citation.findall(file.read_text()):
             headings = re.findall(r"^#+ (.+)$", (REFERENCE / page).read_text(), re.M)
-            assert set(re.findall(r'"([^"]+)"', cited)) <= set(headings), file
+            gone = set(re.findall(r'"([^"]+)"', cited)) - set(headings)
+            assert not gone, f"correct {file}: it cites {sorted(gone)}, which docs/reference/{page} lacks"

@@ -38,11 +38,14 @@ FOR_EVERYBODY = {
 
 def test_every_endpoint_declares_its_permission() -> None:
     rights = {name: endpoint.permission.split() for name, endpoint in ENDPOINTS.items()}
-    assert {name for name, needed in rights.items() if not needed} == FOR_EVERYBODY
+    unmatched = sorted({name for name, needed in rights.items() if not needed} ^ FOR_EVERYBODY)
+    assert not unmatched, f"either declare a permission in the route, or list it in FOR_EVERYBODY: {unmatched}"
     for name, needed in rights.items():
         for right in needed:
             resource, _, level = right.partition(":")
-            assert resource in RESOURCES and level in ("read", "write"), f"{name}: {right}"
+            assert resource in RESOURCES and level in ("read", "write"), (
+                f"{name} declares {right}: write RESOURCE:read or RESOURCE:write, with one of {sorted(RESOURCES)}"
+            )
 
 
 def test_every_path_parameter_has_a_name() -> None:

@@ -24,7 +24,8 @@ ENDPOINTS = {
 
 
 def test_every_endpoint_has_a_permission_test_case() -> None:
-    assert set(TABLE) == set(ENDPOINTS)
+    unmatched = sorted(set(TABLE) ^ set(ENDPOINTS))
+    assert not unmatched, f"add or remove a request in TABLE of tests/support/permissions_table.py for {unmatched}"
 
 
 @pytest.mark.parametrize("name", sorted(TABLE))

@@ -94,8 +94,12 @@ async def test_every_byte_stream_reader_is_covered_by_the_chunking_tests_or_exem
     }
     exempt = {name for names in EXEMPT.values() for name in names.split()}
     missing = "\n".join(sorted(left_out - exempt))
-    assert not missing, f"add a conversation to conversations.py for these readers, or exempt them:\n{missing}"
-    assert not exempt - left_out, f"these exemptions are no longer needed: {sorted(exempt - left_out)}"
+    assert not missing, (
+        "these functions seem to read a stream of bytes, which may be split anywhere. Run each in a conversation of "
+        f"tests/unit/byte_streams/conversations.py, or list it under its reason in EXEMPT of this file:\n{missing}"
+    )
+    needless = sorted(exempt - left_out)
+    assert not needless, f"remove these from EXEMPT, since they are gone or run in a conversation: {needless}"
 
 
 @pytest.mark.parametrize(

@@ -102,7 +102,9 @@ def test_a_config_file_that_sets_every_key_builds_the_golden_configuration(monke
     """A file that sets every key gives exactly the golden configuration."""
     monkeypatch.chdir(DATA)
     found = plain(validate_files(["every_field.hcl"], network=HOST))
-    assert found == json.loads((DATA / "every_field.json").read_text())
+    assert found == json.loads((DATA / "every_field.json").read_text()), (
+        "if that is intended, make the same change in tests/unit/config/data/every_field.json"
+    )
 
 
 def test_example_config_file_sets_every_applicable_key() -> None:
@@ -128,7 +130,7 @@ def test_example_config_file_sets_every_applicable_key() -> None:
         "tls.https.use_auto_cert",
         "tls.https.verify_server_hostname",
         "tls.internal_rpc.use_auto_cert",
-    ]
+    ], "set each new key in tests/unit/config/data/every_field.hcl"
 
 
 def test_a_server_has_the_expected_defaults_and_no_warnings() -> None:

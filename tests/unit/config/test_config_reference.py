@@ -34,7 +34,11 @@ def described_keys() -> dict[str, tuple[str, str]]:
 
 def test_every_key_with_an_effect_has_a_description() -> None:
     names = {key.name for key in keys_with_effect() if not key.keys} | DEFINITION_HELP.keys()
-    assert names - {name for name, (_, text) in described_keys().items() if len(text.split()) >= 5} == set()
+    found = sorted(names - {name for name, (_, text) in described_keys().items() if len(text.split()) >= 5})
+    assert not found, (
+        f"describe {found} in at least five words, at the key's declaration or in pyconsul/config/definition_help.py. "
+        "Name the subject, and for a number or duration say what other values and 0 do"
+    )
 
 
 def test_the_error_for_a_field_without_a_description_names_the_field_and_the_file(

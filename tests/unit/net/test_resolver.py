@@ -112,4 +112,4 @@ def test_no_module_calls_the_event_loops_getaddrinfo():
         for path in package.rglob("*.py")
         if ").getaddrinfo(" in (text := path.read_text()) or "loop.getaddrinfo(" in text
     ]
-    assert users == []
+    assert not users, f"resolve names with look_up of pyconsul/net/resolver.py in {users}"

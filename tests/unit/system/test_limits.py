@@ -33,5 +33,11 @@ def test_the_manual_lists_all_limits_of_the_source_except_the_inner_ones():
     pools = re.findall(r'\b(?:WorkThread|ThreadPool)\("([^"]+)"', source)
     names = {*re.findall(r'\blimit_reached\(\s*"([^"]+)"', source), *(f"threads.{name}" for name in pools)}
     page = (ROOT / "docs" / "reference" / "limits.md").read_text()
-    assert names >= INNER_LIMITS
-    assert set(re.findall(r"^\| `([^`]+)` \|", page, re.MULTILINE)) == names - INNER_LIMITS
+    rows = set(re.findall(r"^\| `([^`]+)` \|", page, re.MULTILINE))
+    unlisted, gone, twice = names - rows - INNER_LIMITS, (rows | INNER_LIMITS) - names, rows & INNER_LIMITS
+    assert not unlisted, (
+        f"add a row to docs/reference/limits.md for {sorted(unlisted)}. "
+        "A limit that an operator can neither set nor plan for goes into INNER_LIMITS of this file instead"
+    )
+    assert not gone, f"the source lacks {sorted(gone)}: remove each from docs/reference/limits.md or INNER_LIMITS"
+    assert not twice, f"list {sorted(twice)} either in docs/reference/limits.md or in INNER_LIMITS, not in both"

@@ -55,7 +55,11 @@ def uncovered(routes: Sequence[Route]) -> set[str]:
 
 async def test_the_watcher_tests_cover_every_blocking_endpoint() -> None:
     new = Route("/v1/new", GET=BlockingRead(lists.nodes, "", ""))
-    assert uncovered([*ALL_ROUTES, new]) == {"GET /v1/new"}, "add the others to reads.py"
+    found = uncovered([*ALL_ROUTES, new])
+    assert found == {"GET /v1/new"}, (
+        f"for each of {sorted(found - {'GET /v1/new'})}, add a request to tests/unit/api/watchers/reads.py, "
+        "and a write that wakes it to writes.py"
+    )
 
 
 @pytest.mark.gate

@@ -55,7 +55,8 @@ def test_restoring_rows_of_an_unknown_kind_raises_storage_error(empty: StateMach
 
 
 def test_every_command_class_defines_apply() -> None:
-    assert [command for command in get_args(c.AnyCommand) if "apply" not in vars(command)] == []
+    found = [command.__name__ for command in get_args(c.AnyCommand) if "apply" not in vars(command)]
+    assert not found, f"give these commands a method apply, which raises nothing but ApplyError: {found}"
 
 
 def test_side_effects_are_drained_once_and_in_order(machine: StateMachine) -> None:

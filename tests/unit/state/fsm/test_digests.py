@@ -30,7 +30,8 @@ def restored(machine: StateMachine) -> StateMachine:
 
 
 def test_every_part_of_the_state_has_a_name_and_a_hash() -> None:
-    assert TABLES.keys() == Store().parts.keys()
+    unmatched = sorted(TABLES.keys() ^ Store().parts.keys())
+    assert not unmatched, f"the tables {unmatched} must be both in Store.parts and in TABLES of state/fsm/digests.py"
     assert sorted(hashes(Store())) == sorted(TABLES.values())
 
 
