@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import Cluster
+from tests.kit.processes import AgentProcess, Cluster
 from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
 from tests.ui.seeding import seed_docker, seed_examples
 from tests.ui.site_under_test import WAIT_MS, BrowserTab
@@ -53,6 +53,13 @@ def fresh(tmp_path: Path) -> Iterator[Cluster]:
 def site(browser: object, seeded: Cluster) -> Iterator[BrowserTab]:
     """The page of the first server, at a desktop's width."""
     with BrowserTab(browser, seeded.agents[0].http_url, DESKTOP) as opened:
+        yield opened
+
+
+@pytest.fixture
+def tab(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
+    """The page of the test module's own fixture ``agent``, at a desktop's width."""
+    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
         yield opened
 
 

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess
-from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import DOCKER_KEYS, ENGINES, NETWORK, check, put, put_many, register, register_engine, session
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
@@ -44,12 +43,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
         write(agent, "config", {"Kind": "service-intentions", "Name": "web", "Sources": sources})
         yield agent
     cluster.assert_no_tracebacks()
-
-
-@pytest.fixture
-def tab(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
 
 
 def reads(*prefixes: str) -> str:

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess
-from tests.support.browser_settings import DESKTOP
 from tests.support.identity_provider import Issuer
 from tests.ui.accessibility import violations
 from tests.ui.site_under_test import BrowserTab
@@ -35,14 +34,8 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
     cluster.assert_no_tracebacks()
 
 
-@pytest.fixture
-def site(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
-
-
-def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(site: BrowserTab) -> None:
-    page = open_as(site, MANAGEMENT, "dc1/acls/auth-methods")
+def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(tab: BrowserTab) -> None:
+    page = open_as(tab, MANAGEMENT, "dc1/acls/auth-methods")
     expect(page.get_by_role("cell")).to_have_text(
         ["ci", "jwt", "<b>Builds</b>", "global", "1 h 30 min", "pods", "kubernetes", "", "local", "unlimited"]
     )
@@ -55,19 +48,19 @@ def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(sit
     page.set_viewport_size({"width": 320, "height": 700})
     assert violations(page) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 320
-    site.open("dc1/acls/auth-methods/ci/binding-rules")  # as in Consul's UI
+    tab.open("dc1/acls/auth-methods/ci/binding-rules")  # as in Consul's UI
     expect(page.get_by_text("every login is refused")).to_be_visible()
     expect(page.get_by_text("sub → job")).to_be_visible()
 
 
-def test_auth_methods_need_the_permission_to_read_acls(site: BrowserTab, agent: AgentProcess) -> None:
+def test_auth_methods_need_the_permission_to_read_acls(tab: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, 'service_prefix "" { policy = "read" }')
     for path in ("dc1/acls/auth-methods", "dc1/acls/auth-methods/pods"):
-        expect(open_as(site, secret, path).get_by_text("You may not see")).to_be_visible()
-    assert site.failed == []
+        expect(open_as(tab, secret, path).get_by_text("You may not see")).to_be_visible()
+    assert tab.failed == []
 
 
-def test_tokens_are_filtered_by_locality(site: BrowserTab) -> None:
-    table = open_as(site, MANAGEMENT, "dc1/acls/tokens?kind=local").get_by_role("table")
+def test_tokens_are_filtered_by_locality(tab: BrowserTab) -> None:
+    table = open_as(tab, MANAGEMENT, "dc1/acls/tokens?kind=local").get_by_role("table")
     expect(table.get_by_role("link")).to_have_text(["only here"])
     expect(table.get_by_role("cell", name="local", exact=True)).to_be_visible()

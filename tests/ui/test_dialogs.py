@@ -8,9 +8,7 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api
-from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import put, session
-from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -23,12 +21,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
         cluster.start()
         yield cluster.agents[0]
     cluster.assert_no_tracebacks()
-
-
-@pytest.fixture
-def site(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
 
 
 @pytest.fixture
@@ -106,9 +98,9 @@ def outlast_an_attempt(page: Any) -> None:
 
 
 @pytest.mark.parametrize("opener", [of_token, of_policy, of_session, of_intention, of_maintenance])
-def test_closing_a_dialog_during_its_check_writes_nothing(site, agent, name, opener: Opener):
+def test_closing_a_dialog_during_its_check_writes_nothing(tab, agent, name, opener: Opener):
     path, opening, confirming = opener(agent, name)
-    page = open_as(site, MANAGEMENT, path)
+    page = open_as(tab, MANAGEMENT, path)
     dialog = page.get_by_role("dialog")
     for close in (button(dialog, "Cancel").click, button(dialog, "Close").click, lambda: page.keyboard.press("Escape")):
         button(page, opening).click()
@@ -119,11 +111,11 @@ def test_closing_a_dialog_during_its_check_writes_nothing(site, agent, name, ope
         expect(dialog).to_have_count(0)
         release(page, held)
         outlast_an_attempt(page)
-        assert site.writes == []
+        assert tab.writes == []
 
 
-def test_a_cancelled_login_keeps_no_token(site):
-    page = site.open("settings")
+def test_a_cancelled_login_keeps_no_token(tab):
+    page = tab.open("settings")
     page.locator("#account").click()
     page.get_by_label("Secret ID").fill(MANAGEMENT)
     held = hold(page, lambda request: request.headers.get("x-consul-token") == MANAGEMENT)
@@ -137,9 +129,9 @@ def test_a_cancelled_login_keeps_no_token(site):
 
 
 @pytest.mark.parametrize("opener", [of_token, of_session, of_intention])
-def test_a_dialog_cannot_be_cancelled_once_it_writes(site, agent, name, opener: Opener):
+def test_a_dialog_cannot_be_cancelled_once_it_writes(tab, agent, name, opener: Opener):
     path, opening, confirming = opener(agent, name)
-    page = open_as(site, MANAGEMENT, path)
+    page = open_as(tab, MANAGEMENT, path)
     dialog = page.get_by_role("dialog")
     button(page, opening).click()
     held = hold(page, is_write)
@@ -155,9 +147,9 @@ def test_a_dialog_cannot_be_cancelled_once_it_writes(site, agent, name, opener: 
     expect(dialog).to_have_count(0)
 
 
-def test_a_dialog_whose_write_hangs_can_be_left_and_a_toast_tells_the_failure(site, agent, name):
-    site.page.clock.install()
-    page = open_as(site, MANAGEMENT, of_token(agent, name)[0])
+def test_a_dialog_whose_write_hangs_can_be_left_and_a_toast_tells_the_failure(tab, agent, name):
+    tab.page.clock.install()
+    page = open_as(tab, MANAGEMENT, of_token(agent, name)[0])
     button(page, "Delete").click()
     held = hold(page, is_write)
     with page.expect_request(is_write):
@@ -170,10 +162,10 @@ def test_a_dialog_whose_write_hangs_can_be_left_and_a_toast_tells_the_failure(si
     expect(page.locator(".toast.bad")).to_contain_text("No confirmation came")
 
 
-def test_invalidate_ends_the_session_that_it_showed_after_the_lock_has_passed_on(site, agent, name):
+def test_invalidate_ends_the_session_that_it_showed_after_the_lock_has_passed_on(tab, agent, name):
     alice, bob = locked(agent, name), session(agent, name=f"{name}-bob")
     rules = f'key "{name}" {{ policy = "read" }} session_prefix "" {{ policy = "write" }}'
-    page = open_as(site, token_with(agent, rules), f"dc1/kv/{name}/edit")
+    page = open_as(tab, token_with(agent, rules), f"dc1/kv/{name}/edit")
     button(page, "Invalidate session").click()
     steps = [("unlock", alice), ("lock", bob)]
     write(agent, "txn", [{"KV": {"Verb": verb, "Key": name, "Session": holder}} for verb, holder in steps])
@@ -188,9 +180,9 @@ def test_invalidate_ends_the_session_that_it_showed_after_the_lock_has_passed_on
     assert session_names(agent) & {name, f"{name}-bob"} == {f"{name}-bob"}
 
 
-def test_a_heartbeat_does_not_refuse_an_invalidation(site, agent, name):
+def test_a_heartbeat_does_not_refuse_an_invalidation(tab, agent, name):
     holder = locked(agent, name)
-    page = open_as(site, MANAGEMENT, f"dc1/kv/{name}/edit")
+    page = open_as(tab, MANAGEMENT, f"dc1/kv/{name}/edit")
     button(page, "Invalidate session").click()
     write(agent, f"session/renew/{holder}")
     put(agent, name, b"beat", f"?acquire={holder}")
@@ -199,9 +191,9 @@ def test_a_heartbeat_does_not_refuse_an_invalidation(site, agent, name):
     assert name not in session_names(agent)
 
 
-def test_a_session_that_takes_one_lock_after_another_can_be_invalidated(site, agent, name):
+def test_a_session_that_takes_one_lock_after_another_can_be_invalidated(tab, agent, name):
     holder = locked(agent, name)
-    page = open_as(site, MANAGEMENT, "dc1/sessions")
+    page = open_as(tab, MANAGEMENT, "dc1/sessions")
     button(page, f"Invalidate {name}").click()
     put(agent, f"{name}/1", b"", f"?acquire={holder}")
     button(page, "Invalidate").click()
@@ -216,10 +208,10 @@ def test_a_session_that_takes_one_lock_after_another_can_be_invalidated(site, ag
     ("kind", "plural", "field"),
     [("token", "tokens", "Description"), ("policy", "policies", "Name"), ("role", "roles", "Name")],
 )
-def test_a_record_that_changes_under_the_dialog_is_shown_before_it_is_deleted(site, agent, name, kind, plural, field):
+def test_a_record_that_changes_under_the_dialog_is_shown_before_it_is_deleted(tab, agent, name, kind, plural, field):
     made = write(agent, f"acl/{kind}", {field: name})
     record_id = made.get("AccessorID") or made["ID"]
-    page = open_as(site, MANAGEMENT, f"dc1/acls/{plural}/{record_id}")
+    page = open_as(tab, MANAGEMENT, f"dc1/acls/{plural}/{record_id}")
     button(page, "Delete").click()
     write(agent, f"acl/{kind}/{record_id}", {field: f"{name}-in-use"})
     expect(page.locator("h1")).to_have_text(f"{name}-in-use")
@@ -228,27 +220,27 @@ def test_a_record_that_changes_under_the_dialog_is_shown_before_it_is_deleted(si
     button(dialog, "Delete").click()
     expect(dialog).to_contain_text("Nothing was done")
     expect(dialog.get_by_role("heading")).to_have_text(f"Delete {name}-in-use?")
-    assert site.writes == []
+    assert tab.writes == []
     button(dialog, "Delete").click()
     expect(page.get_by_text(f"Deleted {name}-in-use")).to_be_visible()
 
 
-def test_clone_asks_about_unsaved_changes_before_it_makes_a_token(site, agent, name):
-    page = open_as(site, MANAGEMENT, of_token(agent, name)[0])
+def test_clone_asks_about_unsaved_changes_before_it_makes_a_token(tab, agent, name):
+    page = open_as(tab, MANAGEMENT, of_token(agent, name)[0])
     page.get_by_label("Description").fill("edited")
     button(page, "Clone").click()
     button(page, "Stay").click()
     outlast_an_attempt(page)
-    assert site.writes == []
+    assert tab.writes == []
     before = page.url
     button(page, "Clone").click()
     button(page, "Leave").click()
     expect(page).not_to_have_url(before)
-    assert len(site.writes) == 1
+    assert len(tab.writes) == 1
 
 
-def test_a_policy_that_would_lose_a_deny_is_refused_with_the_reason(site, name):
-    page = open_as(site, MANAGEMENT, "dc1/acls/policies/create")
+def test_a_policy_that_would_lose_a_deny_is_refused_with_the_reason(tab, name):
+    page = open_as(tab, MANAGEMENT, "dc1/acls/policies/create")
     page.get_by_label("Name").fill(name)
     button(page, "Write keys below a folder").click()
     rules = page.get_by_role("textbox", name="Rules")

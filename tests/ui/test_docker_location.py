@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess
-from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import DN, DOCKER_KEYS, ENGINES, LOCK_FLAGS, get, put, put_many, register_engine, session
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with
@@ -25,12 +24,6 @@ def agent(tmp_path: Path) -> Iterator[AgentProcess]:
         cluster.start()
         yield cluster.agents[0]
     cluster.assert_no_tracebacks()
-
-
-@pytest.fixture
-def tab(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
 
 
 def put_networks(agent: AgentProcess, path: str = "") -> None:

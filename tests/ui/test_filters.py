@@ -7,7 +7,7 @@ from urllib.parse import quote
 import pytest
 
 from tests.kit.processes import AgentProcess, Cluster
-from tests.support.browser_settings import DESKTOP, PHONE
+from tests.support.browser_settings import PHONE
 from tests.ui.seeding import check, register
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import write
@@ -33,12 +33,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
             write(agent, "catalog/register", {"Node": f"in-{rack}", "Address": "192.0.2.1", "NodeMeta": {"Rack": rack}})
         yield agent
     cluster.assert_no_tracebacks()
-
-
-@pytest.fixture
-def tab(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
 
 
 @pytest.mark.parametrize("service", ["live", "talker"])

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import AgentProcess, call_api
-from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import ENGINES, register_engine, register_service
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
@@ -26,12 +25,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
         register_service(cluster.agents[0], "web", "passing", [])
         yield cluster.agents[0]
     cluster.assert_no_tracebacks()
-
-
-@pytest.fixture
-def tab(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
 
 
 def own_record(agent: AgentProcess, secret: str) -> Any:

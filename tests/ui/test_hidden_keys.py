@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import AgentProcess, call_api
-from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import put
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
@@ -29,12 +28,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
     cluster.assert_no_tracebacks()
 
 
-@pytest.fixture
-def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
-
-
 @pytest.mark.parametrize(
     ("path", "text"),
     [
@@ -45,29 +38,29 @@ def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
     ],
 )
 def test_a_page_of_hidden_keys_says_that_the_token_may_not_see_them(
-    site: BrowserTab, agent: AgentProcess, path: str, text: str
+    tab: BrowserTab, agent: AgentProcess, path: str, text: str
 ) -> None:
-    page = open_as(site, token_with(agent, OTHER_KEYS), f"dc1/kv/{path}")
+    page = open_as(tab, token_with(agent, OTHER_KEYS), f"dc1/kv/{path}")
     expect(page.get_by_text(text)).to_be_visible()
 
 
-def test_a_refused_key_appears_once_the_permission_is_granted(site: BrowserTab, agent: AgentProcess) -> None:
+def test_a_refused_key_appears_once_the_permission_is_granted(tab: BrowserTab, agent: AgentProcess) -> None:
     policy = write(agent, "acl/policy", {"Name": "growing", "Rules": OTHER_KEYS})
     token = write(agent, "acl/token", {"Policies": [{"ID": policy["ID"]}]})
-    page = open_as(site, token["SecretID"], "dc1/kv/secret/key/edit")
+    page = open_as(tab, token["SecretID"], "dc1/kv/secret/key/edit")
     expect(page.get_by_text("You may not see this key")).to_be_visible()
     write(agent, f"acl/policy/{policy['ID']}", {"Name": "growing", "Rules": 'key_prefix "" { policy = "read" }'})
     expect(page.get_by_label("Value as text")).to_have_text("value")
 
 
-def test_an_export_says_that_it_has_only_the_keys_that_the_token_may_see(site: BrowserTab, agent: AgentProcess) -> None:
-    page = open_as(site, token_with(agent, OTHER_KEYS), "dc1/kv")
+def test_an_export_says_that_it_has_only_the_keys_that_the_token_may_see(tab: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(tab, token_with(agent, OTHER_KEYS), "dc1/kv")
     page.get_by_role("button", name="Export").click()
     expect(page.locator(".toast")).to_contain_text("Exported 1 key that you may see")
 
 
-def test_a_move_to_a_forbidden_folder_is_reported_as_refused(site: BrowserTab, agent: AgentProcess) -> None:
-    page = open_as(site, token_with(agent, OTHER_KEYS), "dc1/kv/open/")
+def test_a_move_to_a_forbidden_folder_is_reported_as_refused(tab: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(tab, token_with(agent, OTHER_KEYS), "dc1/kv/open/")
     page.get_by_role("button", name="Move", exact=True).click()
     page.get_by_label("To the folder").fill("secret/new/")
     page.keyboard.press("Enter")
@@ -76,10 +69,10 @@ def test_a_move_to_a_forbidden_folder_is_reported_as_refused(site: BrowserTab, a
 
 
 def test_a_refused_import_lists_its_keys_under_one_reason_and_keeps_its_text(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     text = '[{"key": "secret/a", "value": ""}, {"key": "secret/b", "value": ""}]'
-    page = open_as(site, token_with(agent, OTHER_KEYS), "dc1/kv/open/")
+    page = open_as(tab, token_with(agent, OTHER_KEYS), "dc1/kv/open/")
     page.get_by_role("button", name="Import").click()
     page.get_by_label("or its text").fill(text)
     page.get_by_role("button", name="Check").click()

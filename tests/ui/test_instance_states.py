@@ -9,7 +9,6 @@ from urllib.parse import quote
 import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, call_api
-from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import check, maintenance, register
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import write
@@ -63,12 +62,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
             write(agent, "catalog/register", {"Node": node, **fields})
         yield agent
     cluster.assert_no_tracebacks()
-
-
-@pytest.fixture
-def tab(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
 
 
 def instances(agent: AgentProcess, query: str) -> set[Instance]:

@@ -69,12 +69,6 @@ def agent(server: AgentProcess) -> AgentProcess:
     return server
 
 
-@pytest.fixture
-def site(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
-
-
 def button(page: Any, name: str) -> Any:
     return page.get_by_role("button", name=name, exact=True)
 
@@ -102,8 +96,8 @@ def delete(page: Any) -> None:
     button(page.get_by_role("dialog"), "Delete").click()
 
 
-def test_the_list_is_ordered_by_precedence_live_and_searchable(site: BrowserTab, agent: AgentProcess) -> None:
-    page = open_as(site, MANAGEMENT, "dc1/intentions")
+def test_the_list_is_ordered_by_precedence_live_and_searchable(tab: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(tab, MANAGEMENT, "dc1/intentions")
     order = ["api to db", "cron to api", "web to api", "All services (*) to db", "monitor to All services (*)"]
     expect(links(page)).to_have_text(order)
     expect(page.locator("main")).to_contain_text("the default policy denies it")
@@ -111,15 +105,15 @@ def test_the_list_is_ordered_by_precedence_live_and_searchable(site: BrowserTab,
     expect(links(page)).to_have_count(6)
     page.get_by_role("searchbox").fill("source:web")
     expect(links(page)).to_have_text(["web to api", "web to mail"])
-    open_as(site, MANAGEMENT, "dc1/intentions?access=app-aware")
+    open_as(tab, MANAGEMENT, "dc1/intentions?access=app-aware")
     expect(links(page)).to_have_text(["web to api"])
-    assert site.writes == []
+    assert tab.writes == []
 
 
 def test_connection_check_names_the_intention_or_default_policy_that_decides(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
-    page = open_as(site, MANAGEMENT, "dc1/intentions")
+    page = open_as(tab, MANAGEMENT, "dc1/intentions")
     for source, destination, answer in (
         ("api", "DB", "Allowed by the intention api → db"),
         ("default/api", "default/db", "Allowed by the intention api → db"),
@@ -139,9 +133,9 @@ def test_connection_check_names_the_intention_or_default_policy_that_decides(
 
 
 def test_an_intention_is_created_changed_and_deleted_in_the_tab_of_a_service(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
-    page = open_as(site, MANAGEMENT, "dc1/services/db/instances")
+    page = open_as(tab, MANAGEMENT, "dc1/services/db/instances")
     page.locator("main").get_by_role("link", name="Intentions").click()
     incoming = page.get_by_role("table", name="Who may call db")
     expect(incoming.get_by_role("link")).to_have_count(3)
@@ -168,13 +162,13 @@ def test_an_intention_is_created_changed_and_deleted_in_the_tab_of_a_service(
     assert "billing" in stored(agent, "db")
     delete(page)
     expect(incoming.get_by_role("link")).to_have_count(3)
-    assert (site.path, list(stored(agent, "db"))) == ("dc1/services/db/intentions", ["api", "*"])
+    assert (tab.path, list(stored(agent, "db"))) == ("dc1/services/db/intentions", ["api", "*"])
 
 
 @pytest.mark.access_control
-def test_saving_keeps_permissions_jwt_and_metadata(site: BrowserTab, agent: AgentProcess) -> None:
+def test_saving_keeps_permissions_jwt_and_metadata(tab: BrowserTab, agent: AgentProcess) -> None:
     expected = call_api(agent, "GET", f"{ENTRIES}/api")
-    page = open_as(site, MANAGEMENT, address("web", "api"))
+    page = open_as(tab, MANAGEMENT, address("web", "api"))
     expect(page.get_by_text("allow if method is GET or HEAD")).to_be_visible()
     expect(page.get_by_text("pyconsul config read -kind service-intentions -name 'api'")).to_be_visible()
     expect(page.get_by_role("radio")).to_have_count(0)
@@ -185,10 +179,10 @@ def test_saving_keeps_permissions_jwt_and_metadata(site: BrowserTab, agent: Agen
     assert call_api(agent, "GET", f"{ENTRIES}/api") | {"ModifyIndex": 0} == expected | {"ModifyIndex": 0}
 
 
-def test_legacy_intentions_keep_their_ids_and_metadata(site: BrowserTab, agent: AgentProcess) -> None:
+def test_legacy_intentions_keep_their_ids_and_metadata(tab: BrowserTab, agent: AgentProcess) -> None:
     legacy = {"SourceName": "web", "DestinationName": "mail", "Action": "allow", "Meta": {"ticket": "17"}}
     made = call_api(agent, "POST", INTENTIONS, json.dumps(legacy).encode())["ID"]
-    page = open_as(site, MANAGEMENT, f"dc1/intentions/{made}")
+    page = open_as(tab, MANAGEMENT, f"dc1/intentions/{made}")
     page.get_by_label("Deny").check()
     button(page, "Save").click()
     button(page, "Create an intention").click()
@@ -202,9 +196,9 @@ def test_legacy_intentions_keep_their_ids_and_metadata(site: BrowserTab, agent: 
 
 
 def test_concurrent_change_to_an_intention_is_reported_instead_of_overwritten(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
-    page = open_as(site, MANAGEMENT, "dc1/intentions/create")
+    page = open_as(tab, MANAGEMENT, "dc1/intentions/create")
     fill(page, "api", "DB", "Deny")
     expect(page.get_by_text("This intention exists already")).to_be_visible()
     expect(button(page, "Create")).to_be_disabled()
@@ -213,14 +207,14 @@ def test_concurrent_change_to_an_intention_is_reported_instead_of_overwritten(
     write_entry(agent, "mail", {"api": "allow"})
     button(page, "Create").click()
     expect(page.get_by_role("alert")).to_contain_text("somebody else has created this intention")
-    assert site.writes == []
+    assert tab.writes == []
     page.get_by_label("Destination").fill("db")
     page.get_by_role("link", name="api → db").click()
     page.get_by_label("Description").fill("mine")
     write_entry(agent, "db", {"api": "deny"})
     button(page, "Save").click()
     expect(page.get_by_role("alert")).to_contain_text("It now says deny")
-    assert site.writes == []
+    assert tab.writes == []
     button(page, "Save").click()
     links(page).filter(has_text="api to db").click()
     assert [stored(agent, "db")["api"][name] for name in ("Action", "Description")] == ["deny", "mine"]
@@ -234,14 +228,14 @@ def test_concurrent_change_to_an_intention_is_reported_instead_of_overwritten(
     call_api(agent, "DELETE", f"{ENTRIES}/db")
     button(page, "Save").click()
     expect(page.get_by_role("alert")).to_contain_text("somebody else has deleted this intention")
-    assert len(site.writes) == 1
+    assert len(tab.writes) == 1
 
 
 @pytest.mark.parametrize("name", ["<img src=x onerror=window.hacked=1>", "a:b %41?#&ü", "default/db", ".."])
 def test_intention_with_special_characters_is_shown_escaped_and_has_a_working_url(
-    site: BrowserTab, agent: AgentProcess, name: str
+    tab: BrowserTab, agent: AgentProcess, name: str
 ) -> None:
-    page = open_as(site, MANAGEMENT, "dc1/intentions/create")
+    page = open_as(tab, MANAGEMENT, "dc1/intentions/create")
     fill(page, name, name, "Deny")
     button(page, "Create").click()
     links(page).filter(has_text=f"{name} to {name}").click()
@@ -253,23 +247,23 @@ def test_intention_with_special_characters_is_shown_escaped_and_has_a_working_ur
     assert stored(agent, name) == {}
 
 
-def test_intention_whose_source_name_looks_namespaced_is_read_only(site: BrowserTab, agent: AgentProcess) -> None:
+def test_intention_whose_source_name_looks_namespaced_is_read_only(tab: BrowserTab, agent: AgentProcess) -> None:
     """A query would take it for the service api in the namespace default."""
     write_entry(agent, "db", {"api": "allow", "default/api": "deny"})
-    page = open_as(site, MANAGEMENT, address("default%252Fapi", "db"))
+    page = open_as(tab, MANAGEMENT, address("default%252Fapi", "db"))
     expect(page.get_by_text("can be changed in its config entry only")).to_be_visible()
     expect(page.get_by_label("Deny")).to_be_disabled()
     expect(button(page, "Delete")).to_have_count(0)
 
 
 def test_intention_with_a_peer_source_is_read_only_and_ignored_by_the_connection_check(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     """Only Consul makes such intentions, so the test adds one to the list."""
     peered = {"SourceName": "web", "SourcePeer": "east", "DestinationName": "db", "Action": "allow", "Precedence": 9}
     listed = [peered, *call_api(agent, "GET", INTENTIONS)]
-    site.page.route(f"**{INTENTIONS}?*", lambda route: route.fulfill(json=listed))
-    page = open_as(site, MANAGEMENT, "dc1/intentions")
+    tab.page.route(f"**{INTENTIONS}?*", lambda route: route.fulfill(json=listed))
+    page = open_as(tab, MANAGEMENT, "dc1/intentions")
     expect(check(page, "web", "db")).to_contain_text("Denied by the intention All services (*) → db")
     links(page).filter(has_text="web of peer east").click()
     expect(page.get_by_text("only Consul can change it")).to_be_visible()
@@ -278,37 +272,37 @@ def test_intention_with_a_peer_source_is_read_only_and_ignored_by_the_connection
 
 @pytest.mark.parametrize("consul", [True, False], ids=["at Consul", "at pyconsul"])
 def test_an_intention_that_shares_its_names_with_a_peers_is_written_only_at_pyconsul(
-    site: BrowserTab, agent: AgentProcess, consul: bool
+    tab: BrowserTab, agent: AgentProcess, consul: bool
 ) -> None:
     """Only Consul makes intentions of peers, so the test adds them to the list, and answers as its servers would."""
     peered = [{"SourceName": name, "SourcePeer": "east", "DestinationName": "db"} for name in ("api", "web")]
-    site.page.route(
+    tab.page.route(
         lambda url: url.partition("?")[0].endswith(INTENTIONS) and "index=" not in url,
         lambda route: route.fulfill(json=[*peered, *call_api(agent, "GET", INTENTIONS)]),
     )
     if consul:
-        site.page.route("**/v1/internal/ui/sessions?dc=dc1", lambda route: route.fulfill(status=500))
-    site.page.on("dialog", lambda question: question.accept())
+        tab.page.route("**/v1/internal/ui/sessions?dc=dc1", lambda route: route.fulfill(status=500))
+    tab.page.on("dialog", lambda question: question.accept())
     refusal = "the peer east has an intention with the same names"
 
-    page = open_as(site, MANAGEMENT, "dc1/intentions/create")
+    page = open_as(tab, MANAGEMENT, "dc1/intentions/create")
     page.get_by_label("Source").fill("web")
     page.get_by_label("Destination").fill("db")
     page.get_by_label("Deny").check()
     button(page, "Create").click()
     expect(page.get_by_text(refusal if consul else "Created web → db")).to_be_visible()
-    site.open(address("api", "db")).get_by_label("Deny").check()
+    tab.open(address("api", "db")).get_by_label("Deny").check()
     button(page, "Save").click()
     expect(page.get_by_text(refusal if consul else "Saved api → db")).to_be_visible()
-    button(site.open(address("api", "db")), "Delete").click()
+    button(tab.open(address("api", "db")), "Delete").click()
     button(page.get_by_role("dialog"), "Delete").click()
     expect(page.get_by_text(refusal if consul else "Deleted api → db")).to_be_visible()
-    assert len(site.writes) == (0 if consul else 3)
+    assert len(tab.writes) == (0 if consul else 3)
 
 
-def test_deleting_a_wildcard_intention_names_the_sources_that_it_lets_in(site: BrowserTab, agent: AgentProcess) -> None:
+def test_deleting_a_wildcard_intention_names_the_sources_that_it_lets_in(tab: BrowserTab, agent: AgentProcess) -> None:
     write_entry(agent, "*", {"monitor": "allow", "api": "allow", "*": "deny"})
-    page = open_as(site, MANAGEMENT, address("*", "db"))
+    page = open_as(tab, MANAGEMENT, address("*", "db"))
     button(page, "Delete").click()
     dialog = page.get_by_role("dialog")
     expect(dialog.get_by_role("listitem")).to_have_text(["monitor → All services (*): allow"])
@@ -316,23 +310,23 @@ def test_deleting_a_wildcard_intention_names_the_sources_that_it_lets_in(site: B
     button(dialog, "Delete").click()
     expect(dialog).to_contain_text("Nothing was done")
     expect(dialog.get_by_role("listitem")).to_have_text(["cache → All services (*): allow"])
-    assert site.writes == []
+    assert tab.writes == []
     button(dialog, "Delete").click()
     expect(dialog).to_have_count(0)
     assert "*" not in stored(agent, "db")
 
 
 @pytest.mark.access_control
-def test_deleting_an_intention_says_that_a_hidden_one_can_decide(site: BrowserTab, agent: AgentProcess) -> None:
+def test_deleting_an_intention_says_that_a_hidden_one_can_decide(tab: BrowserTab, agent: AgentProcess) -> None:
     write_entry(agent, "hidden", {"cron": "allow"})
     secret = token_with(agent, 'service "db" { policy = "read" intentions = "write" }')
-    page = open_as(site, secret, address("*", "db"))
+    page = open_as(tab, secret, address("*", "db"))
     button(page, "Delete").click()
     expect(page.get_by_role("dialog")).to_contain_text("An intention that you may not see can decide instead")
 
 
 @pytest.mark.access_control
-def test_a_token_that_may_only_read_gets_no_buttons(site: BrowserTab, agent: AgentProcess) -> None:
+def test_a_token_that_may_only_read_gets_no_buttons(tab: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, READS_ALL)
     for path, loaded in (
         ("dc1/intentions", "Read-only"),
@@ -340,23 +334,21 @@ def test_a_token_that_may_only_read_gets_no_buttons(site: BrowserTab, agent: Age
         ("dc1/services/db/intentions", "Who may call db"),
         (address("api", "db"), "Read-only"),
     ):
-        page = open_as(site, secret, path)
+        page = open_as(tab, secret, path)
         expect(page.get_by_text(loaded).first).to_be_visible()
         expect(page.locator("main form")).to_be_visible()
         for name in ("Create an intention", "Create", "Save", "Delete"):
             expect(button(page, name)).to_have_count(0)
     expect(page.get_by_label("Deny")).to_be_disabled()
-    assert site.failed == []
+    assert tab.failed == []
 
 
-def test_editing_an_intention_requires_intention_write_on_its_destination(
-    site: BrowserTab, agent: AgentProcess
-) -> None:
+def test_editing_an_intention_requires_intention_write_on_its_destination(tab: BrowserTab, agent: AgentProcess) -> None:
     rules = (
         'service "db" { policy = "read" intentions = "write" } service "web" { policy = "read" intentions = "deny" }'
     )
     secret = token_with(agent, f'{rules} service "cron" {{ policy = "read" }}')
-    page = open_as(site, secret, "dc1/intentions")
+    page = open_as(tab, secret, "dc1/intentions")
     expect(check(page, "monitor", "web")).to_contain_text("Allowed. Seeing why needs the permission intention:read")
     expect(check(page, "cron", "api")).to_contain_text("This needs the permission service:read or intention:read")
     links(page).filter(has_text="cron to api").click()
@@ -370,31 +362,31 @@ def test_editing_an_intention_requires_intention_write_on_its_destination(
     fill(page, "web", "db", "Allow")
     button(page, "Create").click()
     expect(links(page).filter(has_text="web to db")).to_be_visible()
-    assert site.failed == []
+    assert tab.failed == []
 
 
 @pytest.mark.access_control
-def test_a_token_that_may_not_read_is_told_so(site: BrowserTab, agent: AgentProcess) -> None:
+def test_a_token_that_may_not_read_is_told_so(tab: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, 'service_prefix "" { policy = "read" intentions = "deny" }')
     for path in ("dc1/intentions", "dc1/services/db/intentions", address("api", "db")):
-        expect(open_as(site, secret, path).get_by_text("You may not see the intentions")).to_be_visible()
-    assert site.failed == []
+        expect(open_as(tab, secret, path).get_by_text("You may not see the intentions")).to_be_visible()
+    assert tab.failed == []
 
 
 @pytest.mark.access_control
 def test_intentions_are_the_first_page_of_a_token_that_may_read_nothing_else(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
-    page = open_as(site, token_with(agent, 'service "db" { policy = "deny" intentions = "read" }'), "")
+    page = open_as(tab, token_with(agent, 'service "db" { policy = "deny" intentions = "read" }'), "")
     expect(check(page, "api", "db")).to_contain_text("Allowed by the intention api → db")
 
 
-def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(site: BrowserTab) -> None:
+def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(tab: BrowserTab) -> None:
     paths = ("dc1/intentions?from=web&to=api", "dc1/services/db/intentions", "dc1/intentions/create")
     for path in (*paths, address("web", "api")):
-        page = open_as(site, MANAGEMENT, path)
+        page = open_as(tab, MANAGEMENT, path)
         expect(page.locator("main form")).to_be_visible()
-        for look in site.looks():
+        for look in tab.looks():
             assert violations(page, OF_COLOURS if look.endswith("dark") else RULES) == [], (path, look)
         page.set_viewport_size({"width": 320, "height": 700})
         button(page, "Menu").click()
@@ -402,10 +394,10 @@ def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(site: BrowserT
     expect(page.get_by_role("navigation", name="Pages").get_by_role("link").nth(1)).to_have_text("Services")
 
 
-def test_list_of_5000_intentions_renders_few_rows_and_is_searchable(site: BrowserTab, agent: AgentProcess) -> None:
+def test_list_of_5000_intentions_renders_few_rows_and_is_searchable(tab: BrowserTab, agent: AgentProcess) -> None:
     for destination in range(10):
         write_entry(agent, f"store-{destination}", {f"job-{source}": "allow" for source in range(500)})
-    page = open_as(site, MANAGEMENT, "dc1/intentions")
+    page = open_as(tab, MANAGEMENT, "dc1/intentions")
     expect(page.get_by_role("table")).to_have_attribute("aria-rowcount", "5006")
     assert links(page).count() < 100
     page.get_by_role("searchbox").fill("job-499 store-7")
@@ -425,8 +417,8 @@ def test_secondary_writes_intentions_to_the_primary_and_says_when_connect_is_dis
             second.start()
             secondary = second.agents[0]
             wait_for("the primary is known", lambda: secondary.request("GET", f"{INTENTIONS}?dc=dc1").status == 200)
-            with BrowserTab(browser, secondary.http_url, DESKTOP) as site:
-                page = site.open("dc2/intentions/create")
+            with BrowserTab(browser, secondary.http_url, DESKTOP) as tab:
+                page = tab.open("dc2/intentions/create")
                 expect(page.get_by_text("dc2 is a secondary datacenter")).to_contain_text("in the primary, dc1")
                 fill(page, "web", "db", "Deny")
                 button(page, "Create").click()
@@ -434,8 +426,8 @@ def test_secondary_writes_intentions_to_the_primary_and_says_when_connect_is_dis
                 assert [each["Action"] for each in call_api(primary, "GET", INTENTIONS)] == ["deny"]
                 expect(check(page, "api", "db")).to_contain_text("Allowed by the default policy")
                 write_entry(primary, "cache", {f"job-{number}": "allow" for number in range(1500)})
-                expect(site.open("dc1/intentions").get_by_role("table")).to_have_attribute("aria-rowcount", "1502")
+                expect(tab.open("dc1/intentions").get_by_role("table")).to_have_attribute("aria-rowcount", "1502")
                 file.write_text(json.dumps({"datacenter": "dc2", "connect": {"enabled": False}}))
                 secondary.restart()
-                expect(site.open("dc2/intentions").get_by_text("Connect is disabled")).to_be_visible()
+                expect(tab.open("dc2/intentions").get_by_text("Connect is disabled")).to_be_visible()
                 expect(button(page, "Create an intention")).to_have_count(0)

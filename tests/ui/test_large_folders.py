@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, call_api
-from tests.support.browser_settings import DESKTOP, PHONE
+from tests.support.browser_settings import PHONE
 from tests.ui.accessibility import violations
 from tests.ui.seeding import put, put_many
 from tests.ui.site_under_test import BrowserTab
@@ -37,12 +37,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
     cluster.assert_no_tracebacks()
 
 
-@pytest.fixture
-def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
-
-
 def rewrite_page_size(page: Any, replacement: str) -> None:
     page.route(LISTS, lambda route: route.continue_(url=re.sub(r"page-size=\d\d+", replacement, route.request.url)))
 
@@ -66,23 +60,23 @@ def exported(page: Any, button: str) -> list[str]:
     return [each["key"] for each in json.loads(Path(download.value.path()).read_text())]
 
 
-def test_every_kv_list_request_of_the_ui_is_paginated(site: BrowserTab, agent: AgentProcess) -> None:
+def test_every_kv_list_request_of_the_ui_is_paginated(tab: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "prod/docker/nodes/10.0.0.1:2376", b"10.0.0.1:2376")
-    page, lists, searches = site.page, list[str](), list[str]()
+    page, lists, searches = tab.page, list[str](), list[str]()
     page.on("request", lambda request: lists.append(request.url) if LISTS.search(request.url) else None)
     page.on("request", lambda request: searches.append(request.url) if "latest=" in request.url else None)
-    site.open("dc1/kv")
+    tab.open("dc1/kv")
     expect(page.get_by_role("row", name="Select huge huge")).to_contain_text("by 127.")
     assert searches == [], "the history of the large folder is not searched for the keys beside it"
-    site.open("dc1/overview")
+    tab.open("dc1/overview")
     expect(page.get_by_role("heading", name="Docker", exact=True)).to_be_visible()  # found behind the large folder
-    site.open("dc1/kv?key=huge/z//odd")
+    tab.open("dc1/kv?key=huge/z//odd")
     expect(page.get_by_role("button", name="Rename")).to_be_visible()
-    site.open("dc1/kv?folder=huge/z//")
+    tab.open("dc1/kv?folder=huge/z//")
     expect_rows(page, "odd")
-    site.open("dc1/kv/huge/none/")
+    tab.open("dc1/kv/huge/none/")
     expect(page.get_by_text("The nearest folder that exists: huge/")).to_be_visible()
-    site.open("dc1/kv/huge")
+    tab.open("dc1/kv/huge")
     expect(page.get_by_text("2 000 entries on this page")).to_be_visible()
     press(page, "Tree")
     expect(page.get_by_role("navigation", name="Folders as a tree")).to_contain_text("huge")
@@ -95,8 +89,8 @@ def test_every_kv_list_request_of_the_ui_is_paginated(site: BrowserTab, agent: A
     assert [each for each in lists if "page-size=" not in each] == []
 
 
-def test_large_folder_says_that_count_selection_and_filter_cover_only_the_current_page(site: BrowserTab) -> None:
-    page = site.open("dc1/kv/huge/")
+def test_large_folder_says_that_count_selection_and_filter_cover_only_the_current_page(tab: BrowserTab) -> None:
+    page = tab.open("dc1/kv/huge/")
     expect(page.locator("h1")).to_contain_text("2 000 entries on this page")
     page.evaluate("window.scrollTo(0, 40 * 1777)")
     expect(page.get_by_role("link", name="001777")).to_be_in_viewport()
@@ -110,11 +104,11 @@ def test_large_folder_says_that_count_selection_and_filter_cover_only_the_curren
     expect(page.get_by_label("Select all on this page")).not_to_be_checked()
 
 
-def test_search_stops_after_10000_keys_and_can_be_continued_to_all_keys(site: BrowserTab) -> None:
-    page = site.open("dc1/kv/huge/?below=1&q=77777")
+def test_search_stops_after_10000_keys_and_can_be_continued_to_all_keys(tab: BrowserTab) -> None:
+    page = tab.open("dc1/kv/huge/?below=1&q=77777")
     expect(page.get_by_text("Only the first 10 000 keys were searched")).to_be_visible()
     expect(page.get_by_text("None of these keys matches")).to_be_visible()
-    with site.held_back("**/v1/kv/huge/?*after=huge/019999*"):
+    with tab.held_back("**/v1/kv/huge/?*after=huge/019999*"):
         press(page, "Search all keys")
         expect(page.get_by_text("20 000 keys were searched so far")).to_be_visible()
         press(page, "Stop")
@@ -125,11 +119,11 @@ def test_search_stops_after_10000_keys_and_can_be_continued_to_all_keys(site: Br
     expect_rows(page, "103999")
 
 
-def test_deleting_over_100000_keys_is_refused_and_an_export_can_be_cancelled(site: BrowserTab) -> None:
-    page = site.open("dc1/kv/huge/")
+def test_deleting_over_100000_keys_is_refused_and_an_export_can_be_cancelled(tab: BrowserTab) -> None:
+    page = tab.open("dc1/kv/huge/")
     dialog, downloads = page.get_by_role("dialog"), list[Any]()
     page.on("download", lambda download: downloads.append(download))
-    with site.held_back("**/v1/kv/huge/?*recurse*after=*"):
+    with tab.held_back("**/v1/kv/huge/?*recurse*after=*"):
         press(page, "Export")
         expect(dialog).to_contain_text("2 000 keys so far")
         press(page, "Cancel")
@@ -137,17 +131,17 @@ def test_deleting_over_100000_keys_is_refused_and_an_export_can_be_cancelled(sit
     expect(dialog).to_contain_text("cannot change more than 100 000 keys at once")
     expect(dialog).to_contain_text("pyconsul kv delete -recurse 'huge/'")
     expect(dialog.get_by_role("button", name="Delete")).to_be_disabled()
-    assert (site.writes, downloads) == ([], [])
+    assert (tab.writes, downloads) == ([], [])
 
 
 @pytest.mark.parametrize("folder", ["mixed/", "mixed//odd/"])
 def test_paginated_folder_can_be_browsed_and_export_and_delete_cover_all_pages(
-    site: BrowserTab, agent: AgentProcess, folder: str
+    tab: BrowserTab, agent: AgentProcess, folder: str
 ) -> None:
     keys = [folder + name for name in MIXED]
     fill(agent, [*keys, "mixed//p", "mixed0"] if "//" in folder else keys)
-    rewrite_page_size(site.page, "page-size=2")
-    page = site.open(f"dc1/kv?folder={folder}")
+    rewrite_page_size(tab.page, "page-size=2")
+    page = tab.open(f"dc1/kv?folder={folder}")
     expect_rows(page, "a", "b+&%é")
     page.keyboard.press("n")
     expect(page.locator("[data-row]").first).to_contain_text("c/")
@@ -175,11 +169,11 @@ def test_paginated_folder_can_be_browsed_and_export_and_delete_cover_all_pages(
 
 @pytest.mark.parametrize("replacement", ["page-size=2", "ignored=1"], ids=["pages", "a server without pages"])
 def test_export_of_many_selected_keys_excludes_unselected_subfolders(
-    site: BrowserTab, agent: AgentProcess, replacement: str
+    tab: BrowserTab, agent: AgentProcess, replacement: str
 ) -> None:
     chosen = [f"chosen/{name}" for name in [*MIXED, *map(str, range(16))] if "/" not in name]
     fill(agent, [*chosen, *(f"chosen/c/{number}" for number in range(50))])
-    page = site.open("dc1/kv/chosen/?kind=key")
+    page = tab.open("dc1/kv/chosen/?kind=key")
     page.get_by_label("Select all").check()
     rewrite_page_size(page, replacement)
     assert exported(page, "Export selected") == sorted(chosen)

@@ -7,8 +7,6 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api
-from tests.support.browser_settings import DESKTOP
-from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -25,12 +23,6 @@ def agent(tmp_path: Path) -> Iterator[AgentProcess]:
     cluster.assert_no_tracebacks()
 
 
-@pytest.fixture
-def site(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
-
-
 def own_id(agent: AgentProcess) -> str:
     return call_api(agent, "GET", "/v1/acl/token/self")["AccessorID"]
 
@@ -45,51 +37,51 @@ def remove_and_save(page: Any, name: str) -> None:
 
 
 @pytest.mark.parametrize("rules", ['acl = "write"', '{"acl": "write"}'], ids=["HCL", "JSON"])
-def test_an_administrator_can_step_down_only_when_there_is_another(site, agent, rules):
+def test_an_administrator_can_step_down_only_when_there_is_another(tab, agent, rules):
     token_with(agent, 'acl = "read" # acl = "write"')
     token_with(agent, 'acl = "write"', Datacenters=["dc2"])
-    page = open_as(site, MANAGEMENT, f"dc1/acls/tokens/{own_id(agent)}")
+    page = open_as(tab, MANAGEMENT, f"dc1/acls/tokens/{own_id(agent)}")
     remove_and_save(page, "global-management")
     expect(page.locator("form").get_by_role("alert")).to_contain_text(REFUSED)
-    assert site.writes == []
+    assert tab.writes == []
     token_with(agent, rules)
     save(page)
     expect(page.get_by_text("Saved", exact=True)).to_be_visible()
 
 
-def test_the_only_administrator_cannot_lose_the_permission_through_a_role_or_policy(site, agent):
+def test_the_only_administrator_cannot_lose_the_permission_through_a_role_or_policy(tab, agent):
     policy = write(agent, "acl/policy", {"Name": "admin", "Rules": 'acl = "write"'})
     harmless = write(agent, "acl/policy", {"Name": "harmless"})
     role = write(agent, "acl/role", {"Name": "admins", "Policies": [{"Name": "admin"}, {"Name": "harmless"}]})
     write(agent, f"acl/token/{own_id(agent)}", {"Roles": [{"Name": "admins"}]})
-    site.page.on("dialog", lambda question: question.accept())
+    tab.page.on("dialog", lambda question: question.accept())
 
-    page = open_as(site, MANAGEMENT, f"dc1/acls/roles/{role['ID']}")
+    page = open_as(tab, MANAGEMENT, f"dc1/acls/roles/{role['ID']}")
     remove_and_save(page, "admin")
     expect(page.locator("form").get_by_role("alert")).to_contain_text(REFUSED)
     for record, rules in ((policy, 'acl = "read"'), (harmless, 'acl = "deny"')):
-        site.open(f"dc1/acls/policies/{record['ID']}").get_by_role("textbox", name="Rules").fill(rules)
+        tab.open(f"dc1/acls/policies/{record['ID']}").get_by_role("textbox", name="Rules").fill(rules)
         save(page)
         expect(page.locator("form").get_by_role("alert")).to_contain_text(REFUSED)
     for path in (f"roles/{role['ID']}", f"policies/{policy['ID']}"):
-        site.open(f"dc1/acls/{path}").get_by_role("button", name="Delete").click()
+        tab.open(f"dc1/acls/{path}").get_by_role("button", name="Delete").click()
         page.get_by_role("dialog").get_by_role("button", name="Delete").click()
         expect(page.get_by_role("dialog")).to_contain_text(REFUSED)
-    assert site.writes == []
+    assert tab.writes == []
 
-    site.open(f"dc1/acls/policies/{policy['ID']}").get_by_label("Name").fill("renamed")
+    tab.open(f"dc1/acls/policies/{policy['ID']}").get_by_label("Name").fill("renamed")
     save(page)
     expect(page.get_by_text("Saved", exact=True)).to_be_visible()
 
 
-def test_an_administrator_that_expires_does_not_stand_in_for_the_last_one_that_does_not(site, agent):
+def test_an_administrator_that_expires_does_not_stand_in_for_the_last_one_that_does_not(tab, agent):
     expiring = write(agent, "acl/token", {"Policies": [{"Name": "global-management"}], "ExpirationTTL": "1h"})
-    page = open_as(site, expiring["SecretID"], f"dc1/acls/tokens/{own_id(agent)}")
+    page = open_as(tab, expiring["SecretID"], f"dc1/acls/tokens/{own_id(agent)}")
     page.get_by_role("button", name="Delete").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("dialog")).to_contain_text(REFUSED)
-    assert site.writes == []
+    assert tab.writes == []
 
-    site.open(f"dc1/acls/tokens/{expiring['AccessorID']}")
+    tab.open(f"dc1/acls/tokens/{expiring['AccessorID']}")
     remove_and_save(page, "global-management")
     expect(page.get_by_text("Saved", exact=True)).to_be_visible()

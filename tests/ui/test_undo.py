@@ -8,7 +8,6 @@ import pytest
 
 from pyconsul.model.lock_flags import SEMAPHORE_FLAGS
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, wait_for
-from tests.support.browser_settings import DESKTOP
 from tests.ui.key_changes import CHANGES, fill, prepare, stored
 from tests.ui.seeding import get, put, session
 from tests.ui.site_under_test import BrowserTab
@@ -34,12 +33,6 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 def agent(server: AgentProcess) -> Iterator[AgentProcess]:
     yield server
     call_api(server, "DELETE", "/v1/erase/back/?recurse")
-
-
-@pytest.fixture
-def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
 
 
 def press(page: Any, offer: str) -> None:
@@ -73,9 +66,9 @@ def cut_off_at(page: Any, number: int) -> Callable[[], None]:
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_a_change_of_thousands_of_keys_is_undone_and_redone(site: BrowserTab, agent: AgentProcess, change: str) -> None:
+def test_a_change_of_thousands_of_keys_is_undone_and_redone(tab: BrowserTab, agent: AgentProcess, change: str) -> None:
     fill(agent, 2500)
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, change, 2500).click()
     expect_offer(page, "Undo")
     after = stored(agent)
@@ -83,7 +76,7 @@ def test_a_change_of_thousands_of_keys_is_undone_and_redone(site: BrowserTab, ag
     press(page, "Undo")
     expect_offer(page, "Redo")
     assert stored(agent) == before
-    assert site.path == FOLDER
+    assert tab.path == FOLDER
     press(page, "Redo")
     expect_offer(page, "Undo")
     assert stored(agent) == after
@@ -100,13 +93,13 @@ def test_a_change_of_thousands_of_keys_is_undone_and_redone(site: BrowserTab, ag
     ],
 )
 def test_undo_shows_a_later_write_and_leaves_it_alone(
-    site: BrowserTab, agent: AgentProcess, change: str, key: str
+    tab: BrowserTab, agent: AgentProcess, change: str, key: str
 ) -> None:
     fill(agent, 3)
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, change, 3).click()
     expect_offer(page, "Undo")
-    with site.held_back(TRANSACTIONS):
+    with tab.held_back(TRANSACTIONS):
         press(page, "Undo")
         expect(page.get_by_role("progressbar")).to_be_visible()
         put(agent, f"back/{key}", b"colleague")
@@ -119,10 +112,10 @@ def test_undo_shows_a_later_write_and_leaves_it_alone(
 
 
 def test_a_value_that_undo_has_overwritten_on_request_comes_back_with_redo(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     fill(agent, 1)
-    page = open_as(site, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, "Delete", 1).click()
     expect_offer(page, "Undo")
     put(agent, "back/old/0000", b"colleague")
@@ -138,9 +131,9 @@ def test_a_value_that_undo_has_overwritten_on_request_comes_back_with_redo(
     assert stored(agent) == {"old/0000": (b"colleague", 0)}
 
 
-def test_undo_of_a_move_overwrites_no_new_key_under_an_old_name(site: BrowserTab, agent: AgentProcess) -> None:
+def test_undo_of_a_move_overwrites_no_new_key_under_an_old_name(tab: BrowserTab, agent: AgentProcess) -> None:
     fill(agent, 2)
-    page = open_as(site, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, "Move", 2).click()
     expect_offer(page, "Undo")
     put(agent, "back/old/0001", b"colleague")
@@ -151,10 +144,10 @@ def test_undo_of_a_move_overwrites_no_new_key_under_an_old_name(site: BrowserTab
 
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_change_that_was_cut_off_is_undone_with_its_unconfirmed_keys(
-    site: BrowserTab, agent: AgentProcess, change: str
+    tab: BrowserTab, agent: AgentProcess, change: str
 ) -> None:
     fill(agent, 200)
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     start, mend = prepare(page, change, 200), cut_off_at(page, 2)
     start.click()
     expect(page.get_by_text(re.compile("and perhaps .* more"))).to_be_visible()
@@ -169,10 +162,10 @@ def test_a_change_that_was_cut_off_is_undone_with_its_unconfirmed_keys(
 
 @pytest.mark.parametrize("change", CHANGES)
 def test_an_undo_that_was_cut_off_is_finished_after_its_report_was_closed(
-    site: BrowserTab, agent: AgentProcess, change: str
+    tab: BrowserTab, agent: AgentProcess, change: str
 ) -> None:
     fill(agent, 300)
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, change, 300).click()
     expect_offer(page, "Undo")
     mend = cut_off_at(page, 2)
@@ -187,12 +180,12 @@ def test_an_undo_that_was_cut_off_is_finished_after_its_report_was_closed(
 
 
 def test_a_stopped_move_says_that_it_is_stopping_and_its_first_part_can_be_undone(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     fill(agent, 100)
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     start = prepare(page, "Move", 100)
-    with site.held_back(TRANSACTIONS):
+    with tab.held_back(TRANSACTIONS):
         with page.expect_request(TRANSACTIONS):
             start.click()
         page.get_by_role("button", name="Stop", exact=True).click()
@@ -206,11 +199,11 @@ def test_a_stopped_move_says_that_it_is_stopping_and_its_first_part_can_be_undon
 
 
 def test_undo_of_a_copy_keeps_equal_keys_that_were_there_before_even_if_an_answer_was_lost(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     fill(agent, 3)
     fill(agent, 2, "back/new/")
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     page.route(TRANSACTIONS, lambda route: (route.fetch(), route.abort()), times=1)
     prepare(page, "Copy", 3).click()
     press(page, "Undo")
@@ -218,9 +211,9 @@ def test_undo_of_a_copy_keeps_equal_keys_that_were_there_before_even_if_an_answe
     assert stored(agent) == before
 
 
-def test_two_changes_of_the_same_keys_are_undone_one_after_the_other(site: BrowserTab, agent: AgentProcess) -> None:
+def test_two_changes_of_the_same_keys_are_undone_one_after_the_other(tab: BrowserTab, agent: AgentProcess) -> None:
     fill(agent, 3)
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, "Import", 3).click()
     expect_offer(page, "Undo")
     prepare(page, "Delete", 3).click()
@@ -233,11 +226,11 @@ def test_two_changes_of_the_same_keys_are_undone_one_after_the_other(site: Brows
 
 @pytest.mark.parametrize("is_answer_lost", [False, True])
 def test_a_folder_that_moves_up_onto_its_own_names_is_moved_and_moved_back(
-    site: BrowserTab, agent: AgentProcess, is_answer_lost: bool
+    tab: BrowserTab, agent: AgentProcess, is_answer_lost: bool
 ) -> None:
     for key in ("old/x", "old/old/x"):
         put(agent, f"back/{key}", key.encode())
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     start = prepare(page, "Move", 2)
     page.get_by_label("To the folder").fill("back/")
     if is_answer_lost:
@@ -251,9 +244,9 @@ def test_a_folder_that_moves_up_onto_its_own_names_is_moved_and_moved_back(
 
 
 @pytest.mark.parametrize("size", [1, 400_000], ids=["small value", "value too large for a transaction"])
-def test_undo_of_a_rename_leads_back_to_the_old_name(site: BrowserTab, agent: AgentProcess, size: int) -> None:
+def test_undo_of_a_rename_leads_back_to_the_old_name(tab: BrowserTab, agent: AgentProcess, size: int) -> None:
     put(agent, "back/one", b"x" * size, "?flags=3")
-    before, page = stored(agent), open_as(site, MANAGEMENT, "dc1/kv/back/one/edit")
+    before, page = stored(agent), open_as(tab, MANAGEMENT, "dc1/kv/back/one/edit")
     page.get_by_role("button", name="Rename").click()
     page.get_by_label("New name of the key").fill("back/two")
     page.keyboard.press("Enter")
@@ -263,8 +256,8 @@ def test_undo_of_a_rename_leads_back_to_the_old_name(site: BrowserTab, agent: Ag
     assert stored(agent) == before
 
 
-def test_undo_of_create_deletes_the_key(site: BrowserTab, agent: AgentProcess) -> None:
-    page = open_as(site, MANAGEMENT, FOLDER)
+def test_undo_of_create_deletes_the_key(tab: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(tab, MANAGEMENT, FOLDER)
     page.get_by_role("button", name="Create", exact=True).click()
     page.get_by_label("Name, below").fill("made")
     page.keyboard.press("Enter")
@@ -273,9 +266,9 @@ def test_undo_of_create_deletes_the_key(site: BrowserTab, agent: AgentProcess) -
     assert stored(agent) == {}
 
 
-def test_an_open_editor_shows_the_old_text_after_undo_of_its_save(site: BrowserTab, agent: AgentProcess) -> None:
+def test_an_open_editor_shows_the_old_text_after_undo_of_its_save(tab: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "back/one", b"first")
-    page = open_as(site, MANAGEMENT, "dc1/kv/back/one/edit")
+    page = open_as(tab, MANAGEMENT, "dc1/kv/back/one/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     field = page.get_by_role("textbox", name="Value of back/one")
     field.fill("second")
@@ -289,15 +282,15 @@ def test_an_open_editor_shows_the_old_text_after_undo_of_its_save(site: BrowserT
 
 
 def test_a_move_that_a_limited_token_may_make_only_in_part_is_undone_by_that_token(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     fill(agent, 100)
     rules = 'key_prefix "back/" { policy = "write" }\nkey_prefix "back/old/001" { policy = "read" }'
-    before, page = stored(agent), open_as(site, token_with(agent, rules), FOLDER)
+    before, page = stored(agent), open_as(tab, token_with(agent, rules), FOLDER)
     prepare(page, "Move", 100).click()
     expect(page.get_by_label("Your token may not")).to_contain_text("back/old/0019")
     expect(page.get_by_text("Moved 90 of 100 keys")).to_be_visible()
-    assert len(site.writes) == 4, "only the refused transaction is sent again, and only once"
+    assert len(tab.writes) == 4, "only the refused transaction is sent again, and only once"
     close_report(page)
     press(page, "Undo")
     expect_offer(page, "Redo")
@@ -305,13 +298,13 @@ def test_a_move_that_a_limited_token_may_make_only_in_part_is_undone_by_that_tok
 
 
 def test_a_move_skips_and_names_locked_keys_also_one_that_is_locked_after_the_dialog_opened(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     fill(agent, 4)
     holder = session(agent)
     put(agent, "back/old/0000", b"", f"?acquire={holder}")
     put(agent, "back/old/0001", b"", f"?flags={SEMAPHORE_FLAGS}")
-    page = open_as(site, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     start = prepare(page, "Move", 4)
     expect(start).to_have_text("Move 2 keys")
     expect(page.get_by_label("Locked keys")).to_have_text("back/old/0000 back/old/0001")
@@ -322,9 +315,9 @@ def test_a_move_skips_and_names_locked_keys_also_one_that_is_locked_after_the_di
     assert get(agent, "back/old/0000")["Session"] == holder  # type: ignore[index]
 
 
-def test_a_locked_key_cannot_be_renamed(site: BrowserTab, agent: AgentProcess) -> None:
+def test_a_locked_key_cannot_be_renamed(tab: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "back/one", b"", f"?acquire={session(agent)}")
-    page = open_as(site, MANAGEMENT, "dc1/kv/back/one/edit")
+    page = open_as(tab, MANAGEMENT, "dc1/kv/back/one/edit")
     page.get_by_role("button", name="Rename").click()
     page.get_by_label("New name of the key").fill("back/two")
     expect(page.get_by_text("A move skips locked keys")).to_be_visible()

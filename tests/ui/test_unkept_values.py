@@ -14,7 +14,6 @@ import pytest
 
 from pyconsul.state.history.pages import VALUE_MAX
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api
-from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
 from tests.ui.key_changes import fill, prepare, prepare_import, stored
 from tests.ui.seeding import put
@@ -43,12 +42,6 @@ def agent(server: AgentProcess) -> Iterator[AgentProcess]:
     call_api(server, "DELETE", "/v1/erase/back/?recurse")
 
 
-@pytest.fixture
-def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
-    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
-        yield opened
-
-
 def exported(page: Any, what: str) -> dict[str, bytes]:
     with page.expect_download() as download:
         page.get_by_role("button", name=f"Export {what}").click()
@@ -59,14 +52,14 @@ def exported(page: Any, what: str) -> dict[str, bytes]:
 
 @pytest.mark.parametrize("change", ["Delete", "Import"])
 def test_a_dialog_names_and_exports_the_values_that_are_too_long_or_not_recorded(
-    site: BrowserTab, agent: AgentProcess, change: str
+    tab: BrowserTab, agent: AgentProcess, change: str
 ) -> None:
     unkept = {"back/old/long": LONG, "back/old/secret": b"password"}
     values = {**unkept, "back/old/longest-kept": LONG[1:]}
     for key, value in values.items():
         put(agent, key, value)
-    page = open_as(site, token_with(agent, 'key_prefix "back/" { policy = "write" }'), FOLDER)
-    with site.held_back("**/v1/history/**"):
+    page = open_as(tab, token_with(agent, 'key_prefix "back/" { policy = "write" }'), FOLDER)
+    with tab.held_back("**/v1/history/**"):
         if change == "Delete":
             prepare(page, change, 3)
         else:
@@ -75,15 +68,15 @@ def test_a_dialog_names_and_exports_the_values_that_are_too_long_or_not_recorded
     expect(page.get_by_label("Values that the history will not hold")).to_have_text("\n".join(unkept))
     assert violations(page) == []
     assert exported(page, "2 values") == unkept
-    assert site.writes == []
+    assert tab.writes == []
 
 
 def test_a_dialog_says_while_the_history_has_not_answered_and_warns_of_nothing_that_it_keeps(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     fill(agent, 2)
-    page = open_as(site, MANAGEMENT, FOLDER)
-    with site.held_back("**/v1/history/**"):
+    page = open_as(tab, MANAGEMENT, FOLDER)
+    with tab.held_back("**/v1/history/**"):
         prepare(page, "Delete", 2)
         expect(page.get_by_text("not known yet whether the history records")).to_be_visible()
     expect(page.get_by_text("not known yet")).to_have_count(0)
@@ -93,19 +86,19 @@ def test_a_dialog_says_while_the_history_has_not_answered_and_warns_of_nothing_t
     assert exported(page, "2 values") == {"back/old/0000": b"0000", "back/old/0001": b"0001"}
 
 
-def test_a_deletion_warns_if_the_servers_keep_no_history(site: BrowserTab, agent: AgentProcess) -> None:
+def test_a_deletion_warns_if_the_servers_keep_no_history(tab: BrowserTab, agent: AgentProcess) -> None:
     fill(agent, 2)
-    site.page.route("**/v1/history/**", lambda route: route.fulfill(status=404))
-    prepare(open_as(site, MANAGEMENT, FOLDER), "Delete", 2)
-    expect(site.page.get_by_role("dialog")).to_contain_text("The servers keep no history of keys.")
+    tab.page.route("**/v1/history/**", lambda route: route.fulfill(status=404))
+    prepare(open_as(tab, MANAGEMENT, FOLDER), "Delete", 2)
+    expect(tab.page.get_by_role("dialog")).to_contain_text("The servers keep no history of keys.")
 
 
 def test_the_editor_and_the_history_warn_before_a_long_value_is_overwritten(
-    site: BrowserTab, agent: AgentProcess
+    tab: BrowserTab, agent: AgentProcess
 ) -> None:
     for value in (b"short", LONG):
         put(agent, "back/long", value)
-    page = open_as(site, MANAGEMENT, "dc1/kv/back/long/edit")
+    page = open_as(tab, MANAGEMENT, "dc1/kv/back/long/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     expect(page.get_by_text("Only Undo can bring back the present value")).to_be_in_viewport()
     assert exported(page, "the present value") == {"back/long": LONG}
@@ -113,19 +106,19 @@ def test_the_editor_and_the_history_warn_before_a_long_value_is_overwritten(
     expect(page.get_by_role("region", name="Values of this change")).to_contain_text("Only Undo can bring back")
 
 
-def test_a_deletion_of_33_mib_can_be_undone(site: BrowserTab, agent: AgentProcess) -> None:
+def test_a_deletion_of_33_mib_can_be_undone(tab: BrowserTab, agent: AgentProcess) -> None:
     for number in range(66):
         put(agent, f"back/old/{number}", bytes([number]) * 512 * 1024)
-    before, page = stored(agent), open_as(site, MANAGEMENT, FOLDER)
+    before, page = stored(agent), open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, "Delete", 66).click()
     page.get_by_role("button", name="Undo").click()
     expect(page.locator(".toast")).to_contain_text("Restored 66 keys")
     assert (stored(agent) == before) is True  # pytest would compare the bytes one by one
 
 
-def test_a_long_value_that_the_page_still_shows_is_restored_from_there(site: BrowserTab, agent: AgentProcess) -> None:
+def test_a_long_value_that_the_page_still_shows_is_restored_from_there(tab: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "back/long", LONG, "?flags=3")
-    page = open_as(site, MANAGEMENT, "dc1/kv/back/long/edit")
+    page = open_as(tab, MANAGEMENT, "dc1/kv/back/long/edit")
     expect(page.get_by_label("Value as text")).to_be_visible()
     call_api(agent, "DELETE", "/v1/kv/back/long")
     page.get_by_role("button", name="Restore it").click()
@@ -133,31 +126,31 @@ def test_a_long_value_that_the_page_still_shows_is_restored_from_there(site: Bro
     assert stored(agent) == {"long": (LONG, 3)}
 
 
-def test_restore_all_promises_only_the_values_that_were_kept(site: BrowserTab, agent: AgentProcess) -> None:
+def test_restore_all_promises_only_the_values_that_were_kept(tab: BrowserTab, agent: AgentProcess) -> None:
     fill(agent, 2)
     put(agent, "back/old/long", LONG)
     call_api(agent, "DELETE", "/v1/kv/back/?recurse")
-    page = open_as(site, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     page.get_by_role("button", name="Restore all").click()
     expect(page.get_by_label("Keys that cannot be restored")).to_have_text("back/old/long")
     page.get_by_role("button", name="Restore 2 keys").click()
     expect(page.locator(".toast")).to_contain_text("Restored 2 keys")
-    open_as(site, MANAGEMENT, "dc1/kv/back/old/long/edit")
+    open_as(tab, MANAGEMENT, "dc1/kv/back/old/long/edit")
     expect(page.get_by_text("Its value was too long for the history")).to_be_visible()
     expect(page.get_by_role("button", name="Restore it")).to_have_count(0)
 
 
-def test_the_recommended_command_leads_to_all_keys_of_a_large_deletion(site: BrowserTab, agent: AgentProcess) -> None:
+def test_the_recommended_command_leads_to_all_keys_of_a_large_deletion(tab: BrowserTab, agent: AgentProcess) -> None:
     def run(command: str, *flags: str) -> str:
         words = [sys.executable, "-m", *shlex.split(command), f"-http-addr={agent.http_url}", f"-token={MANAGEMENT}"]
         done = subprocess.run([*words, *flags], input="no\n", capture_output=True, text=True, timeout=60, check=False)
         return done.stdout + done.stderr
 
     fill(agent, 1200)
-    before, page = stored(agent), open_as(site, token_with(agent, 'key_prefix "" { policy = "write" }'), FOLDER)
+    before, page = stored(agent), open_as(tab, token_with(agent, 'key_prefix "" { policy = "write" }'), FOLDER)
     prepare(page, "Delete", 1200).click()
     expect(page.get_by_role("button", name="Undo")).to_be_visible()
-    site.open(FOLDER)
+    tab.open(FOLDER)
     printed = run(page.get_by_role("region", name="Deleted keys").locator(".command code").inner_text())
     whole = re.search(r"pyconsul kv undo .*-to=\d+.*", printed)
     assert whole is not None, printed
@@ -165,9 +158,9 @@ def test_the_recommended_command_leads_to_all_keys_of_a_large_deletion(site: Bro
     assert stored(agent) == before
 
 
-def test_deleting_a_changed_key_all_the_same_warns_of_its_new_value(site: BrowserTab, agent: AgentProcess) -> None:
+def test_deleting_a_changed_key_all_the_same_warns_of_its_new_value(tab: BrowserTab, agent: AgentProcess) -> None:
     fill(agent, 2)
-    page = open_as(site, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     delete = prepare(page, "Delete", 2)
     expect(page.get_by_role("dialog")).to_contain_text("2 keys")
     put(agent, "back/old/0001", LONG)
