@@ -54,5 +54,5 @@ async def test_the_response_for_an_unknown_http_path_is_recognised_as_a_missing_
 
 def test_a_remote_datacenters_no_leader_error_is_not_taken_for_a_local_one():
     text = str(errors.NoLeaderError())
-    assert peer_errors.lacks_leader(500, text.encode())
+    assert peer_errors.lacks_leader(500, text.encode()), f"{text!r}: {AGENTS}"
     assert not peer_errors.lacks_leader(500, peer_errors.with_rpc_prefix(text).encode())
