@@ -1,14 +1,12 @@
 """Flags and look-ups that the commands for tokens, policies and roles share."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CommandError, Context, failing, to_bytes
 from pyconsul_cli.output import to_json
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.acl.builtin import RESERVED_PREFIX
+lazy from pyconsul.client.http.client import Client
 
 LISTS = {"policy": "/v1/acl/policies", "role": "/v1/acl/roles"}
 
@@ -91,8 +89,6 @@ def full_id(client: Client, given: str, path: str, what: str, field: str = "ID")
     A text as long as a UUID is returned unchecked. Otherwise the records at ``path`` are listed, and CommandError is
     raised if that fails, or unless exactly one record matches.
     """
-    from pyconsul.acl.builtin import RESERVED_PREFIX
-
     if len(given) == 36:
         return given
     with failing(f"Error determining {what} ID"):

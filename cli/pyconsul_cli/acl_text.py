@@ -1,14 +1,12 @@
 """Formats ACL records for the commands: as blocks of text, or as JSON with the fields in Consul's order."""
 
+lazy from base64 import b64decode
+lazy from collections.abc import Sequence
+lazy from typing import Any
+
 from pyconsul_cli.output import to_json
 from pyconsul_cli.terminal import one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any
-
-    from pyconsul_cli.command import Context
+lazy from pyconsul_cli.command import Context
 
 _TOKEN = (
     "CreateIndex ModifyIndex AccessorID SecretID Description Policies Roles ServiceIdentities NodeIdentities Local "
@@ -118,8 +116,6 @@ def _value(value: Any) -> str:
 
 
 def _hex(hash_: str) -> str:
-    from base64 import b64decode
-
     return b64decode(hash_).hex()
 
 

@@ -1,11 +1,7 @@
 """The HTTP client that commands use to reach an agent. It keeps its last response so that errors can be explained."""
 
-from pyconsul.client.http.client import Client
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Answer, Query, Sink
-    from pyconsul.client.http.http1 import Body
+from pyconsul.client.http.client import Answer, Client, Query, Sink
+lazy from pyconsul.client.http.http1 import Body
 
 
 class AgentClient(Client):

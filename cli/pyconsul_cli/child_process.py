@@ -6,20 +6,18 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
+lazy import ctypes
+lazy from collections.abc import Callable, Mapping, Sequence
+lazy from typing import Any, BinaryIO
 
 from pyconsul.codec.quote import quote
 from pyconsul.system.oserrors import exec_error
 from pyconsul.system.shell import shell_of, shell_warning
+lazy from pyconsul_cli.command import Io
 
 if sys.platform == "win32":
     from pyconsul_cli.windows_job import JobProcess
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from typing import Any, BinaryIO
-
-    from pyconsul_cli.command import Io
 
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
@@ -81,8 +79,6 @@ def die_with_parent() -> Callable[[], None] | None:
     """
     if sys.platform != "linux":
         return None
-    import ctypes
-
     prctl = ctypes.CDLL(None).prctl
     parent = os.getpid()
     number = int(signal.SIGKILL)
@@ -128,8 +124,6 @@ def terminate(
 def _adopt_orphans() -> None:
     """Makes this process a subreaper, so that orphaned descendants become its children. On Linux only."""
     if sys.platform == "linux":
-        import ctypes
-
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 

@@ -11,6 +11,7 @@ from pyconsul_cli.command import CommandError
 from pyconsul_cli.diagnostics import AgentProbe, Datacenters
 from pyconsul_cli.hints import hidden_results
 from pyconsul_cli.probing import probe_agent
+lazy from pyconsul.acl.resolver import ANONYMOUS_ID
 
 CONCURRENCY = 16
 """How many agents are probed at the same time."""
@@ -108,8 +109,6 @@ def _datacenters(client: Client, own: str) -> Datacenters:
 
 def _anonymous(client: Client) -> list[str]:
     """Returns the names of the anonymous token's policies, roles and identities."""
-    from pyconsul.acl.resolver import ANONYMOUS_ID
-
     token = client.get(f"/v1/acl/token/{ANONYMOUS_ID}").json_object()
     kinds = {"Policies": "Name", "Roles": "Name", "ServiceIdentities": "ServiceName", "NodeIdentities": "NodeName"}
     return [str(each.get(name)) for kind, name in kinds.items() for each in token.get(kind) or ()]

@@ -4,15 +4,10 @@ The script is static: no program runs while the user types.
 """
 
 import os
+lazy from collections.abc import Mapping
 
-from pyconsul_cli.command import to_bytes
+from pyconsul_cli.command import Io, to_bytes
 from pyconsul_cli.registry import COMMANDS, GROUPS, load, synopsis
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from pyconsul_cli.command import Io
 
 MARK = "# completion of pyconsul"
 

@@ -5,6 +5,7 @@ anonymous token.
 """
 
 from collections.abc import Callable, Sequence
+lazy from copy import copy
 
 from pyconsul.acl.resolver import ANONYMOUS_ID
 from pyconsul.acl.rules import readable_rules
@@ -76,8 +77,6 @@ def _resolves(settings: Settings) -> bool | None:
 
     Returns None if the agent responds with 403, which means that its default token does not exist in the cluster.
     """
-    from copy import copy
-
     without_token = copy(settings)
     without_token.token = ""
     with Client(without_token) as client:

@@ -2,12 +2,9 @@
 
 import os
 import sys
+lazy from types import TracebackType
 
 from pyconsul_cli.command import CommandError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from types import TracebackType
 
 
 class needing_extra:

@@ -1,17 +1,15 @@
 """Reads the servers' health summary, and puts it into the sentences with which ``pyconsul health`` begins."""
 
+lazy from datetime import datetime
+lazy from typing import Any
+
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.model.healthy import is_healthy
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul_cli.command import Context
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
-    from pyconsul_cli.command import Context
-
-    Fields = dict[str, Any]
+type Fields = dict[str, Any]
 
 LINES_MAX = 10
 """The number of lines to which the lists of degraded services and of flapping checks are cut. Outages are never cut."""
@@ -64,8 +62,6 @@ def since(time: str | None) -> str:
     """Formats a timestamp as " since 14:02" in local time, with the date unless it is today. Returns "" for None."""
     if not time:
         return ""
-    from datetime import datetime
-
     local = datetime.fromisoformat(time).astimezone()
     return local.strftime(" since %H:%M" if local.date() == datetime.now().date() else " since %Y-%m-%d %H:%M")
 

@@ -1,14 +1,11 @@
 """Helpers for error hints and ``doctor``: requests with a short timeout, and command lines for the user to copy."""
 
-from pyconsul.client.http.client import Client
+lazy from collections.abc import Container, Sequence
+lazy from shlex import join
+
+from pyconsul.client.http.client import Client, Query
 from pyconsul_cli.terminal import INDENT
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Container, Sequence
-
-    from pyconsul.client.http.client import Query
-    from pyconsul_cli.command import Context
+lazy from pyconsul_cli.command import Context
 
 TIMEOUT_SECONDS = 3.0
 START_BYTES = 4096
@@ -44,8 +41,6 @@ def command_line(
     keeps the flags that the user gave, except those in ``without``, so that it reaches the same agent and datacenter.
     For another command, it keeps only the common flags. The value of -token is replaced by a placeholder.
     """
-    from shlex import join
-
     words = ["pyconsul", *(name or context.command.name).split()]
     for flag in (*context.command.common_flags, *(() if name else context.command.own_flags)):
         if flag.name in context.flags.given and flag.name not in without:

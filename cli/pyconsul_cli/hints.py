@@ -7,19 +7,23 @@ A hint's indented lines are commands to copy. Building a hint may query the agen
 fails, there is a more general hint or none, and the command's outcome is the same.
 """
 
+from os.path import isfile
+lazy from collections.abc import Callable, Iterator, Sequence
+lazy from difflib import get_close_matches
+lazy from shlex import join
+
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.codec.go_flags import DURATION, UINT, FlagError, FlagValueError, UnknownFlagError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError
 from pyconsul_cli.hint_tools import command_line, lookup_client
 from pyconsul_cli.terminal import INDENT, one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from pyconsul.client.http.client import Answer, Client
-    from pyconsul.client.http.settings import Settings
+lazy from pyconsul.client.http.client import Answer, Client
+lazy from pyconsul.client.http.settings import Settings
+lazy from pyconsul.client.remedies import unused_proxy
+lazy from pyconsul.config.key_hints import key_hints
+lazy from pyconsul_cli.kv_hints import NO_CHANGES, of_kv
+lazy from pyconsul_cli.secured_hints import of_secured_cluster
 
 NOBODY_LISTENS = (
     "No agent listens at this address. Start yours, or name another by -http-addr=HOST:PORT or the variable "
@@ -77,8 +81,6 @@ def _of_error(context: Context, error: CommandError, words: Sequence[str]) -> st
     if isinstance(error, TooManyArgumentsError):
         return _misplaced(context, words)
     if error_texts.UNKNOWN_CONFIG_KEY.matches(text) or error_texts.INVALID_GOSSIP_KEY.matches(text):
-        from pyconsul.config.key_hints import key_hints
-
         return key_hints(text)
     # A message that names CONSUL_HTTP_TOKEN already explains the problem.
     if client is None or "CONSUL_HTTP_TOKEN" in text:
@@ -106,8 +108,6 @@ def _of_response(context: Context) -> str:
         return ""
     response = client.latest
     if context.command.name.startswith("kv "):
-        from pyconsul_cli.kv_hints import NO_CHANGES, of_kv
-
         if hint := _guarded(lambda: of_kv(context, client, response)):
             return hint
         if NO_CHANGES.search(response.body[:200]):
@@ -122,8 +122,6 @@ def _misplaced(context: Context, words: Sequence[str]) -> str:
     arguments = context.args
     for at, word in enumerate(arguments):
         if word.startswith("-") and context.command.flags.get(word.lstrip("-").partition("=")[0]) is not None:
-            from shlex import join
-
             first = words[: len(words) - len(arguments)]
             line = join([*context.command.name.split(), *_without_token([*first, *arguments[at:]]), *arguments[:at]])
             return f"Options stand before the arguments:\n{INDENT}pyconsul {line}"
@@ -139,16 +137,12 @@ def _without_token(words: Sequence[str]) -> Iterator[str]:
 
 
 def _of_rules(context: Context) -> str:
-    from os.path import isfile
-
     if not isfile(rules := context.flags.string("rules")):
         return ""
     return f"To read a file:\n{command_line(context, [f'-rules=@{rules}'], [], without=('rules',))}"
 
 
 def _of_request_error(settings: Settings, error: RequestError) -> str:
-    from pyconsul.client.remedies import unused_proxy
-
     text = str(error)
     if (
         error_texts.NOT_CONNECTED.matches(text)
@@ -159,8 +153,6 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
     if error.refused:
         if settings.with_usual_port:
             return f"The port is missing: {settings.with_usual_port}"
-        from pyconsul_cli.secured_hints import of_secured_cluster
-
         is_local = settings.socket_path or settings.authority.startswith(("127.0.0.1:", "localhost:", "[::1]:"))
         usual = NOBODY_LISTENS if is_local else ONLY_LOOPBACK
         return _guarded(lambda: of_secured_cluster(settings, usual)) or usual
@@ -218,8 +210,6 @@ def _of_unknown_instance(client: Client, wanted: str) -> str:
 
 
 def _of_datacenter(client: Client) -> str:
-    from difflib import get_close_matches
-
     with lookup_client(client, same_query=False) as lookup:
         known = lookup.get("/v1/catalog/datacenters").json_strings()
     wanted = dict(client.query).get("dc", "")
@@ -268,8 +258,6 @@ def hidden_results(client: Client, response: Answer) -> str:
 
 def of_flag(command: CliCommand, error: FlagError) -> str:
     """Returns a flag error with a suggested fix. The error is repeated because the flag list scrolls it out of view."""
-    from difflib import get_close_matches
-
     if isinstance(error, FlagValueError):
         return f"{error}. {_valid_values(error)}"
     known = [flag.name for flag in command.flags]

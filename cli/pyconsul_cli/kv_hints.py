@@ -6,17 +6,13 @@ raises ClientError.
 
 import json
 import re
+lazy from typing import Any
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import StatusError
 from pyconsul_cli.hint_tools import START_BYTES, command_line, lookup_client, start_of
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Answer, Client
-    from pyconsul_cli.command import Context
+lazy from pyconsul.client.http.client import Answer, Client
+lazy from pyconsul_cli.command import Context
 
 NO_CHANGES = re.compile(rb'"Changes": ?\[\]')
 """The pattern of a KV history response that lists no changes."""

@@ -3,12 +3,12 @@
 Table cells may hold untrusted text, so their line breaks are escaped and cannot start a new row.
 """
 
+from time import localtime, strftime, time
+lazy import json
+lazy from collections.abc import Sequence
+
 from pyconsul.codec.quote import escaped
 from pyconsul_cli.terminal import one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 def columns(rows: Sequence[Sequence[str]]) -> str:
@@ -72,8 +72,6 @@ def to_json(value: object, indent: int | str | None = 4) -> str:
 
     Keys keep their order. With ``indent=None``, the output is compact.
     """
-    import json
-
     separators = (",", ":") if indent is None else (",", ": ")
     return escape_markup(json.dumps(value, indent=indent, ensure_ascii=False, separators=separators))
 
@@ -88,8 +86,6 @@ def escape_markup(text: str) -> str:
 
 def log_line(level: str, text: str) -> str:
     """Formats a log line with the current time, as in ``2026-11-23T10:19:54.307Z [WARN]  text``."""
-    from time import localtime, strftime, time
-
     now = time()
     local = localtime(now)
     zone = strftime("%z", local)

@@ -7,6 +7,7 @@ with the changed values.
 
 import os
 import sys
+lazy from binascii import a2b_base64
 
 COERCED_LOCALES = ("C.UTF-8", "C.utf8", "UTF-8")
 """What Python writes into ``LC_CTYPE`` when it starts in the locale C (PEP 538)."""
@@ -18,8 +19,6 @@ _ARG_START = 45
 def restore_environment() -> None:
     """Resets ``os.environ``, which child processes inherit, to the environment that this program was started with."""
     if parts := sys._xoptions.get("pyconsul_environ"):  # packaging/start.sh has saved the original environment.
-        from binascii import a2b_base64
-
         given = _variables(a2b_base64("".join(os.environ[f"PYCONSUL_ENVIRON_{n}"] for n in range(int(parts)))))
         changed = {*given, *os.environb}
     elif sys.platform == "linux" and os.environ.get("LC_CTYPE") in COERCED_LOCALES:

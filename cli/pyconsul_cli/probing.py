@@ -5,6 +5,8 @@ import ssl
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+lazy from cryptography import x509
+
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.dial import connect_tcp
 from pyconsul.client.http.errors import ClientError, Failure, StatusError
@@ -151,8 +153,6 @@ def _certificate_expiry(address: str, port: int, is_ours: bool, first: bytes = b
     ``first`` is the protocol byte to send before the handshake. An agent of pyconsul (``is_ours``) does not get the
     handshake's last message, because it would warn of the missing client certificate.
     """
-    from cryptography import x509
-
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

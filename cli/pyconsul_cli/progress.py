@@ -1,13 +1,10 @@
 """Progress reports: one updating line on a terminal, otherwise a line now and then."""
 
 import time
+lazy from types import TracebackType
+lazy from typing import BinaryIO
 
 from pyconsul.system.windows import IS_WINDOWS
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from types import TracebackType
-    from typing import BinaryIO
 
 TERMINAL_EVERY_SECONDS = 0.2
 CLEAR = b"\r%79s\r" % b"" if IS_WINDOWS else b"\r\x1b[K"

@@ -1,8 +1,8 @@
 """All commands by name, each with its module and its synopsis. A module is imported only when it is used."""
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul_cli.command import CliCommand
+from importlib import import_module
+
+lazy from pyconsul_cli.command import CliCommand
 
 COMMANDS: dict[str, tuple[str, str]] = {
     "acl auth-method create": ("acl_auth_method", "Create an ACL auth method"),
@@ -252,8 +252,6 @@ def synopsis(name: str) -> str:
 
 def load(name: str) -> CliCommand:
     """Imports the module of the command ``name``, a key of COMMANDS, and returns the command's declaration."""
-    from importlib import import_module
-
     module = import_module(f"pyconsul_cli.commands.{COMMANDS[name][0]}")
     command: CliCommand = module.COMMANDS[name]
     command.name = name

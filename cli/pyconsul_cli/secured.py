@@ -9,6 +9,7 @@ import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
+lazy from shlex import quote
 
 import msgspec
 
@@ -226,8 +227,6 @@ class SecuredFolder:
         replace_file(self.path / CA, issued.certificate_pem, 0o644)
 
     def _use(self) -> str:
-        from shlex import quote
-
         first = next(iter(self.cluster.hosts))
         lines = [f"export {name}={quote(value)}\n" for name, value in self.environ(first).items()]
         return _USE.format(path=quote(str((self.path / USE).absolute()))) + "".join(lines)

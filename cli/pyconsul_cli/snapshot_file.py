@@ -11,6 +11,7 @@ from pyconsul.state.archive.record_reader import RecordReader
 from pyconsul.storage.snapshot_file import MAGIC
 from pyconsul_cli.output import tabs, to_json
 from pyconsul_cli.progress import format_size
+lazy from pyconsul_cli.raft_snapshot import as_archive_state
 
 
 @dataclass(slots=True)
@@ -73,8 +74,6 @@ def read(file: BinaryIO) -> SnapshotStats:
     DecodeError for a damaged file.
     """
     if isinstance(file, BufferedReader) and file.peek().startswith(MAGIC):
-        from pyconsul_cli.raft_snapshot import as_archive_state
-
         meta, state = as_archive_state(file.name)
         return SnapshotStats(meta, *_sizes(state))
     archive = ArchiveReader()

@@ -1,10 +1,9 @@
 """ "Did you mean" suggestions for mistyped commands."""
 
-from pyconsul_cli.registry import COMMANDS, GROUPS
+lazy from collections.abc import Sequence
+lazy from difflib import get_close_matches
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+from pyconsul_cli.registry import COMMANDS, GROUPS
 
 SYNONYMS = (
     ("list", "ls", "keys"),
@@ -50,8 +49,6 @@ def suggestion(word: str, group: str, behind: Sequence[str] = ()) -> str:
 
 def _closest(word: str, group: str) -> str:
     """Returns the command that the user probably meant by ``word``, or "" if none is similar."""
-    from difflib import get_close_matches
-
     prefix = f"{group} " if group else ""
     depth = group.count(" ") + 1 if group else 0
     names = sorted(

@@ -1,13 +1,10 @@
 """Terminal output: wraps text to the width, and escapes control characters in untrusted text."""
 
 import os
+lazy from collections.abc import Mapping
+lazy from typing import BinaryIO
 
 from pyconsul.codec.quote import escaped
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import BinaryIO
 
 WIDTH_MAX = 100
 """The maximum width of prose, and the width of help that goes to a file."""

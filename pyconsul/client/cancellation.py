@@ -4,13 +4,11 @@ import math
 import sys
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import asyncio
 
 from pyconsul.client.requests import CLEANUP_S, Requests
 from pyconsul.client.threads import ThreadTransport
-
-if TYPE_CHECKING:
-    import asyncio
 
 
 async def shielded(requests: Requests, step: Callable[[], Coroutine[Any, Any, object]]) -> None:
@@ -22,8 +20,6 @@ async def shielded(requests: Requests, step: Callable[[], Coroutine[Any, Any, ob
     if isinstance(requests.transport, ThreadTransport) or (loop := _running_loop()) is None:
         await step()
         return
-    import asyncio  # asyncio is slow to import, and blocking programs never need it.
-
     task, cancellation, deadline = loop.create_task(step()), None, math.inf
     while (not task.done() or task.cancelled()) and (left_s := deadline - loop.time()) > 0:
         if task.cancelled():
@@ -48,8 +44,6 @@ async def shielded(requests: Requests, step: Callable[[], Coroutine[Any, Any, ob
 
 async def outlast(futures: Collection[asyncio.Future[Any]]) -> None:
     """Waits until all futures are done, and postpones any cancellation of the calling task until then."""
-    import asyncio
-
     cancellation = None
     while pending := [future for future in futures if not future.done()]:
         try:
@@ -73,8 +67,6 @@ def anyio_shield() -> AbstractContextManager[object]:
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
     """Returns the running event loop, or None if there is none, as in a forked child."""
-    import asyncio
-
     try:
         return asyncio.get_running_loop()
     except RuntimeError:

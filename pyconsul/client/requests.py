@@ -1,5 +1,6 @@
 """Requests to agents, with failover and retries while that is safe."""
 
+import json
 import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
@@ -285,8 +286,6 @@ class Requests:
 
 
 def encode(value: object) -> bytes:
-    import json
-
     return json.dumps(value).encode()
 
 

@@ -1,16 +1,14 @@
 """The ``pyconsul acl auth-method`` commands, which create, read, update, delete and list ACL auth methods."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import DURATION, STRING, Flag
 from pyconsul_cli.acl_flags import NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, json_body
 from pyconsul_cli.acl_text import AUTH_METHODS
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul.codec.json_text import parse_json, require_object
 
 LIST = "/v1/acl/auth-methods"
 PATH = "/v1/acl/auth-method"
@@ -83,8 +81,6 @@ def _fields_from_flags(context: Context) -> dict[str, Any]:
         found["MaxTokenTTL"] = flags.integer("max-token-ttl")
     config: dict[str, Any] = {}
     if text := flags.string("config"):
-        from pyconsul.codec.json_text import parse_json, require_object
-
         text = read_text(context, text, "Error loading configuration file: Failed to read file")
         with failing("Error parsing JSON for auth method config"):
             config = require_object(parse_json(text))

@@ -1,15 +1,12 @@
 """The ``pyconsul acl binding-rule`` commands, which create, read, update, delete and list ACL binding rules."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.acl_flags import NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, full_id, id_flag, json_body
 from pyconsul_cli.acl_text import BINDING_RULES
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 LIST = "/v1/acl/binding-rules"
 PATH = "/v1/acl/binding-rule"

@@ -1,5 +1,7 @@
 """The ``pyconsul acl role`` commands, which create, read, update, delete and list ACL roles."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.acl_flags import (
     IDENTITY_FLAGS,
@@ -18,12 +20,7 @@ from pyconsul_cli.acl_flags import (
 )
 from pyconsul_cli.acl_text import ROLES
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 LIST = LISTS["role"]
 PATH = "/v1/acl/role"

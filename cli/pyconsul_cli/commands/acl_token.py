@@ -1,5 +1,7 @@
 """The ``pyconsul acl token`` commands, which create, read, update, clone, delete and list ACL tokens."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, STRINGS, Flag
 from pyconsul_cli.acl_flags import (
     IDENTITY_FLAGS,
@@ -17,12 +19,8 @@ from pyconsul_cli.acl_flags import (
 from pyconsul_cli.acl_text import TOKENS
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 from pyconsul_cli.terminal import one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.acl.resolver import ANONYMOUS_ID
+lazy from pyconsul.client.http.client import Client
 
 LIST = "/v1/acl/tokens"
 PATH = "/v1/acl/token"
@@ -129,8 +127,6 @@ def _accessor(context: Context, client: Client, use_accessor: str, missing: str)
     if not given:
         raise CommandError(missing)
     if given == "anonymous":
-        from pyconsul.acl.resolver import ANONYMOUS_ID
-
         return ANONYMOUS_ID
     return full_id(client, given, LIST, "token", "AccessorID")
 

@@ -5,21 +5,19 @@ import gc
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.flags import AGENT_FLAGS
 from pyconsul_cli.command import CliCommand, Context
+lazy from pyconsul.agent.main import run as run_agent
+lazy from pyconsul_cli.help import flag_list
+lazy from pyconsul_cli.hints import of_flag
+lazy from pyconsul_cli.terminal import width_of
 
 REPEAT = "==> error parsing flags: {}"
 
 
 def run(context: Context) -> int:
     gc.disable()  # The imports create no garbage to collect. The agent turns the collector on again.
-    from pyconsul.agent.main import run as run_agent
-
     try:
         return run_agent(list(context.args))
     except FlagError as error:
-        from pyconsul_cli.help import flag_list
-        from pyconsul_cli.hints import of_flag
-        from pyconsul_cli.terminal import width_of
-
         shown = flag_list(context.command, width_of(context.io.stderr, context.environ))
         context.err(f"{error}\nUsage:\n{shown}\n{REPEAT.format(error)}")
         context.hint(of_flag(context.command, error))

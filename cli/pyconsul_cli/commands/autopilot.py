@@ -1,13 +1,13 @@
 """The ``pyconsul operator autopilot`` commands, which show autopilot's state and read or change its configuration."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, UINT, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.operator_raft import CONNECT_ERROR, REPEAT
 from pyconsul_cli.output import to_json
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
+lazy from pyconsul.codec.duration import format_duration
+lazy from pyconsul_cli.way_back import way_back
 
 PATH = "/v1/operator/autopilot/configuration"
 
@@ -114,8 +114,6 @@ def set_config(context: Context) -> int:
     for flag, field in SETTINGS:
         value = context.flags.optional(flag.name)
         if isinstance(value, int) and flag.type == DURATION:
-            from pyconsul.codec.duration import format_duration
-
             value = format_duration(value)
         if value is not None:
             config[field] = value
@@ -176,8 +174,6 @@ def _state_lines(found: dict[str, Any]) -> list[str]:
             lines.append("      Meta")
             lines += [f'         "{name}": "{value}"' for name, value in sorted(meta.items())]
     if stored := found.get("StoredData"):
-        from pyconsul_cli.way_back import way_back
-
         lines += [f"{'Stored Format:':<30}{stored['Format']}", f"{'Way Back:':<30}{way_back(stored)}"]
     return [*lines, ""]
 

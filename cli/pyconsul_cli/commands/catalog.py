@@ -1,13 +1,11 @@
 """The ``pyconsul catalog`` commands, which list datacenters, nodes and services."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import BOOL, PAIRS, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing, to_bytes
 from pyconsul_cli.inputs import read_text
 from pyconsul_cli.output import tabs, to_json
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 NO_MATCH = "No {} match the given query - try expanding your search."
 META_FLAG = Flag(

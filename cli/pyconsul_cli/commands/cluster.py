@@ -9,6 +9,10 @@ import signal
 import subprocess
 import time
 from contextlib import suppress
+lazy import socket
+lazy from collections.abc import Callable
+lazy from pathlib import Path
+lazy from types import FrameType
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.environment import resolve
@@ -19,13 +23,11 @@ from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.child_process import die_with_parent
 from pyconsul_cli.command import CliCommand, CommandError, Context
 from pyconsul_cli.own_program import own_program
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import FrameType
-
-    from pyconsul_cli.secured import SecuredFolder
+lazy from pyconsul.system.loopback import missing_advice
+lazy from pyconsul_cli.commands.secure import token_text
+lazy from pyconsul_cli.main import main
+lazy from pyconsul_cli.secured import CLUSTER, SecuredFolder
+lazy from pyconsul_cli.secured_files import CONFIG_FOLDER
 
 SIZE_DEFAULT, SIZE_MAX = 3, 100
 PORTS = {"server RPC": 8300, "LAN gossip": 8301, "WAN gossip": 8302, "HTTP": 8500, "HTTPS": 8501, "DNS": 8600}
@@ -81,8 +83,6 @@ class ClusterAgent:
         """In a secured cluster, the agent's working directory and configuration folder."""
 
     def secure(self, folder: SecuredFolder) -> None:
-        from pyconsul_cli.secured_files import CONFIG_FOLDER
-
         self.url = folder.url(self.name)
         self.environ = folder.environ(self.name)
         self.configuration = str(folder.path / self.name / CONFIG_FOLDER)
@@ -169,10 +169,6 @@ def _is_secure(context: Context, nodes: list[ClusterAgent], directory: str) -> b
 
     Raises CommandError rather than start a secured cluster without its security.
     """
-    from pathlib import Path
-
-    from pyconsul_cli.secured import CLUSTER, SecuredFolder
-
     if context.flags.boolean("secure"):
         return True
     path = Path(directory, SECURED)
@@ -194,11 +190,6 @@ def _secure(context: Context, nodes: list[ClusterAgent], directory: str) -> None
 
     Missing files are generated. Raises CommandError if the files cannot be read or written.
     """
-    from pathlib import Path
-
-    from pyconsul_cli.commands.secure import token_text
-    from pyconsul_cli.secured import SecuredFolder
-
     path = Path(directory, SECURED)
     hosts = {node.name: node.address for node in nodes}
     there = SecuredFolder.open(path)
@@ -214,15 +205,11 @@ def _secure(context: Context, nodes: list[ClusterAgent], directory: str) -> None
 
 
 def _check_addresses(nodes: list[ClusterAgent]) -> None:
-    from pyconsul.system.loopback import missing_advice
-
     if advice := missing_advice(node.address for node in nodes):
         raise CommandError(f"Error starting the cluster: each agent needs an address of its own. {advice}")
 
 
 def _check_ports(node: ClusterAgent, ports: dict[str, int]) -> None:
-    import socket
-
     for purpose, port in ports.items():
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -304,8 +291,6 @@ def _wait(context: Context, nodes: list[ClusterAgent], what: str, deadline: floa
 
 
 def _print_summary(context: Context, nodes: list[ClusterAgent]) -> None:
-    from pyconsul_cli.main import main
-
     first = nodes[0]
     if first.configuration:
         use = os.path.join(os.path.relpath(context.flags.string("dir")), SECURED, "use.sh")

@@ -1,17 +1,19 @@
 """``pyconsul docker check``: finds and repairs inconsistencies in libnetwork's keys in the KV store."""
 
 import time
+lazy from difflib import unified_diff
+
+lazy import msgspec
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.kv_get import read_keys
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Client
-    from pyconsul.docker.damage import Damage, RepairWrite
-    from pyconsul.docker.scan import Scan
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul.docker.damage import Damage, RepairWrite
+lazy from pyconsul.docker.rules import find_damages
+lazy from pyconsul.docker.scan import NETWORK_KEYS, Scan, decode_entries
+lazy from pyconsul.errors import DecodeError
 
 DAMAGED = 2
 
@@ -47,8 +49,6 @@ def _find(context: Context, client: Client, root: str) -> list[Damage]:
 
     If the first scan finds any, waits and scans again, to rule out operations that are still in progress.
     """
-    from pyconsul.docker.rules import find_damages
-
     before = _scan(client, root)
     if not find_damages(before, before):
         return []
@@ -57,9 +57,6 @@ def _find(context: Context, client: Client, root: str) -> list[Damage]:
 
 
 def _scan(client: Client, root: str) -> Scan:
-    from pyconsul.docker.scan import NETWORK_KEYS, Scan, decode_entries
-    from pyconsul.errors import DecodeError
-
     root += NETWORK_KEYS
     response = read_keys(client, root, [("recurse", "")])
     try:
@@ -73,17 +70,13 @@ def _repair(client: Client, root: str, damages: list[Damage]) -> int:
 
     A repair is skipped if its keys change between that scan and its transaction.
     """
-    from msgspec import json
-
-    from pyconsul.docker.rules import find_damages
-
     now = _scan(client, root)
     still = find_damages(now, now)
     repaired = 0
     for damage in damages:
         if damage not in still:
             continue
-        body = json.encode(damage.operations())
+        body = msgspec.json.encode(damage.operations())
         with failing("Error writing to Consul agent"):
             response = client.request("PUT", "/v1/txn", body=body)
             if response.status != 409:
@@ -101,8 +94,6 @@ def _print(context: Context, damages: list[Damage]) -> None:
 
 def _lines(change: RepairWrite) -> list[str]:
     """Describes one write of a repair: as the deletion of a key, or as a diff of the key's value."""
-    from difflib import unified_diff
-
     if change.after is None:
         return [f"delete {change.key}"]
     differences = list(unified_diff(_readable(change.before), _readable(change.after), n=0, lineterm=""))
@@ -110,11 +101,9 @@ def _lines(change: RepairWrite) -> list[str]:
 
 
 def _readable(value: bytes | None) -> list[str]:
-    from msgspec import DecodeError, json
-
     try:
-        return json.format(value or b"", indent=2).decode().splitlines()
-    except DecodeError:
+        return msgspec.json.format(value or b"", indent=2).decode().splitlines()
+    except msgspec.DecodeError:
         return (value or b"").decode("utf-8", "replace").splitlines()
 
 

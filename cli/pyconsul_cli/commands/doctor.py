@@ -1,25 +1,28 @@
 """``pyconsul doctor``: audits the security and the health of a running cluster, and prints findings with remedies."""
 
+lazy import datetime
+lazy from collections.abc import Iterable, Iterator
+
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError
 from pyconsul_cli.command import CliCommand, Context
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from pyconsul.client.http.client import Client
-    from pyconsul_cli.cluster_facts import ClusterFacts
-    from pyconsul_cli.diagnostics import Finding
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul.gossip.member import ALIVE, FAILED
+lazy from pyconsul_cli import critical_checks, dns_access, joined_clusters, sick_servers, verification
+lazy from pyconsul_cli.cluster_facts import ClusterFacts, gather
+lazy from pyconsul_cli.diagnostics import Finding, agent_notes, find, local_note, secured
+lazy from pyconsul_cli.hint_tools import lookup_client
+lazy from pyconsul_cli.hints import leaderless
+lazy from pyconsul_cli.history_note import history_note
+lazy from pyconsul_cli.probing import settings_of
+lazy from pyconsul_cli.terminal import one_line
+lazy from pyconsul_cli.verification import ASK_ANOTHER, REMEDY
+lazy from pyconsul_cli.way_back import way_back_notes
 
 PROBLEMS_FOUND = 2
 
 
 def run(context: Context) -> int:
-    from pyconsul_cli.cluster_facts import gather
-    from pyconsul_cli.hints import leaderless
-    from pyconsul_cli.terminal import one_line
-
     context.no_arguments()
     client = context.client()
     if _is_out_of_service(client):
@@ -43,13 +46,6 @@ def run(context: Context) -> int:
 
 def _run_checks(client: Client, facts: ClusterFacts) -> Iterator[tuple[Iterable[Finding], Iterable[str]]]:
     """Runs the checks in the order of the report, and yields the findings and the notes of each."""
-    import datetime
-
-    from pyconsul.gossip.member import ALIVE
-    from pyconsul_cli import critical_checks, dns_access, joined_clusters, sick_servers
-    from pyconsul_cli.diagnostics import find
-    from pyconsul_cli.probing import settings_of
-
     members, agents, has_leader = facts.members, facts.agents, facts.has_leader
     now = datetime.datetime.now(datetime.UTC)
     differences, notes = _last_verification(client, has_leader=has_leader)
@@ -68,9 +64,6 @@ def _run_checks(client: Client, facts: ClusterFacts) -> Iterator[tuple[Iterable[
 
 
 def _print_findings(context: Context, findings: list[Finding]) -> None:
-    from pyconsul_cli.diagnostics import secured
-    from pyconsul_cli.terminal import one_line
-
     for number, finding in enumerate(findings, 1):
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings):
@@ -79,11 +72,6 @@ def _print_findings(context: Context, findings: list[Finding]) -> None:
 
 def _print_notes(context: Context, client: Client, facts: ClusterFacts, check_notes: list[str]) -> None:
     """Prints the notes of the checks, followed by notes on the agents, on downgrades and on the history of keys."""
-    from pyconsul_cli.diagnostics import agent_notes, local_note
-    from pyconsul_cli.history_note import history_note
-    from pyconsul_cli.terminal import one_line
-    from pyconsul_cli.way_back import way_back_notes
-
     format_notes = way_back_notes(client) if facts.has_leader else []
     for note in (*check_notes, *agent_notes(facts.agents, facts.datacenters), *format_notes):
         context.explain(f"Note: {one_line(note)}\n")
@@ -95,8 +83,6 @@ def _print_notes(context: Context, client: Client, facts: ClusterFacts, check_no
 
 def _unchecked(facts: ClusterFacts) -> Iterator[str]:
     """Yields a line for each part of the cluster that could not be checked."""
-    from pyconsul.gossip.member import FAILED
-
     if facts.keyrings is None:
         yield "Gossip keys were not compared: that needs a leader, and an answer from every agent."
     if failed := [member["Name"] for member in facts.members if member["Status"] == FAILED]:
@@ -129,8 +115,6 @@ def _is_out_of_service(client: Client) -> bool:
     This asks the readiness endpoint, because such a server answers ordinary requests by claiming that there is no
     leader.
     """
-    from pyconsul_cli.hint_tools import lookup_client
-
     try:
         with lookup_client(client) as lookup:
             response = lookup.request("GET", "/v1/status/ready")
@@ -144,9 +128,6 @@ def _explain_out_of_service(context: Context, client: Client) -> int:
 
     With ACLs, such a server cannot resolve any token, so the report cannot name the tables that differ.
     """
-    from pyconsul_cli.terminal import one_line
-    from pyconsul_cli.verification import ASK_ANOTHER, REMEDY
-
     differences, _ = _last_verification(client)
     lines = [f"Nothing else was checked: {ASK_ANOTHER}", *(one_line(each.what) for each in differences), REMEDY]
     context.explain("\n".join(lines))
@@ -155,10 +136,6 @@ def _explain_out_of_service(context: Context, client: Client) -> int:
 
 def _last_verification(client: Client, *, has_leader: bool = True) -> tuple[list[Finding], list[str]]:
     """Returns findings and notes from the servers' last comparison of their state, without starting a new one."""
-    from pyconsul_cli import verification
-    from pyconsul_cli.diagnostics import Finding
-    from pyconsul_cli.hint_tools import lookup_client
-
     try:
         with lookup_client(client) as lookup:
             response = lookup.request("GET", verification.PATH, [("stale", "")])

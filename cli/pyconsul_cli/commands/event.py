@@ -2,6 +2,7 @@
 
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
+lazy from pyconsul_cli.regexps import compile_pattern
 
 FILTER_FLAGS = (
     Flag("node", STRING, "Target only nodes whose name matches this regular expression.", value_name="regexp"),
@@ -27,8 +28,6 @@ def read_filters(context: Context) -> list[tuple[str, str]]:
         if name == "tag" and pattern and not filters[1][1]:
             raise CommandError("Cannot provide tag filter without service filter.")
         if pattern:
-            from pyconsul_cli.regexps import compile_pattern
-
             compile_pattern(pattern, f"Failed to compile {name} filter regexp")
     return [(name, pattern) for name, pattern in filters if pattern]
 

@@ -5,6 +5,7 @@ user event. The nodes write their results next to the job.
 """
 
 import time
+lazy from base64 import b64encode
 
 from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.duration import SECOND
@@ -13,10 +14,7 @@ from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_
 from pyconsul_cli.commands.event import FILTER_FLAGS, read_filters
 from pyconsul_cli.output import to_json
 from pyconsul_cli.terminal import one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 SESSION_TTL_SECONDS = 15
 NODE_FAILED = 2
@@ -115,8 +113,6 @@ def run(context: Context) -> int:
 
 
 def _job(context: Context) -> dict[str, object]:
-    from base64 import b64encode
-
     shell = context.flags.boolean("shell")
     job: dict[str, object] = {"Command": "", "Args": None, "Script": None, "Wait": context.flags.integer("wait")}
     if context.args == ["-"]:

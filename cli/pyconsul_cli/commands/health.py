@@ -1,6 +1,7 @@
 """The ``pyconsul health`` command, which lists a datacenter's failing checks and the services that they affect."""
 
 from collections import Counter
+lazy from typing import Any
 
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
@@ -12,14 +13,10 @@ from pyconsul_cli.health_summary import known_status, read_summary, since, summa
 from pyconsul_cli.hint_tools import command_line, start_of
 from pyconsul_cli.hints import NAMES_MAX, hidden_results
 from pyconsul_cli.terminal import INDENT, one_line
+lazy from pyconsul.client.http.client import Answer, Client
+lazy from pyconsul_cli.output import to_json
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Answer, Client
-
-    Check = dict[str, Any]
+type Check = dict[str, Any]
 
 FAILING = 2
 ALIVE = 1
@@ -63,8 +60,6 @@ def run(context: Context) -> int:
         else:  # The summary goes to stderr, since scripts take each stdout line after the header for a check.
             context.err("\n".join(map(one_line, effects)))
     if as_json:
-        from pyconsul_cli.output import to_json
-
         context.out(to_json([{**check, "Maintenance": _state(check) == MAINTENANCE} for check in checks]))
     elif not checks:
         which = "that the token may see " if hidden else ""

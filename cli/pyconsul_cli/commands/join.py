@@ -5,6 +5,8 @@ from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.codec.redact import redact
 from pyconsul_cli.command import CliCommand, CommandError, Context
+lazy from pyconsul.gossip.join_remedy import join_remedy
+lazy from pyconsul_cli.hint_tools import command_line
 
 
 def run(context: Context) -> int:
@@ -38,9 +40,6 @@ def run(context: Context) -> int:
 
 
 def _remedy(context: Context, error: ClientError) -> str:
-    from pyconsul.gossip.join_remedy import join_remedy
-    from pyconsul_cli.hint_tools import command_line
-
     remedy = None if isinstance(error, RequestError) else join_remedy(str(error), context.flags.boolean("wan"))
     if remedy is None:
         return ""

@@ -1,14 +1,14 @@
 """The ``pyconsul keygen`` command, which prints a new gossip encryption key."""
 
+from os import urandom
+lazy from base64 import b64encode
+
 from pyconsul_cli.command import CliCommand, Context
 
 KEY_SIZE = 32
 
 
 def new_key() -> str:
-    from base64 import b64encode
-    from os import urandom
-
     return b64encode(urandom(KEY_SIZE)).decode("ascii")
 
 

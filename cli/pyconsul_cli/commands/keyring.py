@@ -1,15 +1,13 @@
 """The ``pyconsul keyring`` command, which lists and changes the gossip encryption keys of all agents."""
 
+lazy from collections.abc import Callable, Sequence
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.terminal import one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul_cli.output import to_json
 
 RELAY_MAX = 5
 PATH = "/v1/operator/keyring"
@@ -54,8 +52,6 @@ def run(context: Context) -> int:
     with failing("error"):
         pools = client.get(PATH, query).json_objects()
     if as_json:
-        from pyconsul_cli.output import to_json
-
         context.out(to_json(pools))
         return 0
     for pool in pools:
@@ -64,8 +60,6 @@ def run(context: Context) -> int:
 
 
 def _change(client: Client, change: str, key: str, query: Sequence[tuple[str, str]] = ()) -> None:
-    from pyconsul_cli.output import to_json
-
     body = to_bytes(to_json({"Key": key}, indent=None))
     client.request(_CHANGES[change][0], PATH, query, body).expect_ok()
 

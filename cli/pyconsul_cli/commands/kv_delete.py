@@ -4,10 +4,7 @@ from pyconsul.codec.go_flags import BOOL, UINT, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.kv_get import one_key_argument, read_keys
 from pyconsul_cli.commands.kv_history import STILL_ON_DISK
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 CANNOT_ERASE = (
     "Error! This agent, Consul or an older pyconsul, cannot delete and forget in one step. Nothing was deleted. Delete "

@@ -1,6 +1,8 @@
 """``pyconsul kv get``: prints the value of a key, or lists the keys under a prefix."""
 
 from binascii import a2b_base64
+lazy from collections.abc import Callable, Iterator
+lazy from typing import Any
 
 from pyconsul.client.http.error_texts import is_missing_key
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
@@ -14,13 +16,9 @@ from pyconsul_cli.command import (
     to_bytes,
 )
 from pyconsul_cli.terminal import is_binary, one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    from pyconsul.client.http.client import Answer, Client, Query
+lazy from pyconsul.client.http.client import Answer, Client, Query
+lazy from pyconsul_cli.hint_tools import command_line
+lazy from pyconsul_cli.output import to_json
 
 LABEL_WIDTH = 17
 _DETAILS = "".join(
@@ -83,8 +81,6 @@ def run(context: Context) -> int:
     if not recurse and not entries:
         raise CommandError(f"Error! No key exists at: {key}")
     if as_json:
-        from pyconsul_cli.output import to_json
-
         context.out(to_json(entries if recurse else entries[0]))
         return 0
     if flags.boolean("detailed"):
@@ -95,8 +91,6 @@ def run(context: Context) -> int:
         shown = _value_printer(context)(entries[0])
         context.out(shown)
         if not flags.boolean("base64") and shown != value_of(entries[0]):
-            from pyconsul_cli.hint_tools import command_line
-
             line = command_line(context, ["-base64"], [key], without=("base64",))
             context.hint(f"To keep its exact bytes:\n{line} | base64 -d > FILE")
     return 0
@@ -118,8 +112,6 @@ def _print_keys(context: Context, client: Client, prefix: str, as_json: bool) ->
     with failing("Error querying Consul agent"):
         names = response.json_strings() if response is not None else []
     if as_json:
-        from pyconsul_cli.output import to_json
-
         context.out(to_json(names))
         return 0
     if context.io.stdout.isatty():

@@ -1,6 +1,9 @@
 """The ``pyconsul kv import`` command, which writes the JSON output of ``kv export`` into the KV store."""
 
 import os
+lazy import re
+lazy from base64 import b64encode
+lazy from collections.abc import Iterator
 
 from pyconsul.client.http.urls import clean_path
 from pyconsul.codec.base64 import decode_base64
@@ -13,10 +16,7 @@ from pyconsul_cli.inputs import read_text
 from pyconsul_cli.keys.import_writes import ImportedKey, may_be_refused_by_put, needs_several_transactions, write_keys
 from pyconsul_cli.keys.undo_offer import UndoOffer, covering_names
 from pyconsul_cli.progress import ProgressLine
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+lazy from pyconsul.codec.json_text import parse_json
 
 UINT64_MAX = (1 << 64) - 1
 TYPED_BYTES_MAX = 18
@@ -75,8 +75,6 @@ def _entries(document: str) -> list[ImportedKey]:
 
     Raises CommandError for malformed data, worded like the errors of Go's JSON decoder.
     """
-    from pyconsul.codec.json_text import parse_json
-
     try:
         found = parse_json(document)
     except ConfigError as error:
@@ -144,9 +142,6 @@ def _plain_texts(entries: list[ImportedKey]) -> Iterator[tuple[str, str]]:
 
     Such a text looks typed by hand, like 8080 or user1234, and decodes to binary data.
     """
-    import re
-    from base64 import b64encode
-
     typed = re.compile(TYPED)
     for entry in entries:
         if len(entry.value) <= TYPED_BYTES_MAX:

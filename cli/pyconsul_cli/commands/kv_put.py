@@ -3,6 +3,7 @@
 from pyconsul.codec.go_flags import BOOL, STRING, UINT, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.inputs import path_to_write, read_data, read_text
+lazy from pyconsul.codec.base64 import decode_base64
 
 
 def run(context: Context) -> int:
@@ -49,8 +50,6 @@ def _arguments(context: Context) -> tuple[str, bytes]:
     text = context.args[1] if len(context.args) == 2 else ""
     if not context.flags.boolean("base64"):
         return context.args[0], read_data(context, text, "Error! Failed to read file")
-    from pyconsul.codec.base64 import decode_base64
-
     encoded = read_text(context, text, "Error! Failed to read file")
     # Invalid base64 writes nothing. Consul prints the same error, but writes the part that it could decode.
     with failing("Error! Cannot base 64 decode data"):

@@ -1,5 +1,7 @@
 """``pyconsul kv undo``, which reverts past changes of keys, and says what it has not reverted."""
 
+lazy from typing import Any
+
 from pyconsul.client.http.error_texts import LOST_TO_HISTORY
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.redirects import require_clean
@@ -12,12 +14,7 @@ from pyconsul_cli.keys.batches import may_have_written
 from pyconsul_cli.keys.earlier_writes import EarlierWrites, earlier_writes
 from pyconsul_cli.keys.undo_offer import HEADING
 from pyconsul_cli.terminal import one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client, Query
+lazy from pyconsul.client.http.client import Client, Query
 
 NOT_UNDONE = "Error! Did not undo"
 MOMENT = "an index, a duration ago (2h, 3d) or a time (2026-12-23, 2026-12-23T14:02:00Z)"

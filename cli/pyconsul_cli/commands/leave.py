@@ -2,12 +2,11 @@
 
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
+lazy from pyconsul_cli.help import command_help
 
 
 def leave(context: Context) -> int:
     if context.args:
-        from pyconsul_cli.help import command_help
-
         # As in Consul, the error goes to stderr and the help to stdout.
         context.err(f"Error found unexpected args: [{' '.join(context.args)}]")
         context.out(command_help(context.command))

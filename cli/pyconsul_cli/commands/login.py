@@ -1,10 +1,14 @@
 """``pyconsul login`` exchanges a bearer token for an ACL token by an auth method; ``logout`` revokes the ACL token."""
 
+import os
+lazy from contextlib import suppress
+
 from pyconsul.codec.go_flags import PAIRS, STRING, Flag
 from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_text
 from pyconsul_cli.acl_flags import json_body
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
+lazy from pyconsul_cli.atomic_file import atomic_file
 
 
 def login(context: Context) -> int:
@@ -38,11 +42,6 @@ def _write_secret(path: str, secret: str) -> None:
 
     A symlink is not followed, because the program that reads the token could point it at any file.
     """
-    import os
-    from contextlib import suppress
-
-    from pyconsul_cli.atomic_file import atomic_file
-
     try:
         with suppress(FileExistsError):  # If it is not a folder, opening the file reports that.
             os.makedirs(os.path.dirname(path) or os.curdir, 0o700, exist_ok=True)

@@ -2,10 +2,7 @@
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 NODE_CHECK = "_node_maintenance"
 SERVICE_CHECK = "_service_maintenance:"

@@ -1,12 +1,12 @@
 """The ``pyconsul members`` command, which lists the members of a gossip pool."""
 
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul.codec.host_port import join_host_port
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
+lazy from pyconsul_cli.output import to_json
+lazy from pyconsul_cli.regexps import compile_pattern
 
 STATUS_WORDS = ("none", "alive", "leaving", "left", "failed")
 ALL_SEGMENTS = "_all"
@@ -66,8 +66,6 @@ def run(context: Context) -> int:
     status = context.flags.string("status")
     matches = None
     if status != ANY_STATUS:
-        from pyconsul_cli.regexps import compile_pattern
-
         matches = compile_pattern(status, "Failed to compile status regexp").search
     as_json = context.wants_json()
     segment = context.flags.string("segment")
@@ -86,8 +84,6 @@ def run(context: Context) -> int:
     if not members:
         return NO_MEMBERS
     if as_json:
-        from pyconsul_cli.output import to_json
-
         context.out(to_json([fields for _, fields in members]))
     elif context.flags.boolean("detailed"):
         context.table([DETAILED_HEADER, *(member.detailed_row() for member, _ in members)])

@@ -1,25 +1,25 @@
 """``pyconsul migrate``: moves data from Consul to pyconsul, or back, while both run."""
 
+lazy import asyncio
+
 from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CLIENT_FLAGS, CliCommand, CommandError, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.settings import Settings
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.environment import resolve
+lazy from pyconsul.client.http.errors import ClientError
+lazy from pyconsul.client.http.settings import Settings
+lazy from pyconsul_cli.history_note import history_note
+lazy from pyconsul_cli.migration.by_snapshot import move
+lazy from pyconsul_cli.migration.cutover import cut_over
+lazy from pyconsul_cli.migration.live import copy
+lazy from pyconsul_cli.migration.server_config import print_config
 
 NOTE_TIMEOUT_SECONDS = 10.0
 REMOTE = tuple(flag for flag in CLIENT_FLAGS if flag.name != "http-addr")
 
 
 def run(context: Context) -> int:
-    import asyncio
-
-    from pyconsul_cli.migration.by_snapshot import move
-    from pyconsul_cli.migration.cutover import cut_over
-    from pyconsul_cli.migration.live import copy
-    from pyconsul_cli.migration.server_config import print_config
-
     flags = context.flags
     context.no_arguments()
     given = flags.string("from"), flags.string("to")
@@ -60,7 +60,6 @@ def _follow_replaced_tokens(context: Context, source: Settings, target: Settings
 
     This happens when an earlier migration has replaced the target's tokens with the source's.
     """
-    from pyconsul.client.http.client import Client
 
     def is_unknown() -> bool:
         with Client(target) as client:
@@ -76,10 +75,6 @@ def _follow_replaced_tokens(context: Context, source: Settings, target: Settings
 
 
 def _print_history_note(context: Context, target: Settings) -> None:
-    from pyconsul.client.http.client import Client
-    from pyconsul.client.http.errors import ClientError
-    from pyconsul_cli.history_note import history_note
-
     with Client(target) as client:
         client.timeout_s = NOTE_TIMEOUT_SECONDS
         try:
@@ -95,8 +90,6 @@ def _remote(context: Context, address: str) -> Settings:
 
     The CONSUL_* environment variables are ignored here, because they apply only to the local agent.
     """
-    from pyconsul.client.http.environment import resolve
-
     texts = {flag.name: context.flags.string(f"remote-{flag.name}") for flag in REMOTE}
     with failing(f"Error in the settings for {address}"):
         return resolve({}, {"http-addr": address, **texts})

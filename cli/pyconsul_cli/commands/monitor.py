@@ -1,13 +1,11 @@
 """The ``pyconsul monitor`` command, which streams an agent's log."""
 
+lazy from types import FrameType
+
 from pyconsul.client.http.errors import RequestError
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.signals import on_end_signals
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from types import FrameType
 
 ENDED = "\nRemote side ended the monitor! This usually means that the\nremote side has exited or crashed."
 

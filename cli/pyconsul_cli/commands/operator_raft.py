@@ -1,14 +1,17 @@
 """The ``pyconsul operator raft`` commands: ``list-peers``, ``remove-peer``, ``transfer-leader`` and ``verify``."""
 
+lazy import threading
+lazy from typing import Any
+
 from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Answer
+lazy from pyconsul.client.http.client import Answer
+lazy from pyconsul_cli import verification
+lazy from pyconsul_cli.output import to_json
+lazy from pyconsul_cli.progress import ProgressLine
+lazy from pyconsul_cli.terminal import one_line
+lazy from pyconsul_cli.verification import PATH
 
 REPEAT = "Failed to parse args: {}"
 CONNECT_ERROR = "Error initializing client"
@@ -26,8 +29,6 @@ def list_peers(context: Context) -> int:
     with failing("Error getting peers: Failed to retrieve raft configuration"):
         servers = client.get("/v1/operator/raft/configuration").json_object().get("Servers") or []
     if as_json:
-        from pyconsul_cli.output import to_json
-
         context.out(to_json(servers))
         return 0
     leader_index = max((_index(server) for server in servers if server.get("Leader")), default=0)
@@ -85,10 +86,6 @@ def transfer_leader(context: Context) -> int:
 
 
 def verify(context: Context) -> int:
-    from pyconsul_cli import verification
-    from pyconsul_cli.output import to_json
-    from pyconsul_cli.terminal import one_line
-
     context.no_arguments()
     as_json = context.wants_json()
     with failing(VERIFY_ERROR):
@@ -112,11 +109,6 @@ def _await_verification(context: Context) -> Answer:
     There is no timeout, since the time for hashing grows with the size of the state. On a terminal, a progress line
     shows the elapsed seconds.
     """
-    import threading
-
-    from pyconsul_cli.progress import ProgressLine
-    from pyconsul_cli.verification import PATH
-
     client, done = context.client(), threading.Event()
 
     def show_progress() -> None:

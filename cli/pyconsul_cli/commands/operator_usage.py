@@ -1,17 +1,15 @@
 """The ``pyconsul operator usage instances`` command, which counts nodes, services and service instances."""
 
+lazy from collections.abc import Iterable, Mapping, Sequence
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing
 from pyconsul_cli.commands.operator_raft import CONNECT_ERROR, REPEAT
 from pyconsul_cli.output import tabs, to_json
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from typing import Any
-
-    Usage = Mapping[str, Mapping[str, Any]]
-    """The usage counts of each datacenter, by its name."""
+type Usage = Mapping[str, Mapping[str, Any]]
+"""The usage counts of each datacenter, by its name."""
 
 
 def run(context: Context) -> int:

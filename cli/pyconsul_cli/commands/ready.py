@@ -9,10 +9,7 @@ from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import DURATION, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 TIMEOUT_SECONDS = 2.0
 """The timeout of each request. A running agent answers within a second."""

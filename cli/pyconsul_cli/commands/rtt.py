@@ -1,15 +1,11 @@
 """The ``pyconsul rtt`` command, which estimates the round-trip time between two nodes from network coordinates."""
 
 import math
+lazy from typing import Any
 
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 
 def run(context: Context) -> int:

@@ -1,18 +1,33 @@
 """``pyconsul secure``: generates the files for a cluster with TLS, gossip encryption and ACLs, in one folder."""
 
 from shlex import quote
+lazy from collections.abc import Iterable, Mapping
+lazy from contextlib import ExitStack
+lazy from ipaddress import ip_address
+lazy from itertools import product
+lazy from pathlib import Path
+lazy from typing import Any
 
-from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
+from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag, ParsedFlags
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
-    from pyconsul.codec.go_flags import ParsedFlags
-    from pyconsul_cli.secured import SecuredDatacenter, SecuredFolder
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.environment import resolve
+lazy from pyconsul.client.http.errors import ClientError
+lazy from pyconsul.gossip.member import ALIVE, FAILED
+lazy from pyconsul_cli.acl_flags import json_body
+lazy from pyconsul_cli.commands.keygen import new_key
+lazy from pyconsul_cli.commands.keyring import replace_keys
+lazy from pyconsul_cli.diagnostics import SECURE
+lazy from pyconsul_cli.secured import CERTIFICATE_DAYS, TOKEN, SecuredDatacenter, SecuredFolder
+lazy from pyconsul_cli.secured_files import (
+    CERTIFICATE,
+    CONFIG_FOLDER,
+    DROP_IN,
+    GOSSIP_KEY,
+    REQUIRE_WRITE,
+    SHELL,
+    https_url,
+)
 
 NAME_MAX = 63
 REPLICATION = "replication"
@@ -26,10 +41,6 @@ EXAMPLE = "-host docker1=192.168.10.80"
 
 
 def run(context: Context) -> int:
-    from pathlib import Path
-
-    from pyconsul_cli.secured import SecuredFolder
-
     if len(context.args) != 1:
         raise CommandError("Name one folder for the files of the cluster", with_help=True)
     path = Path(context.args[0])
@@ -98,8 +109,6 @@ def _datacenter(
     An unknown datacenter is added to the cluster, and the new servers will bootstrap it. Raises CommandError if it
     would have no servers, or if the default is ambiguous because the removed hosts are in several datacenters.
     """
-    from pyconsul_cli.secured import SecuredDatacenter
-
     cluster = folder.cluster
     wanted, *others = sorted({part.datacenter for part in folder.removed.values()}) or [cluster.datacenter]
     if "datacenter" in context.flags.given:
@@ -121,8 +130,6 @@ def _tokens(context: Context, folder: SecuredFolder, names: Iterable[str]) -> di
     Client agents get agent tokens, and servers of secondary datacenters get replication tokens. Raises CommandError if
     the running cluster cannot create them.
     """
-    from pyconsul_cli.acl_flags import json_body
-
     cluster = folder.cluster
     given: dict[str, dict[str, Any]] = {}
     for name in names:
@@ -156,8 +163,6 @@ def _hosts(flags: ParsedFlags, flag: str) -> dict[str, str]:
 
     Raises CommandError for invalid or conflicting values.
     """
-    from ipaddress import ip_address
-
     hosts: dict[str, str] = {}
     for text in flags.strings(flag):
         name, _, address = text.partition("=")
@@ -192,9 +197,6 @@ def _existing(folder: SecuredFolder | None, path: object) -> SecuredFolder:
 
 
 def _renew(context: Context, folder: SecuredFolder) -> int:
-    from pyconsul_cli.secured import CERTIFICATE_DAYS
-    from pyconsul_cli.secured_files import CERTIFICATE
-
     folder.renew()
     context.out(f"Made new certificates, valid for {CERTIFICATE_DAYS} days. Copy each to its host:\n")
     context.out(_copies(folder, folder.cluster.all, CERTIFICATE))
@@ -204,13 +206,6 @@ def _renew(context: Context, folder: SecuredFolder) -> int:
 
 def _rotate(context: Context, folder: SecuredFolder) -> int:
     """Rotates the gossip key in all datacenters, unless an agent is down and would be locked out by the new key."""
-    from contextlib import ExitStack
-
-    from pyconsul.client.http.errors import ClientError
-    from pyconsul_cli.commands.keygen import new_key
-    from pyconsul_cli.commands.keyring import replace_keys
-    from pyconsul_cli.secured_files import GOSSIP_KEY, https_url
-
     key = new_key()
     with ExitStack() as stack:
         clients = [stack.enter_context(_agent(context, folder, part)) for part in folder.cluster.datacenters]
@@ -241,8 +236,6 @@ def lost_hosts(members: Iterable[Mapping[str, Any]], hosts: Iterable[str]) -> li
 
     These are the failed gossip members, and all ``hosts`` that are not alive, even if gossip has reaped them.
     """
-    from pyconsul.gossip.member import ALIVE, FAILED
-
     status = {str(member["Name"]): member["Status"] for member in members}
     failed = [name for name in status if status[name] == FAILED]
     return list(dict.fromkeys([*failed, *(name for name in hosts if status.get(name) != ALIVE)]))
@@ -253,10 +246,6 @@ def _agent(context: Context, folder: SecuredFolder, part: SecuredDatacenter | No
 
     Raises CommandError if no server answers.
     """
-    from pyconsul.client.http.client import Client
-    from pyconsul.client.http.environment import resolve
-    from pyconsul.client.http.errors import ClientError
-
     errors = []
     for host in part.hosts if part is not None else folder.cluster.hosts:
         client = Client(resolve({**context.environ, **folder.environ(host)}, {}))
@@ -271,8 +260,6 @@ def _agent(context: Context, folder: SecuredFolder, part: SecuredDatacenter | No
 
 
 def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
-    from pyconsul_cli.diagnostics import SECURE
-
     hosts = folder.cluster.hosts
     context.out(f"Made {folder.path}, with a folder for each host. It holds the keys of the cluster: keep it secret.\n")
     context.out(
@@ -292,8 +279,6 @@ def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str])
     The notes cover the servers among the new hosts in ``made``, and servers that an older version configured without
     ``key_history.require_write``.
     """
-    from pyconsul_cli.secured_files import CONFIG_FOLDER, REQUIRE_WRITE
-
     if any(name in folder.cluster.datacenter_of(name).hosts for name in made):
         context.out(
             "\nFormer and deleted values of keys stay readable for up to 30 days. These servers show them only to"
@@ -308,14 +293,10 @@ def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str])
 
 
 def token_text(folder: SecuredFolder) -> str:
-    from pyconsul_cli.secured import TOKEN
-
     return f"This token may do everything. It is also in {folder.path}/{TOKEN}:\n\n    {folder.token}"
 
 
 def _print_copy_steps(context: Context, folder: SecuredFolder, names: Iterable[str]) -> None:
-    from pyconsul_cli.secured_files import CONFIG_FOLDER, DROP_IN, SHELL
-
     context.out("Copy each host's files to it:\n")
     context.out(_copies(folder, names, CONFIG_FOLDER, DROP_IN.rpartition("/")[0], SHELL))
     steps = " && ".join(f"systemctl {step}" for step in ("daemon-reload", "enable pyconsul", "restart pyconsul"))
@@ -328,8 +309,6 @@ def _copies(folder: SecuredFolder, names: Iterable[str], *paths: str) -> str:
 
     Pass only paths that belong to pyconsul, since scp gives the destination folder the mode of the source folder.
     """
-    from itertools import product
-
     lines = []
     for name, what in product(names, paths):
         address = folder.cluster.all[name]

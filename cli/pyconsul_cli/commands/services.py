@@ -1,6 +1,8 @@
 """``pyconsul services register`` and ``deregister``, which take services from flags or agent configuration files."""
 
 import os
+lazy from collections.abc import Mapping, Sequence
+lazy from typing import Any
 
 from pyconsul.codec.go_flags import INT, PAIRS, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_int
@@ -9,13 +11,12 @@ from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.hint_tools import command_line
 from pyconsul_cli.output import to_json
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from typing import Any
-
-    from pyconsul.codec.fields import Field
+lazy from pyconsul.agent.definitions import given_service
+lazy from pyconsul.api.agent.service_definitions import service_definitions
+lazy from pyconsul.codec.fields import Field
+lazy from pyconsul.config.sources import from_files
+lazy from pyconsul.mesh.service_kinds import PROXIES
+lazy from pyconsul.model.catalog import AGENT_SERVICE, CHECK_OF_SERVICE
 
 
 def register(context: Context) -> int:
@@ -98,8 +99,6 @@ def _from_files(context: Context, flag: str) -> list[Mapping[str, Any]]:
     Raises CommandError if a file is unreadable or invalid. For a missing file, the error's hint suggests ``flag``, the
     flag that names a service directly.
     """
-    from pyconsul.config.sources import from_files
-
     try:
         sources = from_files(context.args)
     except ConfigError as error:
@@ -117,9 +116,6 @@ def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
 
     The agent may still refuse a service that passes, for example because it has script checks disabled.
     """
-    from pyconsul.agent.definitions import given_service
-    from pyconsul.api.agent.service_definitions import service_definitions
-
     any_port = range(1, 65536)  # Only the agent knows its range of sidecar ports.
     for definition in definitions:
         with failing(f'Error: service "{definition.get("name", "")}"'):
@@ -128,9 +124,6 @@ def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
 
 def api_form(definition: Mapping[str, Any]) -> dict[str, Any]:
     """Converts a service from a configuration file's names (``tls_server_name``) to the API's (``TLSServerName``)."""
-    from pyconsul.mesh.service_kinds import PROXIES
-    from pyconsul.model.catalog import AGENT_SERVICE
-
     found = _renamed(AGENT_SERVICE, definition)
     # Files support only proxy and gateway kinds; other kinds exist only in the HTTP API.
     if found.get("Kind") not in PROXIES:
@@ -172,8 +165,6 @@ def _check_form(given: Mapping[str, Any]) -> dict[str, Any]:
 
     ``id`` becomes ``CheckID``. The token and the service ID are dropped: the API has no such fields in a nested check.
     """
-    from pyconsul.model.catalog import CHECK_OF_SERVICE
-
     names = {"id": "CheckID"} | {field.in_files: field.name for field in CHECK_OF_SERVICE if field.attribute}
     return {names[name]: value for name, value in given.items() if name in names}
 

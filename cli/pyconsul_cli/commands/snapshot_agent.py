@@ -1,8 +1,13 @@
 """``pyconsul snapshot agent`` takes snapshots periodically, and ``snapshot drill`` test-restores the newest one."""
 
+lazy import asyncio
+
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import DURATION, INT, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context
+lazy from pyconsul_cli.backups.drill import run as run_drill
+lazy from pyconsul_cli.backups.snapshot_agent import SnapshotAgent
+lazy from pyconsul_cli.signals import cleaning_up_when_terminated
 
 STORAGE_FLAGS = (
     Flag("local-path", STRING, "Existing local directory in which the snapshots are stored.", ".", value_name="folder"),
@@ -27,11 +32,6 @@ STORAGE_FLAGS = (
 
 
 def agent(context: Context) -> int:
-    import asyncio
-
-    from pyconsul_cli.backups.snapshot_agent import SnapshotAgent
-    from pyconsul_cli.signals import cleaning_up_when_terminated
-
     context.no_arguments()
     interval_seconds = context.flags.integer("interval") / SECOND
     if interval_seconds < 0 or context.flags.integer("retain") < 0:
@@ -46,9 +46,7 @@ def agent(context: Context) -> int:
 
 
 def drill(context: Context) -> int:
-    from pyconsul_cli.backups.drill import run
-
-    return run(context)
+    return run_drill(context)
 
 
 COMMANDS = {

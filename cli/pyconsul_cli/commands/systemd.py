@@ -1,10 +1,12 @@
 """The ``pyconsul systemd`` command, which prints a systemd unit for this installation."""
 
 import os
+lazy from pathlib import Path
 
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import CliCommand, Context
 from pyconsul_cli.own_program import own_program
+lazy from pyconsul.codec.unit_file import command_line
 
 CONSUL_CONFIGURATION = "/etc/consul.d"
 
@@ -12,10 +14,6 @@ HOMES = ("/home/", "/root/")
 
 
 def run(context: Context) -> int:
-    from pathlib import Path
-
-    from pyconsul.codec.unit_file import command_line
-
     name = "consul" if context.flags.boolean("consul") else "pyconsul"
     unit = Path(__file__).parents[1].joinpath(f"{name}.service").read_text(encoding="utf-8")
     placeholder = f"/usr/bin/{name}"  # This path in the template is replaced by the running program's.

@@ -1,16 +1,15 @@
 """The ``pyconsul tls ca create`` command, which creates a CA for the agents' TLS certificates."""
 
+import os
+
 from pyconsul.codec.go_flags import BOOL, INT, STRING, STRINGS, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context
+lazy from pyconsul_cli.certificates import create_ca, write_key, write_public
 
 REPEAT = "Failed to parse args: {}"
 
 
 def run(context: Context) -> int:
-    import os
-
-    from pyconsul_cli.certificates import create_ca, write_key, write_public
-
     flags = context.flags
     domain = flags.string("domain")
     certificate_path, key_path = f"{domain}-agent-ca.pem", f"{domain}-agent-ca-key.pem"

@@ -1,9 +1,12 @@
 """The ``pyconsul tls cert create`` command, which issues a certificate for a server, a client agent or the CLI."""
 
+import os
+
 from pyconsul.codec.go_flags import BOOL, INT, STRING, STRINGS, Flag
 from pyconsul.system.oserrors import go_error
 from pyconsul_cli.command import CliCommand, CommandError, Context
 from pyconsul_cli.commands.tls_ca import REPEAT
+lazy from pyconsul_cli.certificates import CertificateError, create_certificate, names_of_agent, write_key, write_public
 
 ADDRESSES = "additional-ipaddress"
 KINDS = ("server", "client", "cli")
@@ -37,8 +40,6 @@ def run(context: Context) -> int:
     if kind == "server":
         context.out(WARNING)
     context.out(f"==> Using {ca_path} and {ca_key_path}")
-    from pyconsul_cli.certificates import CertificateError, create_certificate, names_of_agent, write_key, write_public
-
     more, addresses = ([text for text in flags.strings(name) if text] for name in ("additional-dnsname", ADDRESSES))
     names, addresses = names_of_agent(kind, datacenter, domain, flags.string("node"), more, addresses)
     try:
@@ -62,8 +63,6 @@ def _read(path: str, prefix: str) -> bytes:
 
 
 def _free_names(stem: str) -> tuple[str, str]:
-    import os
-
     number = 0
     while os.path.exists(f"{stem}-{number}.pem") or os.path.exists(f"{stem}-{number}-key.pem"):
         number += 1

@@ -1,19 +1,16 @@
 """The ``pyconsul top`` command, which shows which clients cause the servers' load and which data fills their memory."""
 
+lazy from collections.abc import Callable, Iterable
+lazy from typing import Any
+
 from pyconsul.codec.go_flags import INT, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 from pyconsul_cli.output import to_json
 from pyconsul_cli.progress import format_size
 from pyconsul_cli.terminal import one_line
+lazy from pyconsul.client.http.client import Client
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
-
-    Row = dict[str, Any]
+type Row = dict[str, Any]
 
 GROUPINGS = ("all", "client", "token", "route", "resource")
 MEASURES = {

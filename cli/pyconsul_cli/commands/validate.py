@@ -3,6 +3,8 @@
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context
+lazy from pyconsul.agent.validation import check_all
+lazy from pyconsul.config.build import validate_files
 
 FORMATS = ("hcl", "json")
 
@@ -14,9 +16,6 @@ def run(context: Context) -> int:
     if config_format not in ("", *FORMATS):
         # Consul's message lacks the closing quote, too.
         raise CommandError("-config-format must be either 'hcl' or 'json")
-    from pyconsul.agent.validation import check_all
-    from pyconsul.config.build import validate_files
-
     try:
         warnings = check_all(validate_files(context.args, config_format))
     except ConfigError as error:

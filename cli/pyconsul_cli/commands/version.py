@@ -3,6 +3,7 @@
 from pyconsul.formats import FORMAT
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION, VERSION
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context
+lazy from pyconsul_cli.output import to_json
 
 REVISION = f"pyconsul-{VERSION}"
 PROTOCOL_DEFAULT, PROTOCOL_MIN, PROTOCOL_MAX = 2, 2, 3
@@ -10,8 +11,6 @@ PROTOCOL_DEFAULT, PROTOCOL_MIN, PROTOCOL_MAX = 2, 2, 3
 
 def run(context: Context) -> int:
     if context.wants_json():
-        from pyconsul_cli.output import to_json
-
         protocols = {"Default": PROTOCOL_DEFAULT, "Min": PROTOCOL_MIN, "Max": PROTOCOL_MAX}
         facts = {
             "Version": CONSUL_API_VERSION,

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+lazy import tempfile
 
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.flags import AGENT_FLAGS
@@ -314,8 +315,6 @@ def write_local_config(text: str, folder: str, *, elsewhere: str) -> list[str]:
     else:
         return []
     if elsewhere:
-        import tempfile
-
         with suppress(OSError):
             descriptor, path = tempfile.mkstemp(f"-{LOCAL_FILE}", "consul-", elsewhere)
             os.close(descriptor)

@@ -11,15 +11,15 @@ target, are cached for as long as the agent's process lives, and this module imp
 
 import os
 import sys
+lazy from collections.abc import Mapping, Sequence
+lazy from contextlib import suppress
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.environment import resolve
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul_cli.container import IN_MEMORY, READY
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+lazy from pyconsul_cli.container import running_agent
+lazy from pyconsul_cli.container.surroundings import is_swarm_task
 
 TIMEOUT_SECONDS = 2.0
 
@@ -41,8 +41,6 @@ def main(_words: Sequence[str]) -> int:
 
 
 def _check_by_configuration(cache: str) -> int:
-    from pyconsul_cli.container import running_agent
-
     running = dict(running_agent.command_lines())
     if running_agent.is_starting(running):
         print("Not ready: the container is starting")
@@ -87,8 +85,6 @@ def _not_checked(reason: str) -> int:
 
 
 def _not_ready(reason: str) -> int:
-    from pyconsul_cli.container.surroundings import is_swarm_task
-
     print(f"Not ready: {reason}", file=sys.stderr)
     if is_swarm_task():
         return _not_checked("Docker Swarm would hide the container from the other agents, and then end it")
@@ -112,8 +108,6 @@ def load_target(cache: str) -> dict[str, str]:
 
 def save_target(cache: str, pid: int, target: Mapping[str, str]) -> None:
     """Caches the settings for connecting to the agent with this PID. Ignores errors, since the cache is optional."""
-    from contextlib import suppress
-
     with suppress(OSError):
         # The PID and the start time come last, so that a partly written file is invalid.
         entries = {**target, PID: pid, STARTED: _start_time(pid)}

@@ -3,6 +3,7 @@
 import os
 import re
 from pathlib import Path
+lazy import subprocess
 
 PROGRAMS = ("consul", "pyconsul")
 """The names under which the image has this program."""
@@ -53,8 +54,6 @@ def is_swarm_task(proc: Path = Path("/proc"), resolvers: Path = Path("/etc/resol
 
 def _nslookup(name: str) -> str:
     """Queries Docker's DNS server and returns the output of nslookup, which, unlike libc, ignores /etc/hosts."""
-    import subprocess
-
     return subprocess.run(
         ["busybox", "nslookup", name, _DOCKER_DNS], capture_output=True, text=True, check=False
     ).stdout

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
+lazy import ctypes
 
 from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.command import CommandError
@@ -68,16 +69,12 @@ def _keep_only(capability: int) -> None:
 
     Setting it as a file capability would need a writable root file system, and make the loader ignore RPATH.
     """
-    import ctypes
-
     header, sets = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0), (ctypes.c_uint32 * 6)(*[1 << capability] * 3)
     _libc("capset", ctypes.addressof(header), ctypes.addressof(sets))
     _libc("prctl", _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, capability, 0, 0)
 
 
 def _libc(function: str, *arguments: int) -> None:
-    import ctypes
-
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*map(ctypes.c_ulong, arguments)) != 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 

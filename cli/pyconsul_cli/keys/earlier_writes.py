@@ -5,15 +5,11 @@ The history does not say where a piece of work began, so the result is only told
 
 from functools import cache
 from typing import Any, NamedTuple
+lazy from collections.abc import Iterator
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.times import parse_time
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyconsul.client.http.client import Client
+lazy from pyconsul.client.http.client import Client
 
 PAUSE_NS = 10 * SECOND
 """A longer pause between two writes of an author separates two pieces of work."""

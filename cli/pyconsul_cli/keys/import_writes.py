@@ -6,6 +6,7 @@ import stops exactly at the key that fails, and with that key's error.
 """
 
 from typing import NamedTuple
+lazy from collections.abc import Iterator
 
 from pyconsul.client.http.errors import ClientError
 from pyconsul_cli.command import INTERRUPTED, CommandError, failing
@@ -19,12 +20,7 @@ from pyconsul_cli.keys.batches import (
     transact,
     write_operation,
 )
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyconsul.client.http.client import Answer, Client
+lazy from pyconsul.client.http.client import Answer, Client
 
 
 class ImportedKey(NamedTuple):

@@ -1,17 +1,14 @@
 """The ``kv undo -to`` that a command prints after several writes, since ``kv undo`` alone reverts only the last."""
 
+lazy from collections.abc import Callable, Iterable, Sequence
+lazy from typing import Any
+
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul_cli.hint_tools import command_line, lookup_client
 from pyconsul_cli.kv_hints import last_change
 from pyconsul_cli.terminal import one_line
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
-    from pyconsul_cli.command import Context
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul_cli.command import Context
 
 HEADING = "To take this back"
 COMMANDS_MAX = 5

@@ -3,9 +3,9 @@
 The HTTP API has no error codes, and the agent may be Consul or any release of pyconsul.
 """
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Answer
+lazy import re
+
+lazy from pyconsul.client.http.client import Answer
 
 
 class ErrorText:
@@ -84,8 +84,6 @@ def is_missing_key(response: Answer) -> bool:
 
 def history_begin(body: bytes) -> int | None:
     """Parses the key history's earliest index from an error response that rejects an earlier one, or returns None."""
-    import re
-
     found = re.match(rb"the history of keys begins at index (\d+)", body)
     return int(found[1]) if found else None
 

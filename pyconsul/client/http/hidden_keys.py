@@ -6,9 +6,7 @@ permission, through the agent's default token or the anonymous token. So it send
 
 import json
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.client.http.client import Answer
+lazy from pyconsul.client.http.client import Answer
 
 AUTHORIZE = "/v1/internal/acl/authorize"
 

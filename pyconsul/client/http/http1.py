@@ -8,21 +8,20 @@ trailer line has at most 128 KiB.
 import socket
 from itertools import chain
 from os import SEEK_END, getpid
+lazy import select
+lazy import ssl
+lazy from collections.abc import Callable, Iterator
+lazy from typing import BinaryIO
 
 from pyconsul.client.http.dial import connect_tcp
 from pyconsul.client.http.errors import Failure, RequestError
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.system.oserrors import errno_text
 from pyconsul.system.windows import IS_WINDOWS, partial_timeouts
+lazy from pyconsul.client.http.settings import Settings
+lazy from pyconsul.client.http.tls import describe, wrap
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import BinaryIO
-
-    from pyconsul.client.http.settings import Settings
-
-    type Body = bytes | FileBody | ChunkedBody
+type Body = bytes | FileBody | ChunkedBody
 
 HEAD_SIZE_MAX = CHUNK_LINE_SIZE_MAX = 131072
 READ_SIZE = 65536
@@ -37,8 +36,6 @@ HEAD_TOO_LARGE = f"net/http: server response headers exceeded {HEAD_SIZE_MAX} by
 
 def is_readable(connection: socket.socket | int) -> bool:
     """Returns whether the socket has data or EOF to read, without waiting."""
-    import select
-
     if not hasattr(select, "poll"):  # Windows
         return bool(select.select([connection], [], [], 0)[0])
     poller = select.poll()  # unlike select.select, it supports descriptors above 1,023
@@ -116,8 +113,6 @@ def _recv_in_steps(connection: socket.socket) -> bytes:
 
 
 def _is_tls_eof(error: OSError) -> bool:
-    import ssl
-
     return isinstance(error, ssl.SSLEOFError)
 
 
@@ -129,8 +124,6 @@ def _lacks_data(error: OSError) -> bool:
     # Under eventlet, a read that would block raises a TimeoutError without an errno.
     if isinstance(error, BlockingIOError) or (isinstance(error, TimeoutError) and error.errno is None):
         return True
-    import ssl
-
     return isinstance(error, ssl.SSLWantReadError)
 
 
@@ -342,8 +335,6 @@ def _connect(settings: Settings, timeout_s: float | None) -> socket.socket:
     else:
         connection = connect_tcp(settings.host, settings.connect_port, timeout_s)
     if settings.scheme == "https":
-        from pyconsul.client.http.tls import wrap
-
         return wrap(connection, settings)
     return connection
 
@@ -352,8 +343,6 @@ def _tls_alert(error: OSError) -> str:
     """Returns Go's message for a TLS alert from the peer, or "" if the error has nothing to do with TLS."""
     if not hasattr(error, "reason"):
         return ""
-    from pyconsul.client.http.tls import describe
-
     return describe(error)
 
 

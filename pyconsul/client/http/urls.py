@@ -1,8 +1,7 @@
 """Encodes URLs exactly as Go's net/url does, because error messages show the URL and scripts compare messages."""
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+lazy from collections.abc import Iterable
+lazy from urllib.parse import unquote
 
 _UNRESERVED = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~")
 _PATH = _UNRESERVED | frozenset(b"$&+,/:;=@")
@@ -69,8 +68,6 @@ def field_of_key_part(part: str) -> str:
     """Reverses ``key_part_of_field``. Any other name with a percent sign stays as it is."""
     if "%2F" not in part:
         return part
-    from urllib.parse import unquote
-
     return field if key_part_of_field(field := unquote(part)) == part else part
 
 

@@ -4,17 +4,15 @@ A ``Watch`` builds the next blocking query, detects changes in responses, and en
 sends the requests and runs the handler.
 """
 
+lazy from collections.abc import Mapping
+lazy from typing import Any
+
 from pyconsul.client.http.errors import AnswerError, SettingsError, StatusError
 from pyconsul.client.http.urls import clean_path
 from pyconsul.client.http.watch_shapes import CHECK, EVENT, NODE, PAIR, SERVICE, SERVICE_ENTRY, shaped
 from pyconsul.codec.duration import SECOND, format_duration
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from pyconsul.client.http.client import Answer, Query
+lazy from pyconsul.client.http.client import Answer, Query
+lazy from pyconsul.codec.json import encode
 
 RETRY_S = 5
 RETRY_MAX_S = 180
@@ -151,8 +149,6 @@ def _request(type_: str, given: Mapping[str, Any]) -> tuple[str, str, Query]:
 
 def _line(result: object) -> bytes:
     """Encodes a result as a line of JSON. A list is encoded in batches, so that the GIL is never held for long."""
-    from pyconsul.codec.json import encode
-
     if isinstance(result, list):
         batches = (result[at : at + ITEMS_PER_BATCH] for at in range(0, len(result), ITEMS_PER_BATCH))
         return b"[%b]\n" % b",".join([encode(batch)[1:-1] for batch in batches])

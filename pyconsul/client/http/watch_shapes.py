@@ -6,13 +6,11 @@ to a list that holds the shape of the items. A field whose name ends in ``?`` is
 nested object counts as empty only if it is absent.
 """
 
+lazy from typing import Any
+
 from pyconsul.model.check_definition import NO_DEFINITION
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    Fields = dict[str, Any]
+type Fields = dict[str, Any]
 
 
 def _all(zero: object, names: str) -> Fields:

@@ -10,6 +10,7 @@ import os
 import threading
 from contextlib import suppress
 from pathlib import Path
+lazy import fcntl
 
 from pyconsul.client.inheritance import Descriptor
 from pyconsul.client.requests import LOGGER
@@ -84,8 +85,6 @@ class ByteLocks:
         file = _files.get(self.path)
         if file is None or not file.is_open:
             return False
-        import fcntl
-
         flags = getattr(fcntl, operation) | (0 if operation == "LOCK_UN" else fcntl.LOCK_NB)
         fcntl.lockf(file.number, flags, 1, offset ^ self._salt)
         return True

@@ -14,7 +14,9 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy import asyncio
+lazy from concurrent.futures import Future
 
 from pyconsul.client.cancellation import anyio_shield, outlast
 from pyconsul.client.http.client import Answer
@@ -30,11 +32,6 @@ from pyconsul.client.txn import TransactionError
 from pyconsul.system.forks import Owner
 from pyconsul.system.log_throttle import LogThrottle
 from pyconsul.system.retry import RetryPolicy
-
-if TYPE_CHECKING:
-    import asyncio
-    from concurrent.futures import Future
-
 
 MARGIN = 0.2
 """The fraction of the TTL by which a term ends early without renewals, to allow for stopping and for clock drift."""
@@ -156,9 +153,6 @@ class AsyncLeadership:
         One that runs cannot be stopped, so the campaign renews its session and does not resign until it has returned. A
         long function should check ``held`` between its steps. Run cleanup after the term with ``asyncio.to_thread``.
         """
-        import asyncio
-        from concurrent.futures import Future
-
         if not self.held and (self._candidacy.work in (None, asyncio.current_task()) or sys.exception()):
             # A subtask of the work that merely races with the end of the term gets no warning.
             self._candidacy.warn_of_late_call(function)
@@ -228,8 +222,6 @@ class AsyncElection:
 
     async def _lead_in_task(self, work: Work, leadership: AsyncLeadership) -> None:
         """Runs the work in a task until the term ends, then cancels it and waits for it and its threads."""
-        import asyncio  # asyncio is slow to import, and blocking programs never need it.
-
         task = leadership._candidacy.work = asyncio.ensure_future(work(leadership))
         task.add_done_callback(lambda _: leadership.end())
         try:

@@ -17,6 +17,7 @@ from contextlib import contextmanager, suppress
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
+lazy import fcntl
 
 from pyconsul.client.inheritance import Descriptor
 from pyconsul.client.recipes.byte_locks import ByteLocks, is_at, open_own_file
@@ -89,8 +90,6 @@ class InstanceFile:
         return True
 
     def _lock_anew(self) -> None:
-        import fcntl
-
         was_removed = self._file is not None
         self.drop()
         self._path = Path(tempfile.gettempdir(), f"pyconsul-instance-{os.geteuid()}-{self._digest}")
@@ -177,8 +176,6 @@ class InstanceFile:
         """
         if self._file is None:
             return True
-        import fcntl
-
         fcntl.flock(self._file.number, fcntl.LOCK_UN)
         try:
             fcntl.flock(self._file.number, fcntl.LOCK_EX | fcntl.LOCK_NB)
