@@ -29,7 +29,12 @@ def undo(context: Context) -> int:
     client = context.client()
     with failing_for_key(FAILED, key):
         plan = client.get(f"/v1/undo/{key}", [*recurse, *to, ("facts", "")]).json_object()
-        earlier = earlier_writes(client, key, plan) if recurse and not to and plan["Changes"] else None
+    earlier = None
+    if recurse and not to and plan["Changes"]:
+        try:
+            earlier = earlier_writes(client, key, plan)
+        except ClientError as error:
+            context.err(f"Warning: this undoes only the last write, and earlier ones could not be looked up: {error}")
     changes, left = plan["Changes"], plan["Left"]
     for each in changes:
         context.lines([f"{_verb(each)}  {each['Key']}"])

@@ -53,6 +53,20 @@ def test_earlier_writes_of_the_same_keys_are_not_mentioned(kv, client):
     assert kv("undo", "-yes", "app/") == (0, "restore  app/a\nrestore  app/b\nSuccess! Keys brought back: 2\n", "")
 
 
+def test_a_folder_is_undone_with_a_warning_if_its_history_is_refused(kv, client, monkeypatch):
+    def get(self, path, *more, real=AgentClient.get):
+        if path.startswith("/v1/history/"):
+            raise StatusError(403, b"blocked")
+        return real(self, path, *more)
+
+    client.kv["app/a"] = "1"
+    client.kv.delete_all("app/")
+    monkeypatch.setattr(AgentClient, "get", get)
+    code, _, stderr = kv("undo", "-yes", "app/")
+    assert (code, client.kv["app/a"]) == (0, b"1")
+    assert stderr.startswith("Warning: this undoes only the last write") and "blocked" in stderr
+
+
 class History:
     """Answers with writes of one key each, given as pairs of seconds and author. The last has the index 100."""
 
