@@ -3,7 +3,6 @@
 lazy from datetime import datetime
 lazy from typing import Any
 
-from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.model.healthy import is_healthy
 lazy from pyconsul.client.http.client import Client
@@ -13,7 +12,7 @@ type Fields = dict[str, Any]
 
 LINES_MAX = 10
 """The number of lines to which the lists of degraded services and of flapping checks are cut. Outages are never cut."""
-NO_SUMMARY = "Affected services and times are not shown: they need an agent and servers of pyconsul 0.4.0 or later."
+NO_SUMMARY = "Affected services and times are not shown: they need an agent and servers of pyconsul."
 NO_TIMES = "The servers record no times before data format 5. See: pyconsul operator autopilot state"
 
 
@@ -26,7 +25,7 @@ def read_summary(context: Context, client: Client) -> Fields:
     try:
         summary = client.get("/v1/internal/ui/health-summary", query).json_object()
     except ClientError as error:
-        is_missing = isinstance(error, StatusError) and (error.code in (404, 501) or error_texts.TOO_OLD.matches(error))
+        is_missing = isinstance(error, StatusError) and error.code in (404, 501)
         context.hint(NO_SUMMARY if is_missing else f"Affected services and times cannot be read: {error}")
         return {}
     if summary.get("Checks") and not summary["RecordsTimes"]:

@@ -231,7 +231,7 @@ def leaderless(client: Client) -> str:
         with lookup_client(client) as lookup:
             diagnosis = lookup.get("/v1/status/leaderless").json_object()
     except StatusError as error:
-        # Other errors give no hint: Consul and older agents lack this endpoint.
+        # Other errors give no hint: Consul lacks this endpoint.
         return NO_SERVER if error_texts.NO_SERVERS.matches(error) else ""
     except ClientError:
         return ""

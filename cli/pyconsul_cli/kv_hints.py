@@ -17,7 +17,7 @@ lazy from pyconsul_cli.command import Context
 NO_CHANGES = re.compile(rb'"Changes": ?\[\]')
 """The pattern of a KV history response that lists no changes."""
 NO_HISTORY = (
-    "This agent, Consul or an older pyconsul, keeps no history of keys.\n"
+    "This agent is Consul, which keeps no history of keys.\n"
     "If the servers are pyconsul, ask one of them, with -http-addr."
 )
 _UNDONE_TO = re.compile(rb'\{\s*"To": ?(\d+)')

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping
 from pathlib import PurePath
 from typing import Any
 
-from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
 from pyconsul.model.verification import AGREES, DIFFERS, DISPUTE_COPY, UNVERIFIED
 
@@ -22,11 +21,11 @@ VerificationJson = Mapping[str, Any]
 
 
 def is_unsupported(response: Answer) -> bool:
-    """Returns whether the response shows that the servers cannot verify their state, being Consul or an older version.
+    """Returns whether the response shows that the servers are Consul's, which cannot verify their state.
 
-    The status is 404, or 501 or 500 if such servers are in another datacenter.
+    The status is 404, or 501 if such servers are in another datacenter.
     """
-    return response.status in (404, 501) or (response.status == 500 and error_texts.TOO_OLD.matches(response.body))
+    return response.status in (404, 501)
 
 
 def exit_code(result: VerificationJson) -> int:

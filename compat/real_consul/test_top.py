@@ -33,4 +33,4 @@ def test_top_command_attributes_a_consul_agents_rpcs_and_subscriptions_to_node_a
     assert rows["web"]["Watches"] == 1
     for row in (rows["locks/db"], rows["web"]):
         assert (row["Client"]["Node"], row["Token"]["AccessorID"]) == ("worker", accessor)
-    assert at_consul.returncode == 1 and "the address of a newer pyconsul server" in at_consul.stderr
+    assert at_consul.returncode == 1 and "the address of a pyconsul server" in at_consul.stderr

@@ -19,7 +19,7 @@ CONNECT_ERROR = "Error initializing client"
 HEADER = ("Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By")
 
 VERIFY_ERROR = "Error verifying the servers"
-TOO_OLD = "this needs pyconsul 0.4.0 or later, but the agent or its servers run Consul or an older version"
+NEEDS_PYCONSUL = "this needs pyconsul, but the agent or its servers run Consul"
 PROGRESS_EVERY_SECONDS = 1.0
 
 
@@ -91,7 +91,7 @@ def verify(context: Context) -> int:
     with failing(VERIFY_ERROR):
         response = _await_verification(context)
         if verification.is_unsupported(response):
-            raise CommandError(f"{VERIFY_ERROR}: {TOO_OLD}")
+            raise CommandError(f"{VERIFY_ERROR}: {NEEDS_PYCONSUL}")
         if response.status == 500 and error_texts.DIVERGED.matches(response.body):
             raise CommandError(f"{VERIFY_ERROR}: {verification.ASK_ANOTHER}")
         result = response.expect_ok().json_object()

@@ -14,7 +14,7 @@ lazy from pyconsul.client.http.client import Client
 TIMEOUT_SECONDS = 2.0
 """The timeout of each request. A running agent answers within a second."""
 PAUSE_SECONDS = 0.1
-NO_ENDPOINT = "The agent has no /v1/status/ready: it is Consul, or a pyconsul before 0.3.0."
+NO_ENDPOINT = "The agent has no /v1/status/ready: it is Consul."
 
 
 def run(context: Context) -> int:

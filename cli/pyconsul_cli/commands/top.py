@@ -68,8 +68,8 @@ def _measure(context: Context, client: Client) -> Row:
         response = client.request("GET", "/v1/operator/top", [*query, ("stale", "")])
         if response.status in (404, 501):
             raise CommandError(
-                "Error measuring the load: this agent or its servers are Consul, or pyconsul before 0.4.0. "
-                "Give -http-addr the address of a newer pyconsul server"
+                "Error measuring the load: this agent or its servers are Consul. "
+                "Give -http-addr the address of a pyconsul server"
             )
         return response.expect_ok().json_object()
 

@@ -162,7 +162,7 @@ def read_settings(debug_config: Mapping[str, Any]) -> Values:
     for key in _KEYS:
         if path := next(filter(shown.__contains__, paths_of(key.name)), ""):
             values[key.name] = _as_configured(key, shown[path])
-    # Consul and pyconsul before 0.7.0 do not say whether the limit is set, but their default is always the same.
+    # Consul does not say whether the limit is set, but its default is always the same.
     differs = values.get(HTTP_CONNS, CONSUL_HTTP_CONNS_PER_CLIENT) != CONSUL_HTTP_CONNS_PER_CLIENT
     values[HTTP_CONNS_IS_SET] = debug_config.get("HTTPMaxConnsPerClientIsSet", differs)
     if debug_config.get("VerifyIncoming"):  # Before Consul 1.12, this one field covers both RPC and HTTPS.

@@ -42,7 +42,6 @@ NO_ROOM = ErrorText("the cluster has no room for more data", "no space left on d
 """The leader has refused a write because of the quota or a full disk."""
 DIVERGED = ErrorText("state differs")
 NO_ENDPOINT = ErrorText("Invalid URL path", at_start=True)
-TOO_OLD = ErrorText("too old for it")
 NEEDS_HTTPS = ErrorText("Client sent an HTTP request to an HTTPS server")
 
 ACLS_DISABLED = ErrorText("ACL support disabled")

@@ -72,7 +72,7 @@ def test_the_advice_to_listen_on_loopback_names_the_programs_that_must_change_th
         ({"servers_only": False}, "Every agent's certificate can act as a server at port 8300 of a."),
         ({"expiries": {8300: NOW + datetime.timedelta(days=29, hours=1)}}, "(port 8300) ends in 29 days: 2030-01-30."),
         ({"expiries": {8300: NOW, 8501: NOW}}, "The certificate of a (port 8300 and 8501) has ended: 2030-01-01."),
-        ({"version": ""}, "The agents have different versions: a has one before 0.2.0, b has 0.2.0."),
+        ({"version": "0.9.0"}, "The agents have different versions: a has 0.9.0, b has 0.2.0."),
     ],
 )
 def test_each_misconfiguration_is_a_finding_with_a_remedy(changed: dict[str, Any], expected: str) -> None:
@@ -82,11 +82,11 @@ def test_each_misconfiguration_is_a_finding_with_a_remedy(changed: dict[str, Any
 
 def test_consul_agents_get_only_a_note_but_an_outdated_pyconsul_agent_is_a_finding() -> None:
     consul = agent("c", version="", member={"Tags": {"build": "1.16.1:e0ab4d29"}})
-    old = agent("o", version="", member={"Tags": {"build": "1.16.1:pyconsul"}})
+    old = agent("o", version="0.7.0", member={"Tags": {"build": "1.16.1:pyconsul"}})
     assert list(find([agent("a"), consul], [], [], NOW)) == []
     assert list(agent_notes([agent("a"), consul, old], {})) == ["Agents of Consul: 1 with 1.16.1."]
     (finding,) = find([agent("a"), consul, old], [], [], NOW)
-    assert finding.what == "The agents have different versions: a has 0.2.0, o has one before 0.2.0."
+    assert finding.what == "The agents have different versions: a has 0.2.0, o has 0.7.0."
     assert finding.remedy.startswith("The release of o is too old") and "Stop all agents" in finding.remedy
 
 

@@ -53,9 +53,8 @@ def test_verify_has_the_same_exit_code_in_both_formats(
 @pytest.mark.parametrize(
     ("status", "body", "text"),
     [
-        (404, NO_ENDPOINT, "needs pyconsul 0.4.0"),
-        (500, b"rpc error making call: this server is too old for it", "needs pyconsul 0.4.0"),
-        (501, b"the servers of that datacenter do not have this: they are Consul's", "needs pyconsul 0.4.0"),
+        (404, NO_ENDPOINT, "this needs pyconsul"),
+        (501, b"the servers of that datacenter do not have this: they are Consul's", "this needs pyconsul"),
         (500, f"No cluster leader: {DIVERGED}".encode(), "Ask one of those"),
         (403, b"Permission denied", "Permission denied"),
     ],

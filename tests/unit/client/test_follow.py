@@ -130,12 +130,6 @@ def test_follow_reconnects_with_the_last_received_timeline(follow: Follow) -> No
     assert (agent.last_ids, timelines(agent)) == (["3", "4", "2"], ["", "one", "two"])
 
 
-def test_follow_restarts_from_index_0_if_the_server_does_not_confirm_the_timeline(follow: Follow) -> None:
-    with scripted_agent(Open(body(change(4))), Open(body(event("reset", 0, Reason="asked")))) as agent:
-        assert follow(agent.address, 1, index=3, timeline="one")[0].kind == "reset"
-    assert agent.last_ids == ["3", "0"]
-
-
 def test_stream_event_unpacks_as_a_five_item_tuple() -> None:
     assert tuple(streams.event_of("change", {"Index": 1, "Timeline": "one"})) == ("change", 1, [], [], "")
 
@@ -193,7 +187,7 @@ def test_fallback_address_without_a_scheme_inherits_https_and_the_tls_context() 
         (refusal(400, b"too many"), pyconsul.StatusError, "too many"),
         (refusal(403, b"ACL not found"), pyconsul.PermissionDenied, "ACL not found"),
         (body(event("end", None, Status=403, Error="ACL not found")) + END, pyconsul.PermissionDenied, "ACL not found"),
-        (refusal(404, b"Invalid URL path"), pyconsul.StatusError, "Consul or an older pyconsul"),
+        (refusal(404, b"Invalid URL path"), pyconsul.StatusError, "is Consul, which has no /v1/stream"),
         (refusal(200, b"<html>"), pyconsul.AnswerError, "not a stream"),
         (body(b"event: change\ndata: []\n\n") + END, pyconsul.AnswerError, "malformed change event"),
         (body(b"id: \xff\n\n") + END, pyconsul.AnswerError, "not an index"),
