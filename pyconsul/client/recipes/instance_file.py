@@ -23,6 +23,7 @@ from pyconsul.client.inheritance import Descriptor
 from pyconsul.client.recipes.byte_locks import ByteLocks, is_at, open_own_file
 from pyconsul.client.requests import LOGGER
 from pyconsul.system.forks import PerProcess
+from pyconsul.system.windows import IS_WINDOWS
 
 VACANT = b"-" * 16
 """The file's content when some process has to register again. It has the length of a mark, which it overwrites."""
@@ -56,7 +57,7 @@ class InstanceFile:
     def __init__(self, agent: str, definition: dict[str, Any]) -> None:
         self._digest = sha256(repr((socket.gethostname(), agent, definition["ID"])).encode()).hexdigest()[:32]
         self._definition = sha256(repr(definition).encode()).digest()[DEFINITION]
-        self.is_usable = bool(agent)
+        self.is_usable = bool(agent) and not IS_WINDOWS  # Windows has no fcntl.
         """Whether the instance can be shared. Once this is False, it stays so, and ``_file`` is None."""
         self._path = Path()
         """Where the instance file was last opened; empty before the first ``join``."""
@@ -83,7 +84,7 @@ class InstanceFile:
         except BlockingIOError:
             self.drop()
             return False
-        except (OSError, ImportError) as error:
+        except OSError as error:
             LOGGER.info("Other processes cannot share this one's service instance: %s", error)
             self.drop()
             self.is_usable = False
