@@ -23,7 +23,6 @@ from pyconsul.client.inheritance import Descriptor
 from pyconsul.client.recipes.byte_locks import ByteLocks, is_at, open_own_file
 from pyconsul.client.requests import LOGGER
 from pyconsul.system.forks import PerProcess
-from pyconsul.system.windows import IS_WINDOWS
 
 VACANT = b"-" * 16
 """The file's content when some process has to register again. It has the length of a mark, which it overwrites."""
@@ -57,7 +56,7 @@ class InstanceFile:
     def __init__(self, agent: str, definition: dict[str, Any]) -> None:
         self._digest = sha256(repr((socket.gethostname(), agent, definition["ID"])).encode()).hexdigest()[:32]
         self._definition = sha256(repr(definition).encode()).digest()[DEFINITION]
-        self.is_usable = bool(agent) and not IS_WINDOWS  # Windows has no fcntl.
+        self.is_usable = bool(agent)
         """Whether the instance can be shared. Once this is False, it stays so, and ``_file`` is None."""
         self._path = Path()
         """Where the instance file was last opened; empty before the first ``join``."""
@@ -84,19 +83,20 @@ class InstanceFile:
         except BlockingIOError:
             self.drop()
             return False
-        except OSError as error:
+        except (OSError, ImportError) as error:
             LOGGER.info("Other processes cannot share this one's service instance: %s", error)
             self.drop()
             self.is_usable = False
         return True
 
     def _lock_anew(self) -> None:
+        shared = fcntl.LOCK_SH | fcntl.LOCK_NB  # This comes first, because it raises ImportError on Windows.
         was_removed = self._file is not None
         self.drop()
         self._path = Path(tempfile.gettempdir(), f"pyconsul-instance-{os.geteuid()}-{self._digest}")
         self._byte_locks.path = self._path.with_name(f"pyconsul-locks-{os.geteuid()}")
         self._file = open_own_file(self._path)
-        fcntl.flock(self._file.number, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        fcntl.flock(self._file.number, shared)
         # If a cleaner of temporary files has deleted the file, nobody knows which process has registered last.
         if was_removed and not self._read():
             self._write(VACANT)
