@@ -74,9 +74,8 @@ def deferred_imports(module: str):
             for inner in filter(is_import, ast.walk(node)):
                 yield from modules_of(inner, inner.names)
         elif is_import(node) and node.is_lazy:
-            yield from modules_of(
-                node, [each for each in node.names if (each.asname or each.name).split(".")[0] in used]
-            )
+            needed = [each for each in node.names if (each.asname or each.name).partition(".")[0] in used]
+            yield from modules_of(node, needed)
 
 
 def running_code(node: ast.AST):
