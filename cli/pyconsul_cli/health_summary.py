@@ -1,21 +1,18 @@
 """Reads the servers' health summary, and puts it into the sentences with which ``pyconsul health`` begins."""
 
-from pyconsul.client.http import error_texts
+lazy from datetime import datetime
+lazy from typing import Any
+
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.model.healthy import is_healthy
+lazy from pyconsul.client.http.client import Client
+lazy from pyconsul_cli.command import Context
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    from pyconsul.client.http.client import Client
-    from pyconsul_cli.command import Context
-
-    Fields = dict[str, Any]
+type Fields = dict[str, Any]
 
 LINES_MAX = 10
 """The number of lines to which the lists of degraded services and of flapping checks are cut. Outages are never cut."""
-NO_SUMMARY = "Affected services and times are not shown: they need an agent and servers of pyconsul 0.4.0 or later."
+NO_SUMMARY = "Affected services and times are not shown: they need an agent and servers of pyconsul."
 NO_TIMES = "The servers record no times before data format 5. See: pyconsul operator autopilot state"
 
 
@@ -28,7 +25,7 @@ def read_summary(context: Context, client: Client) -> Fields:
     try:
         summary = client.get("/v1/internal/ui/health-summary", query).json_object()
     except ClientError as error:
-        is_missing = isinstance(error, StatusError) and (error.code in (404, 501) or error_texts.TOO_OLD.matches(error))
+        is_missing = isinstance(error, StatusError) and error.code in (404, 501)
         context.hint(NO_SUMMARY if is_missing else f"Affected services and times cannot be read: {error}")
         return {}
     if summary.get("Checks") and not summary["RecordsTimes"]:
@@ -64,8 +61,6 @@ def since(time: str | None) -> str:
     """Formats a timestamp as " since 14:02" in local time, with the date unless it is today. Returns "" for None."""
     if not time:
         return ""
-    from datetime import datetime
-
     local = datetime.fromisoformat(time).astimezone()
     return local.strftime(" since %H:%M" if local.date() == datetime.now().date() else " since %Y-%m-%d %H:%M")
 
