@@ -23,7 +23,7 @@ async def clean_up_host(engine_socket: str, plugin_socket: Path, data_dir: Path)
     logging.getLogger("docker-network").setLevel(logging.ERROR)
     known = KnownNetworks(data_dir)
     engine = DockerEngine(engine_socket, known)
-    plugin = Plugin(plugin_socket, lambda: None, Findings(SystemClock()))
+    plugin = Plugin(plugin_socket, None, lambda: None, Findings(SystemClock()))
     segments = Segments("", ADDRESS, data_dir)
     try:
         await plugin.start()

@@ -14,10 +14,10 @@ from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.overlay.changes import Refused, subnet6
 from pyconsul.docker_network.overlay.controller import Controller
-from pyconsul.docker_network.overlay.names import Directory
+from pyconsul.docker_network.overlay.local_endpoints import LocalEndpoints
 from pyconsul.docker_network.overlay.pools import RANDOM_BITS
 from pyconsul.docker_network.overlay.records import Network
-from pyconsul.docker_network.segments import mac_of
+from pyconsul.docker_network.segments import Segments, mac_of
 from pyconsul.errors import StorageError
 from pyconsul.system.clock import Random
 
@@ -48,21 +48,16 @@ class Driver:
         controller: Controller,
         known: KnownNetworks,
         data_plane: DataPlane,
-        directory: Directory,
+        segments: Segments,
+        endpoints: LocalEndpoints,
         random: Random,
     ) -> None:
         self._random = random
         self._controller = controller
         self._known = known
         self._data_plane = data_plane
-        self._directory = directory
-        self._addresses: dict[str, list[tuple[int, str]]] = {}
-        """Maps an endpoint ID to (VNI, address) pairs: one for its IPv4 address, and one for any IPv6 address."""
-        self._routes: dict[str, tuple[str, int]] = {}
-        """Maps an endpoint ID to its sandbox and the prefix length of its route to the DNS server.
-
-        Each endpoint of a sandbox gets a different prefix length.
-        """
+        self._segments = segments
+        self._endpoints = endpoints
         self.calls = {
             "IpamDriver.RequestPool": self._request_pool,
             "IpamDriver.ReleasePool": self._release_pool,
@@ -163,25 +158,17 @@ class Driver:
         mtu = await self._data_plane.make(network)
         address6 = interface.get("AddressIPv6", "").partition("/")[0]
         addresses = [address, *filter(None, [address6])]
-        attached = self._addresses[body["EndpointID"]] = []
         try:
-            for one in addresses:
-                self._controller.allocations.attach((network.vni, one))
-                attached.append((network.vni, one))
-            await self._data_plane.segments.connect(network.vni, _link(body), mac, addresses, mtu)
+            self._endpoints.create(body["EndpointID"], [(network.vni, one) for one in addresses])
+            await self._segments.connect(network.vni, _link(body), mac, addresses, mtu)
         except BaseException:
-            self._detach(body["EndpointID"])
+            self._endpoints.delete(body["EndpointID"])
             raise
         return {"Interface": {} if interface.get("MacAddress") else {"MacAddress": mac}}
 
     async def _join(self, body: Body) -> Body:
-        container = body["SandboxKey"]
-        used = {bits for other, bits in self._routes.values() if other == container}
-        used |= await self._data_plane.segments.routes(container)
-        bits = next(bits for bits in range(32, 0, -1) if bits not in used)
-        self._routes[body["EndpointID"]] = (container, bits)
-        for address in self._addresses.get(body["EndpointID"], ()):
-            self._directory.sandboxes[address] = container
+        sandbox = body["SandboxKey"]
+        bits = self._endpoints.join(body["EndpointID"], sandbox, await self._segments.routes(sandbox))
         route = {"Destination": str(IPv4Interface(f"{ADDRESS}/{bits}").network), "RouteType": 1, "NextHop": ""}
         return {
             "InterfaceName": {"SrcName": _link(body), "DstPrefix": "eth"},
@@ -190,15 +177,9 @@ class Driver:
         }
 
     async def _delete_endpoint(self, body: Body) -> Body:
-        self._routes.pop(body["EndpointID"], None)
-        self._detach(body["EndpointID"])
-        await self._data_plane.segments.disconnect(self._network(body).vni, _link(body))
+        self._endpoints.delete(body["EndpointID"])
+        await self._segments.disconnect(self._network(body).vni, _link(body))
         return {}
-
-    def _detach(self, endpoint: str) -> None:
-        for address in self._addresses.pop(endpoint, ()):
-            self._directory.sandboxes.pop(address, None)
-            self._controller.allocations.detach(address)
 
     def _network(self, body: Body) -> Network:
         found = self._known.networks.get(body["NetworkID"])

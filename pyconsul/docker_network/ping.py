@@ -11,15 +11,16 @@ from typing import cast
 
 import msgspec
 
+from pyconsul.docker_network.overlay.identity import Identity
 from pyconsul.docker_network.overlay.names import Holder
 from pyconsul.system.clock import Clock
 
 PORT = 4790
 PING, PONG = b"pyconsul?", b"pyconsul!"
 WHO, NAME = b"pyconsul-who?", b"pyconsul-name="
-"""The request for a host's node name, and the prefix of the response. Plugins before format 6 ignore them."""
+"""The request for a host's node name, and the prefix of the response."""
 HOLDERS = b"pyconsul-holders="
-"""The prefix of a datagram that lists the sender's containers. Plugins before format 7 ignore it."""
+"""The prefix of a datagram that lists the sender's containers."""
 HOLDERS_MAX = 20
 """The maximum number of ``Holder`` entries in one datagram."""
 RETRY_SECONDS = 1.0
@@ -30,14 +31,31 @@ SILENT_SECONDS = 12.0
 """A host that has answered no ping for this long counts as unreachable. A restart of its plugin takes less."""
 
 
-class Pinger(asyncio.DatagramProtocol):
-    """The UDP endpoint that pings other hosts' plugins, answers their pings, and remembers who has replied."""
+class Pongs:
+    """The time of each host's last answer to a ping, by the host's address."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._last_pong: dict[str, float] = {}
-        self.name = ""
-        self.on_holders: Callable[[list[Holder]], object] = len
+        self._last: dict[str, float] = {}
+
+    def record(self, address: str) -> None:
+        self._last[address] = self._clock.monotonic()
+
+    def answers(self, address: str, within_seconds: float = SILENT_SECONDS) -> bool:
+        at = self._last.get(address)
+        return at is not None and at >= self._clock.monotonic() - within_seconds
+
+
+class Pinger(asyncio.DatagramProtocol):
+    """The UDP endpoint that pings other hosts' plugins, answers their pings, and records their answers in ``pongs``.
+
+    ``on_holders`` gets the lists of containers that other hosts send.
+    """
+
+    def __init__(self, identity: Identity, pongs: Pongs, on_holders: Callable[[list[Holder]], None]) -> None:
+        self._identity = identity
+        self._pongs = pongs
+        self._on_holders = on_holders
         self._names: dict[str, str] = {}
         self._transport: asyncio.DatagramTransport | None = None
 
@@ -55,7 +73,7 @@ class Pinger(asyncio.DatagramProtocol):
     def ping(self, addresses: Iterable[str]) -> None:
         """Pings each of the addresses that has not answered recently. Call it every RETRY_SECONDS."""
         for address in addresses:
-            if not self.answers(address, FRESH_SECONDS):
+            if not self._pongs.answers(address, FRESH_SECONDS):
                 self._send(PING, address)
 
     def ask_name(self, address: str) -> None:
@@ -70,23 +88,19 @@ class Pinger(asyncio.DatagramProtocol):
         if self._transport is not None:
             self._transport.sendto(data, (address, PORT))
 
-    def name_at(self, address: str) -> str:
-        """Returns the node name that the host at this address gave after the last ``ask_name``, or "" if none."""
-        return self._names.get(address, "")
+    def has_other_name(self, address: str) -> bool:
+        """Returns whether the host at this address has answered the last ``ask_name`` with another name than ours."""
+        return self._names.get(address, "") not in ("", self._identity.name)
 
     def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
         if data == PING and self._transport is not None:
             self._transport.sendto(PONG, address)
         elif data == PONG:
-            self._last_pong[address[0]] = self._clock.monotonic()
+            self._pongs.record(address[0])
         elif data == WHO and self._transport is not None:
-            self._transport.sendto(NAME + self.name.encode(), address)
+            self._transport.sendto(NAME + self._identity.name.encode(), address)
         elif data.startswith(NAME) and address[0] in self._names:
             self._names[address[0]] = data.removeprefix(NAME).decode("utf-8", "replace")
         elif data.startswith(HOLDERS):
             with suppress(ValueError, msgspec.MsgspecError):  # A malformed list is ignored, like any unknown datagram.
-                self.on_holders(msgspec.msgpack.decode(data.removeprefix(HOLDERS), type=list[Holder]))
-
-    def answers(self, address: str, within_seconds: float = SILENT_SECONDS) -> bool:
-        at = self._last_pong.get(address)
-        return at is not None and at >= self._clock.monotonic() - within_seconds
+                self._on_holders(msgspec.msgpack.decode(data.removeprefix(HOLDERS), type=list[Holder]))

@@ -28,13 +28,13 @@ logger = logging.getLogger("docker-network")
 class Plugin:
     """The HTTP server that receives Docker's plugin calls and dispatches them to ``driver``.
 
-    While ``driver`` is None, the calls that need it are refused. ``activated`` is called whenever a Docker Engine
+    If ``driver`` is None, the calls that need it are refused. ``activated`` is called whenever a Docker Engine
     starts.
     """
 
-    def __init__(self, path: Path, activated: Callable[[], None], findings: Findings) -> None:
-        self.driver: Driver | None = None
+    def __init__(self, path: Path, driver: Driver | None, activated: Callable[[], None], findings: Findings) -> None:
         self._path = path
+        self._driver = driver
         self._activated = activated
         self._findings = findings
         app = web.Application()
@@ -71,15 +71,15 @@ class Plugin:
         return web.Response(status=status, text=json.dumps(answer), content_type=TYPE)
 
     async def _call(self, name: str, body: object) -> dict[str, object]:
-        if self.driver is None:
+        if self._driver is None:
             raise RetryError("the plugin of pyconsul is being removed from this host")
-        if name not in self.driver.calls:
+        if name not in self._driver.calls:
             raise web.HTTPNotFound
         if not isinstance(body, dict):  # the engine retries without the body after a restart of the plugin
             raise PluginRestartedError
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
-                return await self.driver.calls[name](body)
+                return await self._driver.calls[name](body)
         except TimeoutError:
             raise RetryError("pyconsul does not answer in time: try again") from None
 

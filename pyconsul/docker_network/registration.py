@@ -5,6 +5,7 @@ import msgspec
 from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.data_plane import DataPlane
 from pyconsul.docker_network.overlay.changes import HostConflictError
+from pyconsul.docker_network.overlay.identity import Identity
 from pyconsul.docker_network.overlay.records import Host
 from pyconsul.errors import RetryError
 
@@ -16,7 +17,8 @@ class HostRegistration:
     says whether the host that owns it answered pings.
     """
 
-    def __init__(self, store: AgentStore, data_plane: DataPlane) -> None:
+    def __init__(self, identity: Identity, store: AgentStore, data_plane: DataPlane) -> None:
+        self._identity = identity
         self._store = store
         self._data_plane = data_plane
         self._session = ""
@@ -37,7 +39,7 @@ class HostRegistration:
             self._session = await self._store.create_session()
         is_stored = (stored, holder) == (host, self._session)
         if not is_stored and not await self._store.acquire_host(msgspec.json.encode(host), self._session):
-            raise RetryError(f"another session has just acquired the record of {self._store.host}")
+            raise RetryError(f"another session has just acquired the record of {self._identity.name}")
         self.is_owner = True
 
     async def _check_abandoned(self, stored: str, holder: str, address: str) -> None:
@@ -50,7 +52,7 @@ class HostRegistration:
         view = await self._store.read()
         await self._data_plane.set_peers(view.peers(address))
         # The stored address counts as reassigned if a host with another name has registered with it.
-        is_reassigned = not view.is_current(self._store.host)
+        is_reassigned = not view.is_current(self._identity.name)
         self.is_rival_alive = not is_reassigned and await self._data_plane.answers_now(stored)
         if self.is_rival_alive or (holder and stored not in self._data_plane.own_addresses):
-            raise HostConflictError(self._store.host, address, stored)
+            raise HostConflictError(self._identity.name, address, stored)

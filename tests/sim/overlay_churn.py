@@ -24,7 +24,7 @@ class Churn(Maintenance):
         self.do()
         self.bring_back(self.hosts, [])
         for host in self.hosts * 2:
-            host.controller.allocations.age()
+            host.allocations.age()
         self.do()
         self.running = {one for host in self.hosts for one in host.running()}
         self.pruned = {(host, name) for host in self.hosts for name in SUBNETS}
@@ -62,7 +62,7 @@ class Churn(Maintenance):
             clone.begin(clone.prune())
         elif kind == "wait":
             if is_idle:  # it stands for minutes
-                host.controller.allocations.age()
+                host.allocations.age()
         elif kind == "prune":
             host.begin(host.prune())
         elif missing:

@@ -12,7 +12,7 @@ from pyconsul.docker_network.overlay import records
 from pyconsul.docker_network.overlay.changes import Container
 from pyconsul.docker_network.overlay.interfaces import EngineError
 from pyconsul.docker_network.overlay.names import Directory
-from pyconsul.docker_network.overlay.view import HOSTS
+from pyconsul.docker_network.overlay.view import HOSTS, View
 from pyconsul.errors import PyconsulError, RetryError
 from pyconsul.formats import FORMAT
 from tests.sim.overlay_cluster import EngineNetwork, Host, Runtime, Turn
@@ -29,6 +29,11 @@ class LocalContainer:
     fixed: dict[str, str] = field(default_factory=dict)
     restarts: bool = False
     state: Literal["stopped", "busy", "running"] = "stopped"
+    starts: int = 0
+
+    @property
+    def sandbox(self) -> str:
+        return f"{self.names[0]}-{self.starts}"
 
 
 class Machine(Host):
@@ -40,8 +45,16 @@ class Machine(Host):
         self.containers: list[LocalContainer] = []
         self.to_restart: list[LocalContainer] = []
         self.first_instruction: Callable[[Machine, LocalContainer], None] = lambda *_: None
-        self.directory = Directory(lambda address: any(one.address == address and one.has_plugin for one in cluster))
+        self.saved_view = View(())
         super().__init__(runtime, name, address)
+
+    def start_plugin(self) -> None:
+        """It has only the saved view and the known networks."""
+        super().start_plugin()
+        self.directory = Directory(self._answers_pings, self.saved_view, self.local_endpoints, {})
+
+    def _answers_pings(self, address: str) -> bool:
+        return any(one.address == address and one.has_plugin for one in self.cluster)
 
     @property
     def has_plugin(self) -> bool:
@@ -66,7 +79,7 @@ class Machine(Host):
         if self.has_plugin and self.reaches_store():
             record = records.Host(self.address, format=FORMAT, kept_subnets=self.controller.kept_subnets)
             self._change_record(value=msgspec.json.encode(record), session="session")
-            self.directory.view = self.runtime.view()
+            self.directory.view = self.saved_view = self.runtime.view()
 
     def _change_record(self, **fields: object) -> None:
         key = HOSTS + self.name
@@ -75,11 +88,6 @@ class Machine(Host):
     def stop_agent(self) -> None:
         self.has_agent = False
         self._change_record(session="")
-
-    def kill_plugin(self) -> None:
-        """The next one has only the saved view and the known networks."""
-        self.directory.sandboxes.clear()
-        super().kill_plugin()
 
     def stop_plugin(self) -> None:
         self.kill_plugin()
@@ -93,7 +101,7 @@ class Machine(Host):
         for one in self.containers:
             if not (live_restore and one.state == "running"):
                 for address, network in self.addresses(one).items():
-                    self._delete_interface(network, address)
+                    del network.endpoints[address]
                 one.state = "stopped"
         self.networks = [one for one in self.networks if not one.deleting]
 
@@ -135,6 +143,7 @@ class Machine(Host):
     async def start_container(self, container: LocalContainer) -> None:
         if container.state == "stopped" and container.networks:
             container.state, life = "busy", self.life
+            container.starts += 1
             try:
                 for name in container.networks:
                     await self._join(container, name)
@@ -182,29 +191,24 @@ class Machine(Host):
         try:
             if not network.is_known:
                 raise EngineError("the plugin does not know the network")
-            self.attach(vni, container.names[0], addresses)
+            self.attach(vni, container.sandbox, addresses)
         except EngineError, RetryError:
             await self._release(dict.fromkeys(addresses, network))
             raise
         for address in addresses:
             network.endpoints[address] = Container(f"id-{container.names[0]}", container.names, address != fixed)
         container.networks[name] = network.id
-        self.directory.sandboxes[vni, addresses[0]] = container.names[0]
         seen["interface"] += 1
         self.notice()
 
     async def _leave(self, container: LocalContainer) -> None:
         container.state, addresses = "busy", self.addresses(container)
         for address, network in addresses.items():
-            self._delete_interface(network, address)
-            self.detach(network.shared.vni, container.names[0])
+            del network.endpoints[address]
+            self.detach(network.shared.vni, container.sandbox)
         await self._release(addresses)
         container.state = "stopped"
         self.notice()
-
-    def _delete_interface(self, network: EngineNetwork, address: str) -> None:
-        del network.endpoints[address]
-        self.directory.sandboxes.pop((network.shared.vni, address), None)
 
     async def _release(self, addresses: dict[str, EngineNetwork]) -> None:
         """A call does not outlast the plugin's process."""

@@ -83,7 +83,7 @@ class Maintenance(Run):
             self.boot_clone(host)
         elif kind == "wait":
             for _ in range(2):
-                host.controller.allocations.age()
+                host.allocations.age()
         self.check_model()
 
     def new_container(self, host: Machine, fixed: Callable[[str, int], str]) -> LocalContainer:

@@ -120,7 +120,7 @@ class Run:
         self.runtime.faults = 0.0
         self.runtime.run(check)
         for host in self.hosts * 2:
-            host.controller.allocations.age()
+            host.allocations.age()
         for _ in range(ROUNDS_MAX):
             before = self.runtime.index, [list(host.networks) for host in self.hosts]
             for host in self.hosts:

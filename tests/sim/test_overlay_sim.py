@@ -194,10 +194,10 @@ def test_reconciliation_keeps_an_address_that_a_restarting_container_has_request
         await host.create("prod", "")
         network = host.networks[0]
         address = await host.start(network, "web")
-        host.controller.allocations.age()
+        host.allocations.age()
         await host.stop(network, "web")
         assert await host.controller.add_endpoint(network.shared.vni, address) == address
-        host.controller.allocations.age()
+        host.allocations.age()
         await host.controller.reconcile()
         assert address in runtime.view().endpoints[network.shared.vni].by_address
 
@@ -241,9 +241,9 @@ def test_an_allocated_address_can_be_attached_to_only_one_interface_and_only_aft
     run.runtime.start(host.controller.add_endpoint(vni, "10.5.0.9"))
     while "10.5.0.9" not in run.runtime.view().endpoints[vni].by_address:
         with pytest.raises(RetryError):
-            host.controller.allocations.attach((vni, "10.5.0.9"))
+            host.allocations.attach((vni, "10.5.0.9"))
         run.runtime.run(run.check_addresses, 1)
     run.runtime.run(run.check_addresses)
-    host.controller.allocations.attach((vni, "10.5.0.9"))
+    host.allocations.attach((vni, "10.5.0.9"))
     with pytest.raises(RetryError):
-        host.controller.allocations.attach((vni, "10.5.0.9"))
+        host.allocations.attach((vni, "10.5.0.9"))

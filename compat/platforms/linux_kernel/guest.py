@@ -15,9 +15,13 @@ from pathlib import Path
 from pyconsul.docker_network.data_plane import DataPlane
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.name_servers import NameServers
+from pyconsul.docker_network.overlay.allocations import Allocations
+from pyconsul.docker_network.overlay.identity import Identity
+from pyconsul.docker_network.overlay.local_endpoints import LocalEndpoints
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.records import BrokenPath, Network
-from pyconsul.docker_network.ping import RETRY_SECONDS, Pinger
+from pyconsul.docker_network.overlay.view import View
+from pyconsul.docker_network.ping import RETRY_SECONDS, Pinger, Pongs
 from pyconsul.docker_network.segments import Segments, mac_of
 from pyconsul.docker_network.wireguard import has_wireguard
 from pyconsul.system.clock import SystemClock, system_random
@@ -55,9 +59,11 @@ class GuestHost:
         self._new_plugin()
 
     def _new_plugin(self) -> None:
-        pinger = Pinger(SystemClock())
-        self._names = NameServers(self._segments, Directory(pinger.answers), None, SystemClock(), system_random())
-        self._plane = DataPlane(self._segments, self._names, pinger)
+        self._pongs = Pongs(SystemClock())
+        directory = Directory(self._pongs.answers, View(()), LocalEndpoints(Allocations()), {})
+        self._pinger = Pinger(Identity(), self._pongs, directory.correct)
+        self._names = NameServers(self._segments, directory, None, SystemClock(), system_random())
+        self._plane = DataPlane(self._segments, self._names, self._pinger, self._pongs)
         self._peers: dict[str, str] = {}
 
     async def shell(self, script: str) -> str:
@@ -72,7 +78,7 @@ class GuestHost:
         await self._plane.start(address)
 
     async def stop_plugin(self) -> None:
-        self._plane.pinger.stop()
+        self._pinger.stop()
         await self._names.stop()
         self._new_plugin()
 
@@ -99,8 +105,8 @@ class GuestHost:
 
     async def check_paths(self, network: Network) -> set[BrokenPath]:
         """Does the plugin's periodic check of the paths, once all other hosts answer its pings."""
-        while not all(map(self._plane.pinger.answers, self._peers)):
-            self._plane.pinger.ping(self._peers)
+        while not all(map(self._pongs.answers, self._peers)):
+            self._pinger.ping(self._peers)
             await asyncio.sleep(RETRY_SECONDS / 10)
         return await self._plane.broken_paths([network])
 

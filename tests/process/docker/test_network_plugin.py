@@ -36,13 +36,16 @@ from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.name_servers import NameServers
+from pyconsul.docker_network.overlay.allocations import Allocations
 from pyconsul.docker_network.overlay.changes import Refused
+from pyconsul.docker_network.overlay.identity import Identity
 from pyconsul.docker_network.overlay.interfaces import EngineError
+from pyconsul.docker_network.overlay.local_endpoints import LocalEndpoints
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.options import MTU
 from pyconsul.docker_network.overlay.records import HOSTS_VNI, Network, Networks
-from pyconsul.docker_network.overlay.view import NETWORKS
-from pyconsul.docker_network.ping import Pinger
+from pyconsul.docker_network.overlay.view import NETWORKS, View
+from pyconsul.docker_network.ping import Pinger, Pongs
 from pyconsul.docker_network.report import Report, ask_plugin
 from pyconsul.docker_network.segments import NO_NSID, NO_SUPPRESSION, Segments, mac_of
 from pyconsul.docker_network.wireguard import NEEDED_FOR_NEW_NETWORKS
@@ -73,14 +76,19 @@ def show_tunnel() -> str:
     return f"{shown.stdout.split(':')[0]} {'encrypted' if 'link-netns pyconsul.encrypted' in shown.stdout else 'plain'}"
 
 
-def new_paths() -> DataPlane:
-    segments = Segments(HERE, ADDRESS, DATA_DIR)
-    return DataPlane(segments, new_names(segments), Pinger(SystemClock()))
+def new_segments() -> Segments:
+    return Segments(HERE, ADDRESS, DATA_DIR)
+
+
+def new_paths(segments: Segments | None = None) -> DataPlane:
+    segments, pongs = segments or new_segments(), Pongs(SystemClock())
+    return DataPlane(segments, new_names(segments), Pinger(Identity(), pongs, len), pongs)
 
 
 def new_names(segments: Segments, host: HostResolver | None = None) -> NameServers:
     resolver = host and AgentResolver(host, DnsInterface, system_random())
-    return NameServers(segments, Directory(lambda address: False), resolver, SystemClock(), system_random())
+    directory = Directory(lambda address: False, View(()), LocalEndpoints(Allocations()), {})
+    return NameServers(segments, directory, resolver, SystemClock(), system_random())
 
 
 def shown(vni: int, *what: str) -> str:
@@ -107,8 +115,8 @@ async def a_host_gets_another_address() -> None:
 
 async def a_point_to_point_address_is_the_hosts_and_its_peer_is_not() -> None:
     subprocess.run(["ip", "addr", "add", "10.8.0.2", "peer", "10.8.0.1", "dev", "lo"], check=True)
-    paths = new_paths()
-    assert [await paths.segments.is_local(each) for each in ("10.8.0.2", "10.8.0.1")] == [True, False]
+    paths = new_paths(segments := new_segments())
+    assert [await segments.is_local(each) for each in ("10.8.0.2", "10.8.0.1")] == [True, False]
     await paths.start("10.8.0.2")
     await paths.make(PLAIN)
     assert " local 10.8.0.2 " in shown(VNI, "link", "show", "vxlan0")
@@ -139,30 +147,30 @@ async def new_containers_follow_the_mtu_option_and_a_lowered_mtu_of_the_interfac
 
 async def ipv6_is_refused_with_a_remedy_if_encryption_leaves_no_room_for_it() -> None:
     subprocess.run(["ip", "link", "set", "lo", "mtu", "1400"], check=True)
-    paths = new_paths()
+    paths = new_paths(segments := new_segments())
     with pytest.raises(Refused, match=r"needs an MTU of 1410 .* has 1400: .* encrypted=false, which needs 1330"):
         await paths.make(replace(ENCRYPTED, subnet6="fd00::/64"))
-    assert await paths.segments.present() == set()
+    assert await segments.present() == set()
     assert await paths.make(replace(PLAIN, subnet6="fd00::/64")) == 1350
 
 
 async def the_kernel_knows_the_addresses_of_connected_containers() -> None:
     """Unless an older version has connected one."""
-    paths = new_paths()
-    assert await paths.segments.attached(VNI) == set()
+    paths = new_paths(segments := new_segments())
+    assert await segments.attached(VNI) == set()
     mtu = await paths.make(PLAIN)
     for link, addresses in (("one", ["10.77.0.2", "fd00::2"]), ("other", ["10.77.0.3"])):
-        await paths.segments.connect(VNI, link, mac_of(addresses[0]), addresses, mtu)
-    await paths.segments.disconnect(VNI, "other")
+        await segments.connect(VNI, link, mac_of(addresses[0]), addresses, mtu)
+    await segments.disconnect(VNI, "other")
     assert await Segments("", ADDRESS, DATA_DIR).attached(VNI) == {"10.77.0.2", "fd00::2"}
     shown(VNI, "link", "set", "one", "alias", "")
-    assert await paths.segments.attached(VNI) is None
+    assert await segments.attached(VNI) is None
 
 
 async def an_old_kernel_carries_plain_networks_and_its_limits_are_named() -> None:
-    paths = new_paths()
+    paths = new_paths(segments := new_segments())
     await paths.start(HERE)
-    assert not paths.segments.missing_features
+    assert not segments.missing_features
     unsupported = NetlinkError(errno.EOPNOTSUPP)
     with (
         patch.object(IPRoute, "brport", create=True),
@@ -171,8 +179,8 @@ async def an_old_kernel_carries_plain_networks_and_its_limits_are_named() -> Non
         await paths.make(PLAIN)
         with pytest.raises(LinkError, match="cannot use encrypted networks"):
             subprocess.run(["ip", "netns", "attach", "pyconsul.encrypted", "1"], check=True)
-            await paths.segments.make(VNI, (), is_encrypted=True)
-    assert paths.segments.missing_features == {NO_NSID, NO_SUPPRESSION}
+            await segments.make(VNI, (), is_encrypted=True)
+    assert segments.missing_features == {NO_NSID, NO_SUPPRESSION}
 
 
 async def a_name_server_of_the_host_works_beside_ours() -> None:
@@ -275,14 +283,14 @@ def ask_in_container(*names: str) -> str:
 
 async def without_tools_nothing_is_encrypted() -> None:
     """And nothing is sent without encryption instead, whatever other hosts do meanwhile."""
-    paths = new_paths()
+    paths = new_paths(segments := new_segments())
     await paths.start(HERE)
     os.environ["PATH"] = "/nonexistent"
     for peers in ({"127.0.0.2": ""}, {"127.0.0.3": ""}):
         with pytest.raises(LinkError, match="this host cannot encrypt"):
             await paths.make(ENCRYPTED)
         await paths.set_peers(peers)
-    assert await paths.segments.present() == {HOSTS_VNI}
+    assert await segments.present() == {HOSTS_VNI}
 
 
 async def wireguard_in_the_kernel_is_found_without_leaving_a_device() -> None:

@@ -11,7 +11,7 @@ from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_servers import NameServers
 from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.records import Network
-from pyconsul.docker_network.ping import Pinger
+from pyconsul.docker_network.ping import Pinger, Pongs
 from pyconsul.docker_network.segments import Segments
 
 NETWORK = Network(0x700001, "10.77.0.0/24", "10.77.0.1", "docker1", name="secret", options={"encrypted": "true"})
@@ -28,8 +28,8 @@ class Host:
         self.segments.make.return_value = self.segments.interface_mtu.return_value = 1500
         self.segments.encrypt.return_value = "key1"
         self.segments.received_bytes.side_effect = lambda: dict.fromkeys(KEYS.values(), self.received_bytes)
-        pinger = Mock(Pinger, answers=lambda address: address != PEER or self.answers_pings)
-        self.plane = DataPlane(self.segments, AsyncMock(NameServers), pinger)
+        pongs = Mock(Pongs, answers=lambda address: address != PEER or self.answers_pings)
+        self.plane = DataPlane(self.segments, AsyncMock(NameServers), Mock(Pinger), pongs)
 
     async def unanswered(self, raw, probes):
         return {(address, size) for address, size in probes if address == PEER and size >= self.loses_from}

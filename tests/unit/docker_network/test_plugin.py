@@ -22,8 +22,8 @@ async def test_docker_call_retried_without_its_body_gets_400_and_has_no_effect(t
         pools.append(body["Pool"])
         return {}
 
-    plugin = Plugin(tmp_path / "plugin.sock", lambda: None, Findings(SystemClock()))
-    plugin.driver = SimpleNamespace(calls={"IpamDriver.RequestPool": request_pool})  # type: ignore[assignment]
+    driver = SimpleNamespace(calls={"IpamDriver.RequestPool": request_pool})
+    plugin = Plugin(tmp_path / "plugin.sock", driver, lambda: None, Findings(SystemClock()))
     await plugin.start()
     async with aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(tmp_path / "plugin.sock"))) as engine:
         for call, body, status in (
@@ -48,8 +48,7 @@ async def test_last_failed_docker_call_is_reported_and_only_an_ongoing_host_faul
         return {}
 
     path, call = str(tmp_path / "plugin.sock"), "NetworkDriver.CreateEndpoint"
-    plugin = Plugin(Path(path), lambda: None, Findings(SystemClock()))
-    plugin.driver = SimpleNamespace(calls={call: create_endpoint})
+    plugin = Plugin(Path(path), SimpleNamespace(calls={call: create_endpoint}), lambda: None, Findings(SystemClock()))
     await plugin.start()
     reports = [await ask_plugin(path)]
     async with aiohttp.ClientSession(connector=aiohttp.UnixConnector(path)) as engine:

@@ -3,6 +3,8 @@
 import msgspec
 from msgspec.structs import replace
 
+from pyconsul.docker_network.overlay.allocations import Allocations
+from pyconsul.docker_network.overlay.local_endpoints import LocalEndpoints
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
@@ -35,10 +37,8 @@ def view(network=NETWORK, prod=PROD, index=1) -> View:
     )
 
 
-def directory(*answering: str) -> Directory:
-    made = Directory(answering.__contains__)
-    made.view = view()
-    return made
+def directory(*answering: str, local=None, priorities=None) -> Directory:
+    return Directory(answering.__contains__, view(), local or LocalEndpoints(Allocations()), priorities or {})
 
 
 def find(vni: int, asker: str, name: str) -> list[str] | None:
@@ -62,7 +62,8 @@ def test_name_lookup_prefers_higher_gateway_priority_then_non_internal_networks(
     found = directory()
     found.view = view(replace(NETWORK, internal=True))
     assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.1.3"]
-    found.priorities = {("Prod_net", "bbb"): 1}
+    found = directory(priorities={("Prod_net", "bbb"): 1})
+    found.view = view(replace(NETWORK, internal=True))
     assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.0.2"]
 
 
@@ -104,8 +105,15 @@ def test_containers_of_a_host_whose_address_a_new_host_has_taken_do_not_resolve(
 
 
 def test_a_starting_container_finds_the_names_of_all_networks_that_its_sandbox_has_joined() -> None:
-    found = directory()
-    found.sandboxes = {(1, "10.77.0.5"): "starting", (2, "10.77.1.9"): "starting", (1, "10.77.0.6"): "other"}
+    allocations = Allocations()
+    local = LocalEndpoints(allocations)
+    sandboxes = {(1, "10.77.0.5"): "starting", (2, "10.77.1.9"): "starting", (1, "10.77.0.6"): "other"}
+    for address, sandbox in sandboxes.items():
+        allocations.add(address)
+        allocations.commit(address)
+        local.create(str(address), [address])
+        local.join(str(address), sandbox, ())
+    found = directory(local=local)
     assert found.find_addresses(1, "10.77.0.5", "web.test") == ["10.77.1.3"]
     assert found.find_addresses(1, "10.77.0.6", "web.test") is None
     assert found.is_undecided(1, "10.77.0.5", "Web")

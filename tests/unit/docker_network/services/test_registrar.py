@@ -9,6 +9,7 @@ import pytest
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.settings import Settings
 from pyconsul.docker_network.agent_store import AgentStore
+from pyconsul.docker_network.overlay.identity import Identity
 from pyconsul.docker_network.overlay.interfaces import EngineError, EngineUnreachableError
 from pyconsul.docker_network.report import Findings, Report
 from pyconsul.docker_network.services.core.containers import LiveContainer
@@ -100,7 +101,7 @@ class MemoryStore(AgentStore):
     """Sends its requests to an agent in memory, each of which takes a millisecond."""
 
     def __init__(self, agent, settings):
-        super().__init__(settings, SystemClock())
+        super().__init__(Identity(), settings, SystemClock())
         self.agent, self.is_up, self.puts, self.in_flight, self.in_flight_max = agent, True, 0, 0, 0
 
     async def _request(self, method, path, body=b"", query=()):
@@ -119,15 +120,13 @@ class SimulatedHost:
     def __init__(self, data_dir):
         self.docker, self.agent, self.settings = SimulatedDocker(), MemoryAgent(), Settings()
         self.store = MemoryStore(self.agent, self.settings)
-        self.address, self._data_dir, self._task = "192.0.2.1", data_dir, None
+        self.identity, self._data_dir, self._task = Identity("docker1", "192.0.2.1"), data_dir, None
 
     async def start_plugin(self):
         await self.stop_plugin()
         self.findings = Findings(SystemClock())
         watcher = ContainerWatcher(self.docker, self.docker, self._data_dir)
-        registrar = ServiceRegistrar(
-            watcher, self.docker, self.store, lambda: self.address, self.findings, SystemClock()
-        )
+        registrar = ServiceRegistrar(watcher, self.docker, self.store, self.identity, self.findings, SystemClock())
         self._task = asyncio.create_task(registrar.run())
         await settle()
 
@@ -228,10 +227,10 @@ async def test_a_service_outlasts_the_deletion_of_its_image_and_a_restart_of_the
 
 
 async def test_an_agent_that_is_not_known_to_be_this_hosts_is_left_alone(host):
-    host.address = ""
+    host.identity.address = ""
     host.docker.run("app")
     assert await host.offered_after(10) == []
-    host.address = "192.0.2.1"
+    host.identity.address = "192.0.2.1"
     assert await host.offered_after(1.1) == ["app"]
 
 
