@@ -40,11 +40,10 @@ def _sources(store: Store) -> tuple[Store, Store, AclFilter | None]:
 
     The filter is new so that it tells what was hidden from one piece of work.
     """
-    if not isinstance(store, FilteredStore):
-        return store, store, None
-    whole, acl_filter = store.unfiltered, AclFilter(store.acl_filter.access)
-    if store.catalog_scope() is True:
+    whole = store.unfiltered
+    if not isinstance(store, FilteredStore) or store.catalog_scope() is True:
         return whole, whole, None
+    acl_filter = AclFilter(store.acl_filter.access)
     return whole, FilteredStore(whole, acl_filter), acl_filter
 
 
