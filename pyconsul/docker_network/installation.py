@@ -6,7 +6,6 @@ A systemd unit starts the plugin before the Docker Engine, and daemon.json makes
 import json
 import os
 import re
-import stat
 from collections.abc import Callable, Sequence
 from ipaddress import ip_address
 from pathlib import Path
@@ -97,16 +96,6 @@ def _open_privately(path: str, flags: int) -> int:
     descriptor = os.open(path, flags, 0o600)
     os.fchmod(descriptor, 0o600)  # `os.open` does not change the mode of an existing file.
     return descriptor
-
-
-def has_token_in_unit(root: Path) -> bool:
-    """Returns whether the systemd unit is world-readable and contains an ACL token.
-
-    ``install -token`` wrote such units before 0.5.0.
-    """
-    if not (root / UNIT).exists() or not (root / UNIT).stat().st_mode & stat.S_IROTH:
-        return False
-    return re.search(rb"^ExecStart=.*[ \"]-token=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
 
 
 def has_token(root: Path) -> bool:

@@ -15,7 +15,7 @@ Tagged = Mapping[str, Any] | None
 """Tagged addresses by tag. A node's are strings, and a service's are objects with an address and a port."""
 
 TRANSLATES_TAG = "translate_wan_addrs"
-"""The gossip tag by which an agent announces that ``translate_wan_addrs`` is set, from data format 5 on."""
+"""The gossip tag by which an agent announces that ``translate_wan_addrs`` is set."""
 
 
 def choose_address(main: str, tagged: Tagged, families: tuple[str, ...], *, wan: bool) -> str:

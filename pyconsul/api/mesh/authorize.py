@@ -30,7 +30,7 @@ from pyconsul.net.http.response import Answer, Response, json_response
 
 AUTHORIZE = "/v1/agent/connect/authorize"
 DECISIONS = "/v1/internal/connect/decisions"
-"""The path from which client agents fetch the decisions that they cache. Servers have it from data format 5 on."""
+"""The path from which client agents fetch the decisions that they cache."""
 
 _SERVICE_URI = re.compile(r"spiffe://([^/]+)/(?:ap/[^/]+/)?ns/([^/]+)/dc/([^/]+)/svc/([^/]+)")
 AUTHORIZE_BODY = Body(

@@ -54,8 +54,8 @@ class Networks(msgspec.Struct, frozen=True):
 class ContainerEndpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """The stored record of which host and container hold an address in a network.
 
-    ``names`` are the container's DNS names in the network, in lower case, with the container's own name first. Plugins
-    before format 6 sort the names instead.
+    ``names`` are the container's DNS names in the network, in lower case, with the container's own name first. Records
+    from before format 6 have the names sorted instead.
     """
 
     host: str
@@ -98,7 +98,7 @@ class Host(msgspec.Struct, frozen=True):
     - ``conflicts`` holds its messages for ``status`` on other hosts.
 
     Only the host itself writes its record, so an older plugin on another host cannot drop fields. A downgrade of this
-    host does drop them, and correctly resets ``format`` (formats.py). Plugins of 0.7.0 and 0.8.0 read that field.
+    host does drop them, and correctly resets ``format`` (formats.py). Plugins of 0.8.0 read that field.
     """
 
     address: str

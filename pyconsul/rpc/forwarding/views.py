@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pyconsul.api.catalog.health_stream import InstanceRows
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError, RpcError
-from pyconsul.net.rpc import UNKNOWN, RpcFailure
+from pyconsul.net.rpc import RpcFailure
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.view_messages import (
     REPLACED,
@@ -146,7 +146,7 @@ class HealthView:
             self._end(str(failure))
         elif failure is not None:
             self.was_replaced = failure.kind == REPLACED
-            self._end(failure.text, is_unsuitable=failure.kind in (UNSUITABLE, UNKNOWN, DENIED))
+            self._end(failure.text, is_unsuitable=failure.kind in (UNSUITABLE, DENIED))
         else:
             # The callback is registered again, because each update is another reply to the same call.
             self._client.waiting[self._call] = self._on_reply

@@ -36,7 +36,6 @@ def status(run, monkeypatch):
     monkeypatch.setattr(report, "ask_plugin", ask_plugin)
     monkeypatch.setattr(diagnosis, "diagnose_containers", diagnose_containers)
     monkeypatch.setattr(installation, "is_dns_configured", lambda root: True)
-    monkeypatch.setattr(installation, "has_token_in_unit", lambda root: False)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
 
     def run_status(networks, containers=(), requests=()):

@@ -72,7 +72,7 @@ def _apply(operation: str, endpoint: str, *mappings: FieldMap, condition: FieldM
 def _paged(respond: render.Respond, name_of: Callable[[Any], str]) -> render.Respond:
     """Wraps ``respond`` so that it returns only the requested page of a KV listing.
 
-    Consul's servers and older pyconsul servers ignore the pagination fields, and send the whole list.
+    Consul's servers ignore the pagination fields, and send the whole list.
     """
 
     def respond_with_page(call: Call, rows: Any, reply: Fields) -> Response:

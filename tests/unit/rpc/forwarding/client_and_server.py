@@ -5,8 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-import msgspec
-
+from pyconsul.api.request_settings import SETTINGS_HEADER
 from pyconsul.gossip.member import ALIVE
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
@@ -25,12 +24,12 @@ from tests.support.set_clock import SetClock
 
 
 class Pair:
-    """``clock``: the client agent's. ``calls``: what the server has got. ``is_old``: it ignores headers of format 4."""
+    """``clock``: the client agent's. ``calls``: what the server has got. ``drops_settings``: none reach the server."""
 
     def __init__(self, server: MemoryAgent, client: dict[str, Any]) -> None:
         self.backend, self.server, self.clock = server.backend, server, SetClock()
         self.calls: list[HttpCall] = []
-        self.is_old = False
+        self.drops_settings = False
         self.service = HttpService(self._serve, TimeSlices(SystemClock()))
         self.rpc = ClientRpc(ServerList(seeded_random(1)), SystemClock(), seeded_random(1), 0.0)
         self.client = MemoryAgent(agent_config(**client) if client else None, clock=self.clock, servers=self.rpc)
@@ -39,8 +38,8 @@ class Pair:
 
     def _serve(self, call: HttpCall, *more: Any) -> Any:
         self.calls.append(call)
-        if self.is_old:
-            call = msgspec.structs.replace(call, headers={k: v for k, v in call.headers.items() if k.islower()})
+        if self.drops_settings:
+            call.headers.pop(SETTINGS_HEADER, None)
         return self.server.forwarded.serve(call, *more)
 
     def connect(self) -> None:

@@ -55,15 +55,13 @@ def has(node: str) -> Callable[[Reply], bool]:
     return lambda got: f'"{node}"'.encode() in got.body
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["server", "older server"])
 @pytest.mark.parametrize("target", REFRESHED)
 async def test_a_cache_entry_is_refreshed_on_changes_and_still_served_during_a_server_outage(
-    pair: Pair, target: str, is_old: bool
+    pair: Pair, target: str
 ) -> None:
-    pair.is_old = is_old
     first = await pair.ask(target)
     assert (first.headers["X-Cache"], "Age" in first.headers) == ("MISS", False)
-    assert (first.headers["X-Consul-Query-Backend"] == "streaming") == (target == HEALTH and not is_old)
+    assert (first.headers["X-Consul-Query-Backend"] == "streaming") == (target == HEALTH)
     await pair.register("n2")
     hit = await eventually(pair, target, has("n2"))
     assert (hit.headers["X-Cache"], hit.headers["Age"]) == ("HIT", "0")

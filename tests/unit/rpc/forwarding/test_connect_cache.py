@@ -12,8 +12,6 @@ from pyconsul.api.mesh import vital_reads
 from pyconsul.api.mesh.authorize import AUTHORIZE, DECISIONS
 from pyconsul.api.mesh.connect_ca import AGENT_ROOTS
 from pyconsul.api.mesh.intention_match import decide, decisions
-from pyconsul.api.router import Router
-from pyconsul.api.routes import ROUTES
 from pyconsul.errors import NoLeaderError
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenHandlers, TokenRules
@@ -249,11 +247,6 @@ async def test_cached_intentions_are_replaced_by_a_lower_index_result_only_if_th
     pair.rpc.leave(f"127.0.0.1:{pair.port}", "it is sick")
     await until(lambda: asyncio.sleep(0, len(pair.calls) >= sent + 2), True)
     assert await is_allowed(pair, "api") is not has_leader
-
-
-async def test_authorize_works_with_an_older_server_that_lacks_the_decisions_endpoint(pair: Pair) -> None:
-    pair.server.app._router = Router(route for route in ROUTES if route.template != DECISIONS)
-    assert [await is_allowed(pair, source) for source in ("web", "api")] == [True, False]
 
 
 async def test_cached_decisions_have_their_own_limit_and_are_not_evicted_by_other_reads(

@@ -8,7 +8,7 @@ import pytest
 from pyconsul.errors import NoLeaderError
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.net.http.response import StreamedResponse
-from pyconsul.rpc.forwarding import view_messages, views
+from pyconsul.rpc.forwarding import views
 from pyconsul.rpc.forwarding.view_queries import ViewQuery
 from pyconsul.rpc.forwarding.view_service import ViewSubscription
 from pyconsul.server.backend import ReadMeta, ReadMode
@@ -140,15 +140,6 @@ async def test_use_streaming_backend_false_forwards_each_query():
         register(pair, "n1")
         register(pair, "n2")
         assert (await pair.ask(f"{WEB}?index=1")).headers[BACKEND] == "blocking-query"
-
-
-async def test_health_queries_fall_back_to_forwarded_blocking_queries_if_the_server_is_too_old_to_stream(
-    pair, monkeypatch
-):
-    monkeypatch.setattr(view_messages.VIEW_OPEN, "since", 99)
-    for _ in range(3):
-        assert (await pair.ask(f"{WEB}?index=1")).headers[BACKEND] == "blocking-query"
-    assert pair.rpc.sent.total == 3 + 1
 
 
 # Consistency
