@@ -70,7 +70,7 @@ async def open_consensus_server(
     raft.times.restore_seconds = restore_seconds
     snapshots = Snapshotter(raft, storage, raft_logger, config.raft, clock)
     tasks = Tasks(raft.fail)
-    gossip = GossipView(core)
+    gossip = GossipView(lambda: core.configuration)
 
     # Reads and writes.
     health = ServerHealth(raft, clock, raft_logger)

@@ -1,11 +1,10 @@
 """The members of the LAN pool as a server sees them: which are servers, and what the catalog should say about each."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, Member
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import Configuration
 from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.tags import ServerInfo, parse_server
@@ -49,11 +48,11 @@ class GossipView:
     """What a server knows from gossip. It knows no member until ``attach`` is called.
 
     Gossip starts after the server, because its tags announce the server's port and Raft state. A single server may
-    already lead by then.
+    already lead by then. ``configuration()`` returns the current Raft configuration.
     """
 
-    def __init__(self, core: Raft) -> None:
-        self._core = core
+    def __init__(self, configuration: Callable[[], Configuration]) -> None:
+        self._configuration = configuration
         self._membership: Membership | None = None
 
     def attach(self, membership: Membership) -> None:
@@ -68,7 +67,7 @@ class GossipView:
         return self._membership.servers() if self._membership is not None else []
 
     def servers_by_id(self) -> dict[str, ServerInfo]:
-        return by_id(self.servers(), self._core.configuration)
+        return by_id(self.servers(), self._configuration())
 
     def server(self, server_id: str) -> ServerInfo | None:
         return self.servers_by_id().get(server_id) if server_id else None
