@@ -153,7 +153,7 @@ def python_servers() -> Path:
 
 def windows_python() -> Path:
     """CPython for Windows, with pytest and pyconsul's dependencies."""
-    python = "3.14"  # until a build of 3.15 for Windows can be fetched from conda-forge
+    python = "3.14"  # Once conda-forge has 3.15 for Windows, platforms/windows/lazy_imports.py can go.
     requirements, constraints = PLATFORMS / "windows/requirements.txt", HERE.parent / ".ci/constraints.txt"
 
     def install(folder: Path) -> None:

@@ -1,6 +1,7 @@
 """The public Python API in Markdown, for docs/reference/python.md (packaging/reference.py)."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from functools import cached_property
 from typing import Any
@@ -75,7 +76,7 @@ def text(thing: object) -> str:
 
 def signature(name: str, function: Callable[..., Any]) -> str:
     """As a block of code, with a line for each parameter when one line would be long."""
-    found = inspect.signature(function)
+    found = inspect.signature(function, annotation_format=Format.STRING)
     words, named_only = [], False
     for each in found.parameters.values():
         if each.name == "self":

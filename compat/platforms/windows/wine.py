@@ -12,6 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from compat import downloads
+from compat.platforms.windows import lazy_imports
 from tests.support.paths import ROOT
 
 
@@ -32,7 +33,7 @@ def windows_python(folder: Path) -> Iterator[WindowsPython]:
         "WINEDEBUG": "-all",
         "WINEDLLOVERRIDES": "mscoree,mshtml,winemenubuilder.exe=",  # no download of Mono and Gecko, no menu entries
         "WINEPATH": f"Z:{python.parent}/Library/bin;Z:{folder}",
-        "PYTHONPATH": f"Z:{ROOT};Z:{ROOT}/cli",
+        "PYTHONPATH": f"Z:{sources_for_3_14(folder / 'sources')};Z:{ROOT}",
         "LC_ALL": "C.UTF-8",
     }
     prefix.mkdir()
@@ -48,6 +49,17 @@ def windows_python(folder: Path) -> Iterator[WindowsPython]:
         subprocess.run(["wineserver", "--kill"], env=environment, check=False)
         subprocess.run(["wineserver", "--wait"], env=environment, check=False)
         shutil.rmtree(prefix)  # hundreds of megabytes
+
+
+def sources_for_3_14(folder: Path) -> Path:
+    """Copies pyconsul into the folder, with an imitation of its lazy imports, and returns the folder."""
+    for package in (ROOT / "pyconsul", ROOT / "cli/pyconsul_cli"):
+        shutil.copytree(package, folder / package.name, ignore=shutil.ignore_patterns("__pycache__"))
+    for path in folder.rglob("*.py"):
+        if "lazy " in (source := path.read_text()):
+            path.write_text(lazy_imports.rewritten(source))
+    shutil.copy(lazy_imports.__file__, folder)
+    return folder
 
 
 def forwarding_library(name: bytes, target: bytes) -> bytes:

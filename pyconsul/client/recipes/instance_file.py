@@ -90,12 +90,13 @@ class InstanceFile:
         return True
 
     def _lock_anew(self) -> None:
+        shared = fcntl.LOCK_SH | fcntl.LOCK_NB  # This comes first, because it raises ImportError on Windows.
         was_removed = self._file is not None
         self.drop()
         self._path = Path(tempfile.gettempdir(), f"pyconsul-instance-{os.geteuid()}-{self._digest}")
         self._byte_locks.path = self._path.with_name(f"pyconsul-locks-{os.geteuid()}")
         self._file = open_own_file(self._path)
-        fcntl.flock(self._file.number, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        fcntl.flock(self._file.number, shared)
         # If a cleaner of temporary files has deleted the file, nobody knows which process has registered last.
         if was_removed and not self._read():
             self._write(VACANT)

@@ -1,6 +1,7 @@
 """A copy of the program that can be uninstalled while it runs."""
 
 import ast
+import re
 import shutil
 import sys
 from importlib.util import find_spec
@@ -52,26 +53,51 @@ class Installation:
         return {name for name in self._imports(pid) if name.startswith("late:")}
 
     def unloaded(self, pid: int) -> set[str]:
-        """The modules that the process lacks, although a function in one of its own modules imports them."""
+        """The modules that the process lacks, although one of its own modules may import them later."""
         loaded = self._imports(pid) | set(sys.builtin_module_names)
         own = (name for name in loaded if name.startswith("pyconsul"))
-        return {each for name in own for each in imports_in_functions(name)} - loaded
+        return {each for name in own for each in deferred_imports(name)} - loaded
 
     def _imports(self, pid: int) -> set[str]:
         return set(Path(f"{self.folder}.{pid}.imports").read_text().split())
 
 
-def imports_in_functions(module: str):
+def deferred_imports(module: str):
+    """What its functions import, and its lazy imports except those that serve only annotations or other modules."""
     source = Path(find_spec(module).origin).read_text()
-    if "  import " not in source and "  from " not in source:
+    if not re.search(r"(  |lazy )(import|from) ", source):
         return
-    for function in ast.walk(ast.parse(source)):
-        for node in ast.walk(function) if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef) else ():
-            if isinstance(node, ast.Import):
-                yield from (alias.name for alias in node.names)
-            elif isinstance(node, ast.ImportFrom):
-                yield node.module
-                yield from filter(is_module, (f"{node.module}.{alias.name}" for alias in node.names))
+    nodes = list(running_code(ast.parse(source)))
+    used = {node.id for node in nodes if isinstance(node, ast.Name)}
+    for node in nodes:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            for inner in filter(is_import, ast.walk(node)):
+                yield from modules_of(inner, inner.names)
+        elif is_import(node) and node.is_lazy:
+            needed = [each for each in node.names if (each.asname or each.name).partition(".")[0] in used]
+            yield from modules_of(node, needed)
+
+
+def running_code(node: ast.AST):
+    """Like ``ast.walk``, without annotations and type aliases."""
+    yield node
+    annotation = getattr(node, "annotation", None) or getattr(node, "returns", None)
+    for child in ast.iter_child_nodes(node):
+        if child is not annotation and not isinstance(child, ast.TypeAlias):
+            yield from running_code(child)
+
+
+def is_import(node: ast.AST) -> bool:
+    return isinstance(node, ast.Import | ast.ImportFrom)
+
+
+def modules_of(statement: ast.Import | ast.ImportFrom, aliases: list[ast.alias]):
+    for alias in aliases:
+        if isinstance(statement, ast.Import):
+            yield alias.name
+        else:
+            name = f"{statement.module}.{alias.name}"
+            yield name if is_module(name) else statement.module
 
 
 def is_module(name: str) -> bool:

@@ -7,13 +7,14 @@ import msgspec
 import pytest
 
 from pyconsul import Client
-from pyconsul.docker_network import diagnosis, installation, report
+from pyconsul.docker_network import diagnosis, report
 from pyconsul.docker_network.overlay.interfaces import EngineUnreachableError
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS
 from pyconsul.docker_network.services.core import records
 from pyconsul.testing.local_thread import running_local_server
+from pyconsul_cli.commands import docker_network_status
 
 COMPOSE = {"com.docker.compose.project": "shop"}
 LOCAL = {"Id": "here", "Name": "/here", "State": {"Running": False}}
@@ -33,10 +34,9 @@ def status(run, monkeypatch):
     async def diagnose_containers(socket, view):
         return diagnosis.diagnose([LOCAL], view, {}, hashed={"created_here"})
 
-    monkeypatch.setattr(report, "ask_plugin", ask_plugin)
-    monkeypatch.setattr(diagnosis, "diagnose_containers", diagnose_containers)
-    monkeypatch.setattr(installation, "is_dns_configured", lambda root: True)
-    monkeypatch.setattr(installation, "has_token_in_unit", lambda root: False)
+    monkeypatch.setattr(docker_network_status, "ask_plugin", ask_plugin)
+    monkeypatch.setattr(docker_network_status, "diagnose_containers", diagnose_containers)
+    monkeypatch.setattr(docker_network_status, "is_dns_configured", lambda root: True)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
 
     def run_status(networks, containers=(), requests=()):
@@ -100,7 +100,7 @@ def test_a_stopped_docker_gets_a_note_and_status_exits_with_0(status, monkeypatc
     async def diagnose_containers(socket, view):
         raise EngineUnreachableError("Docker is stopped")
 
-    monkeypatch.setattr(diagnosis, "diagnose_containers", diagnose_containers)
+    monkeypatch.setattr(docker_network_status, "diagnose_containers", diagnose_containers)
     assert status([]) == (0, ["Note: This host's containers were not examined: Docker is stopped.", "All is well"])
 
 

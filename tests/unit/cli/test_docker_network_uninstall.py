@@ -25,7 +25,7 @@ def uninstall(run, agent, tmp_path, monkeypatch):
     """Runs the command on a host below ``tmp_path`` that has no Docker, and whose plugin is installed for ``agent``."""
     for change in changes_to_install(tmp_path, ["pyconsul", f"-http-addr={agent.address}"], lambda: "192.0.2.1"):
         change.make()
-    monkeypatch.setattr(installation, "changes_to_uninstall", lambda _: changes_to_uninstall(tmp_path))
+    monkeypatch.setattr(docker_network_install, "changes_to_uninstall", lambda _: changes_to_uninstall(tmp_path))
     monkeypatch.setattr(installation, "installed_flags", lambda _: installed_flags(tmp_path))
     monkeypatch.setattr(docker_network_install, "_run", lambda *_: None)
     monkeypatch.setattr(docker_network_install, "_leave", lambda *_: None)

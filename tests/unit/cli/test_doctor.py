@@ -141,7 +141,7 @@ def test_gossip_keys_and_the_anonymous_token_are_checked_without_showing_secrets
 
 def test_several_security_findings_refer_to_the_guide_for_securing_a_running_cluster() -> None:
     everything: dict[str, Any] = {"anonymous_access": {"http": EVERYTHING}, "encrypted": "false", "certificates": False}
-    findings = list(find([agent("a", **everything), agent("b", version="")], [], [], NOW))
+    findings = list(find([agent("a", **everything), agent("b", version="0.9.0")], [], [], NOW))
     assert len(findings) == 4
     assert secured(findings) == f"To fix problems 1, 2 and 3 at once, with some downtime, follow {SECURE}."
     assert secured(findings[2:]) == ""

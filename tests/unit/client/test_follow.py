@@ -111,7 +111,7 @@ def test_follow_reconnects_with_the_id_of_the_last_complete_event(
     assert caplog.messages[:3] == [
         f'Get "{url}": the agent ended the stream. Trying again',
         "Unexpected response code: 500 (No cluster leader). Trying again",
-        f"Connected to {url}none",
+        f"Connected to {url}",
     ]
 
 
