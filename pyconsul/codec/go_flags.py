@@ -7,17 +7,15 @@ last value wins; lists and maps accumulate. Error messages are Go's, because scr
 Cheap to import on purpose (no ``re``, ``typing``, ``dataclasses``): every command imports it.
 """
 
-from pyconsul.codec.duration import format_duration
+lazy from collections.abc import Iterable, Iterator, Sequence
+lazy from typing import NoReturn
+
 from pyconsul.codec.go_numbers import RangeError, parse_bool, parse_duration, parse_int, parse_int_literal, parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.errors import ConfigError
+lazy from pyconsul.codec.duration import format_duration
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-    from typing import NoReturn
-
-    FlagValue = str | bool | int | list[str] | dict[str, str] | None
+type FlagValue = str | bool | int | list[str] | dict[str, str] | None
 
 STRING = "string"
 BOOL = "bool"

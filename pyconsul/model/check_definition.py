@@ -1,8 +1,6 @@
 """An empty check definition as Consul serializes it: its fields in their order, with zero values."""
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
+lazy from typing import Any
 
 NO_DEFINITION: dict[str, Any] = {
     "Interval": "0s",

@@ -1,8 +1,6 @@
 """How an undo of many keys is divided into writes. The command ``kv undo`` must know that as well as the servers."""
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+lazy from collections.abc import Callable, Iterable, Iterator
 
 KEYS_MAX = 2000
 """The most keys that an undo writes per Raft log entry, so that applying an entry blocks the event loop briefly."""

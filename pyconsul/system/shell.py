@@ -1,8 +1,6 @@
 """Chooses the shell that runs the child command of ``pyconsul lock`` and the handlers of watches."""
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+lazy from collections.abc import Mapping
 
 NOT_SHELLS = ("false", "nologin", "true")
 """Login shells that run no commands. Service accounts often have one of them in ``SHELL``."""

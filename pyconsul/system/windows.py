@@ -2,10 +2,7 @@
 
 import sys
 import time
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+lazy from collections.abc import Iterator
 
 IS_WINDOWS = sys.platform == "win32"
 CTRL_C_POLL_SECONDS = 0.2

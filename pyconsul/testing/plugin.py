@@ -11,11 +11,8 @@ import pytest
 
 from pyconsul.testing import isolation
 from pyconsul.testing.isolation import ADDRESS as ADDRESS
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyconsul.testing.killable_cluster import TestCluster
-    from pyconsul.testing.memory_server import TestServer
+lazy from pyconsul.testing.killable_cluster import TestCluster
+lazy from pyconsul.testing.memory_server import TestServer
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -34,13 +34,15 @@ import inspect, pydoc, typing, pyconsul
 assert "class AsyncClient" in pydoc.plain(pydoc.render_doc(pyconsul))
 client = pyconsul.Client()
 for owner in (pyconsul, pyconsul.testing, client, client.kv, client.services, client.acl):
-    for name, value in inspect.getmembers(owner, callable):
+    for name in getattr(owner, "__all__", dir(owner)):
+        if not callable(value := getattr(owner, name)):
+            continue
         methods = inspect.getmembers(value, inspect.isfunction) if inspect.isclass(value) else [(name, value)]
         for name, method in methods:
             if name == "__init__" or not name.startswith("_"):
                 print(method.__qualname__, inspect.signature(method), typing.get_type_hints(method))
 """
-    assert "AsyncKv.put (key: str" in subprocess.check_output([sys.executable, "-c", code], text=True)
+    assert "key: str, value: bytes | str" in subprocess.check_output([sys.executable, "-c", code], text=True)
 
 
 def test_threads_can_use_the_lazily_imported_names_for_the_first_time_at_once() -> None:
