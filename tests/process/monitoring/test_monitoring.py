@@ -288,12 +288,14 @@ def test_each_rule_has_a_fault_that_sets_it_off() -> None:
     assert len(ALERTS) == RULES.count("alert:")
 
 
-def test_each_rule_names_a_section_of_the_repair_page_and_is_in_the_manual() -> None:
-    titles = re.findall(r"(?m)^## (.+)", (ROOT / "docs/reference/repair.md").read_text())
+def test_each_rule_names_a_section_of_the_runbook_which_shows_the_critical_ones_in_bold() -> None:
+    runbook = (ROOT / "docs/reference/repair.md").read_text()
+    titles = re.findall(r"(?m)^## (.+)", runbook)
     sections = re.findall(r"runbook: docs/reference/repair.md#(\S+)", RULES)
     assert set(sections) <= {title.lower().replace(" ", "-") for title in titles}
-    for alert, section, severity in zip(ALERTS, sections, re.findall(r"severity: (\w+)", RULES), strict=True):
-        assert f"| [Pyconsul{alert}](../reference/repair.md#{section}) | {severity} |" in MANUAL
+    severities = zip(ALERTS, re.findall(r"severity: (\w+)", RULES), strict=True)
+    critical = {alert for alert, severity in severities if severity == "critical"}
+    assert set(re.findall(r"\*\*`Pyconsul(\w+)`\*\*", runbook)) == critical
 
 
 @pytest.mark.slow

@@ -309,7 +309,7 @@ def delete_token(page: Procedure, accessor: str) -> str:
 
 def replace_everything(site: Site, page: Procedure, bystander: Bystander) -> None:
     """The new folder also renames the datacenter."""
-    page.says("Move the folder `secured` aside, and generate a new one")
+    page.says("Move the folder `secured` aside. Generate and install a new one, by steps 1 to 4")
     old = json.loads(site.pyconsul("acl token read -self -format=json"))["AccessorID"]
     shutil.rmtree(site.secured)
     install_new_folder(site, bystander, "paris")

@@ -1,6 +1,7 @@
 """The tutorials and how-to pages work as printed: each command and example prints what its page shows."""
 
 import json
+import queue
 import re
 import shutil
 import socketserver
@@ -18,11 +19,11 @@ import dns.rrset
 import pytest
 
 import pyconsul
-from pyconsul.testing import isolation
+from pyconsul.testing import TestServer, isolation
 from pyconsul.testing.processes import AddressBlock, wait_for
 from tests.support.paths import ROOT
 from tests.support.procedure import section
-from tests.support.reader import Reader, has_examples
+from tests.support.reader import Reader, blocks_in, has_examples
 from tests.support.shown_output import is_shown
 from tests.support.web_server import WebServer
 
@@ -102,6 +103,43 @@ def test_the_single_server_has_its_key_after_a_restart(address: str) -> None:
     for command in (put, get):
         with Reader() as reader:
             reader.follow(f"{start}\n{command}", str(INSTALL))
+
+
+def function_of(page: str, name: str):
+    """A function that the Python examples of a page define."""
+    names = {"__name__": "__main__"}
+    for block in blocks_in((DOCS / page).read_text(encoding="utf-8")):
+        if block.kind == "python":
+            exec(block.text, names)
+    return names[name]
+
+
+class OwnPort(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.wfile.write(f"HTTP/1.0 200 OK\r\n\r\n{self.server.server_port}".encode())
+
+
+def test_the_example_that_calls_a_service_uses_all_instances_and_skips_a_dead_one(consul_server: TestServer) -> None:
+    call = function_of("how-to/call-a-service.md", "call")
+    first, second = (WebServer(("127.0.0.1", 0), OwnPort) for _ in range(2))
+    for port in (first.server_port, second.server_port):
+        consul_server.client.services.register("web", id=f"web-{port}", address="127.0.0.1", port=port)
+    with serving(second):
+        with serving(first):
+            assert {int(call("web", "/")[1]) for _ in range(50)} == {first.server_port, second.server_port}
+        assert {call("web", "/") for _ in range(50)} == {(200, str(second.server_port))}
+
+
+def test_the_example_of_a_callback_gets_existing_changed_and_deleted_keys(consul_server: TestServer) -> None:
+    on_change = function_of("how-to/react-to-changes.md", "on_change")
+    client, calls = consul_server.client, queue.Queue()
+    client.kv["app/workers"] = "4"
+    with on_change(client, "app/", lambda *call: calls.put(call)):
+        assert calls.get(timeout=30) == ("app/workers", None, b"4")
+        client.kv["app/workers"] = "8"
+        assert calls.get(timeout=30) == ("app/workers", b"4", b"8")
+        del client.kv["app/workers"]
+        assert calls.get(timeout=30) == ("app/workers", b"8", None)
 
 
 class Recursor(socketserver.BaseRequestHandler):
