@@ -66,7 +66,7 @@ def import_(context: Context) -> int:
                     progress(f"{done} of {len(entries)} keys")
     finally:
         if offer and done:
-            offer.print(context.err)
+            offer.print(context.err, are_guessed=True)
     return 0
 
 

@@ -1,6 +1,7 @@
 """The ``kv undo -to`` that a command prints after several writes, since ``kv undo`` alone reverts only the last."""
 
 lazy from collections.abc import Callable, Iterable, Sequence
+lazy from itertools import count
 lazy from typing import Any
 
 from pyconsul.client.http.errors import ClientError, StatusError
@@ -16,14 +17,19 @@ COMMANDS_MAX = 5
 
 
 def covering_names(keys: Iterable[str]) -> list[str]:
-    """Returns few and deep folders, and keys outside any folder, that together have these keys."""
-    by_top: dict[str, str] = {}
-    for key in keys:
-        top = "".join(key.partition("/")[:2])
-        name = by_top.setdefault(top, key[: key.rfind("/") + 1] or key)
-        while not key.startswith(name):
-            name = by_top[top] = name[: name.rfind("/", 0, -1) + 1]
-    return list(by_top.values()) if len(by_top) <= COMMANDS_MAX else [""]
+    """Returns the deepest folders, and keys outside any folder, that have these keys and need few commands."""
+    names = sorted({key[: key.rfind("/") + 1] or key for key in keys})
+    best = [""] if names else []
+    for depth in count(1):
+        covering: list[str] = []
+        for name in names:
+            if not covering or not (covering[-1].endswith("/") and name.startswith(covering[-1])):
+                *folders, rest = name.split("/", depth)
+                covering.append(name.removesuffix(rest) if folders else name)
+        if len(covering) > COMMANDS_MAX or covering == best:
+            break
+        best = covering
+    return best
 
 
 class UndoOffer:
@@ -36,10 +42,14 @@ class UndoOffer:
         self._context, self._client, self._names = context, client, names
         self._index = _history_index(client, names[0]) if names else 0
 
-    def print(self, say: Callable[[str], None]) -> None:
-        """Prints the commands that go back to that index, unless the history has nothing to go back with."""
+    def print(self, say: Callable[[str], None], are_guessed: bool = False) -> None:
+        """Prints the commands that go back to that index, unless the history has nothing to go back with.
+
+        ``are_guessed`` says that the user has not named the folders, which may have other people's keys.
+        """
         if self._index and (names := [each for each in self._names if self._may_be_recorded(each)]):
-            say(f"{HEADING}:" if all(names) else f"{HEADING}, and with it every later change of any key:")
+            scope = "in these folders" if all(names) else "of any key"
+            say(f"{HEADING}, and with it every later change {scope}:" if are_guessed else f"{HEADING}:")
             say("\n".join(map(self._command, names)))
 
     def print_for_move(self, say: Callable[[str], None], source: str) -> None:
