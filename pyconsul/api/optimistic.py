@@ -1,7 +1,7 @@
 """Lets a follower authorize a write from its possibly stale state, without first catching up with the leader.
 
-Such an optimistic write saves a round trip. The leader checks that the authorization still holds (precondition.py). See
-docs/design/clients.md, "Writes at a follower".
+Such an optimistic write saves a round trip. The leader checks that the authorization still holds
+(rpc/forwarding/preconditions.py). See docs/design/clients.md, "Writes at a follower".
 """
 
 from collections.abc import Callable

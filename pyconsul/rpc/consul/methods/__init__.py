@@ -4,10 +4,12 @@ Its rows serve incoming RPC calls, and turn HTTP requests with ``?dc=`` into cal
 is ``METHODS`` and its row type, ``RpcBinding``. ``mappings`` and ``render`` have the building blocks of rows; the other
 modules have the rows, by subject.
 
-CONTRIBUTING.md shows a row. A method may have several rows, and so may an endpoint: ``fixed`` chooses among them by a
-field of the call, ``having`` by a query parameter. If no HTTP endpoint fits a method, declare an endpoint without an
-HTTP path, as ../service_config.py does; it supports blocking queries like any other. If over HTTP each agent does the
-work itself, write a handler in ../handlers.py.
+``Catalog.GatewayServices`` in catalog.py is a row to copy.
+
+A method may have several rows, and so may an endpoint: ``fixed`` chooses among them by a field of the call, ``having``
+by a query parameter. If no HTTP endpoint fits a method, declare an endpoint without an HTTP path, as
+../service_config.py does; it supports blocking queries like any other. If over HTTP each agent does the work itself,
+write a handler in ../handlers.py.
 
 These tests cover a new method:
 
