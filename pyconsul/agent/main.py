@@ -14,7 +14,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -69,6 +69,8 @@ LOCAL_CONFIG_OMITTED = (
     "CONSUL_LOCAL_CONFIG is NOT in effect: no configuration file of this agent has it. The image's entry point writes "
     "it to /consul/config, and adds -config-dir only to a command that begins with the word agent"
 )
+
+type OpenAgent = Callable[[RuntimeConfig, Environment], Awaitable[MemberAgent]]
 
 SIGNAL_NAMES: dict[int, str] = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
@@ -160,15 +162,15 @@ def _data_dir(config: RuntimeConfig) -> Path:
     return Path(config.data_dir)
 
 
-async def _open_agent(config: RuntimeConfig, environment: Environment) -> MemberAgent:
-    """Builds a server or a client agent, without importing the many modules of the other."""
-    if config.server:
+def _opener(server: bool) -> OpenAgent:
+    """Returns the function that builds a server or a client agent, without importing the many modules of the other."""
+    if server:
         from pyconsul.agent.open_server import open_server
 
-        return await open_server(config, environment)
+        return open_server
     from pyconsul.agent.open_client import open_client
 
-    return await open_client(config, environment)
+    return open_client
 
 
 class _Process:
@@ -205,6 +207,7 @@ class _Process:
         for number in SIGNAL_NAMES:
             loop.add_signal_handler(number, self._signals.put_nowait, number)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+        open_agent = _opener(self._config.server)  # The watchdog would report its imports as a stall.
         watchdog = LoopWatchdog(logger, self._gc_pacer.tick)
         environment = Environment(
             self._node_id, self._data_dir, self._supervisor, self._reread, logs=self._logs,
@@ -215,7 +218,7 @@ class _Process:
         before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(self._dump_metrics))
         thread_hook, threading.excepthook = threading.excepthook, partial(self._thread_died, loop)
         try:
-            return await self._run_agent(environment)
+            return await self._run_agent(open_agent, environment)
         finally:
             threading.excepthook = thread_hook
             signal.signal(signal.SIGUSR1, before)
@@ -235,11 +238,11 @@ class _Process:
             keys = ", ".join(config.without_effect)
             self._logger.warning("Configuration keys without effect in this version", extra=pairs(keys=keys))
 
-    async def _run_agent(self, environment: Environment) -> int:
+    async def _run_agent(self, open_agent: OpenAgent, environment: Environment) -> int:
         logger, supervisor = self._logger, self._supervisor
         try:
             check_after_banner(self._config)
-            agent = await self._interruptible(self._start(environment))
+            agent = await self._interruptible(self._start(open_agent, environment))
             if agent is not None:
                 self._write_pid_file()
                 await self._crash_marker.create()
@@ -267,9 +270,9 @@ class _Process:
         logger.info("Exit code", extra=pairs(code=code))
         return code
 
-    async def _start(self, environment: Environment) -> MemberAgent:
+    async def _start(self, open_agent: OpenAgent, environment: Environment) -> MemberAgent:
         async with self._supervisor.until_failure():
-            agent = self._agent = await _open_agent(self._config, environment)
+            agent = self._agent = await open_agent(self._config, environment)
         await agent.start()
         return agent
 

@@ -143,7 +143,7 @@ async def restore_with_other_permissions(cluster):
     """The restored records have smaller indexes than the follower's state."""
     target = f"/v1/acl/policy/{cluster.policy['ID']}"
     await cluster.root("PUT", target, {"Name": "writer"})
-    archives = await cluster.leader.archives(TimeSlices(cluster.leader._clock))
+    archives = await cluster.leader.operations.archives(TimeSlices(cluster.leader.http.api.clock))
     saved = [piece async for piece in (await archives.save(ReadMode.DEFAULT)).pieces]
     await cluster.root("PUT", target, cluster.policy)
 
@@ -281,8 +281,12 @@ async def new_leader_that_has_not_applied_the_revocation(cluster):
     await asyncio.sleep(LAG_SECONDS)
     with cluster.lagging(cluster.follower, successor):
         await cluster.root("DELETE", f"/v1/acl/token/{cluster.accessor}")
-        transfer = asyncio.create_task(cluster.leader.operators.transfer_leadership(successor.node_id))
-        await until(lambda: cluster.follower.consensus.raft.core.leader_id == successor.node_id, "the new leader")
+        transfer = asyncio.create_task(
+            cluster.leader.operations.operators.transfer_leadership(successor.operations.node_id)
+        )
+        await until(
+            lambda: cluster.follower.consensus.raft.core.leader_id == successor.operations.node_id, "the new leader"
+        )
         assert cluster.follower.consensus.precondition(TOKEN) is not None
         sent = await cluster.begin(PUT)
     assert {status for status, _ in await sent} == {403}
@@ -356,7 +360,7 @@ def intercepted(cluster):
 
 
 async def transfer(cluster, to):
-    await cluster.leader.operators.transfer_leadership(to.node_id)
+    await cluster.leader.operations.operators.transfer_leadership(to.operations.node_id)
     await until(lambda: to.consensus.raft.leads_and_caught_up, "the new leader")
 
 
