@@ -1,7 +1,8 @@
 """Creates the parts of a consensus server, each after those that it depends on.
 
-Two dependencies point back, and each has one named interface. ``RaftLoop`` reports to the finished server, which is its
-``RaftListener``. And gossip, which can only start after the server, reaches the parts through one ``GossipView``.
+Each dependency that points back has one named interface. ``RaftLoop`` reports to the finished server, which is its
+``RaftListener``, and to the snapshotter. And gossip, which can only start after the server, reaches the parts through
+one ``GossipView``.
 """
 
 import logging
@@ -94,9 +95,13 @@ async def open_consensus_server(
         raft, health, peers, lambda: consensus.expiry.restarted_until, config.data_dir, clock, tasks, raft_logger
     )
     recovery_watch = RecoveryWatch(config.node_name, raft, connections, gossip.servers, peers.summary, clock, logger)
-    verifier = await _open_verifier(
-        config, consensus, storage, snapshots, peers, clock, tasks, logger.getChild("verification")
-    )
+    try:
+        verifier = await _open_verifier(
+            config, consensus, storage, snapshots, peers, clock, tasks, logger.getChild("verification")
+        )
+    except BaseException:
+        storage.close()  # A program that embeds the server may try again.
+        raise
     capacity = partial(measure_capacity, raft, storage, snapshots, quota)
     warnings = CapacityWarnings(capacity, lambda: raft.is_leader, clock.monotonic)
 

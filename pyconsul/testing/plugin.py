@@ -6,13 +6,16 @@ variables for tokens and TLS are unset. With ``--consul=env``, ``consul_server``
 
 import os
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 import pytest
 
 from pyconsul.testing import isolation
 from pyconsul.testing.isolation import ADDRESS as ADDRESS
-lazy from pyconsul.testing.killable_cluster import TestCluster
-lazy from pyconsul.testing.memory_server import TestServer
+
+if TYPE_CHECKING:  # A lazy import would not do: pytest reads every name of a plugin, in each run of every project.
+    from pyconsul.testing.killable_cluster import TestCluster
+    from pyconsul.testing.memory_server import TestServer
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -21,6 +21,7 @@ from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.watches.runner import AgentWatches
 from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageError
 from pyconsul.local.leaf_certificates import LeafCertificateCache
+from pyconsul.server.verification.repair import Repair
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.testing.local_backend import LocalConsensus
 from tests.kit.processes import AddressBlock, wait_for
@@ -221,6 +222,17 @@ def test_an_unexpected_exception_of_the_start_reaches_the_program(
     with pytest.raises(ZeroDivisionError), pyconsul.Server(tmp_path, bind=block.address(1)):
         pass
     assert_ports_closed(block.address(1))
+
+
+def test_a_start_that_fails_while_the_data_is_opened_releases_the_data_directory(
+    block: AddressBlock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = pyconsul.Server(tmp_path, bind=block.address(1))
+    with monkeypatch.context() as patch, pytest.raises(StorageError, match="planted"):
+        patch.setattr(Repair, "open", AsyncMock(side_effect=StorageError("planted")))
+        server.__enter__()
+    with server:
+        assert server.failure is None
 
 
 def test_the_server_in_memory_stops_when_it_cannot_apply_a_write(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -56,3 +56,12 @@ with ThreadPoolExecutor(len(names)) as pool:
 assert found == [getattr(pyconsul, name) for name in names]
 """
     subprocess.run([sys.executable, "-c", code], check=True, timeout=60)
+
+
+def test_a_pytest_run_that_uses_no_fixture_loads_nothing_of_the_server(tmp_path) -> None:
+    (tmp_path / "test_other_project.py").write_text(
+        "import sys\n"
+        "def test_modules():\n"
+        "    assert 'pyconsul.testing.plugin' in sys.modules and 'pyconsul.api' not in sys.modules\n"
+    )
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=tmp_path, check=True)
