@@ -21,6 +21,7 @@ from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.watches.runner import AgentWatches
 from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageError
 from pyconsul.local.leaf_certificates import LeafCertificateCache
+from pyconsul.server.replication import startup
 from pyconsul.server.verification.repair import Repair
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.testing.local_backend import LocalConsensus
@@ -232,6 +233,24 @@ def test_a_start_that_fails_while_the_data_is_opened_releases_the_data_directory
         patch.setattr(Repair, "open", AsyncMock(side_effect=StorageError("planted")))
         server.__enter__()
     with server:
+        assert server.failure is None
+
+
+async def test_a_start_that_is_cancelled_while_the_data_is_loaded_releases_the_data_directory(
+    block: AddressBlock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server, loop, restore = (
+        pyconsul.Server(tmp_path, bind=block.address(1)),
+        asyncio.get_running_loop(),
+        startup.restore_newest,
+    )
+    with monkeypatch.context() as patch, pytest.raises(asyncio.CancelledError):
+        starting = asyncio.create_task(server.start())
+        patch.setattr(
+            startup, "restore_newest", lambda *given: loop.call_soon_threadsafe(starting.cancel) and restore(*given)
+        )
+        await starting
+    async with server:
         assert server.failure is None
 
 
