@@ -3,6 +3,7 @@
 import concurrent.futures
 import itertools
 import json
+import re
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
@@ -38,6 +39,13 @@ AGENT_FILES = [*OWN_SERVICES, "agent-check-alias", "agent-check-ttl", "agent-che
 
 REFUSED_WRITES = {"http-methods": ("double slashes are cleaned by redirect", "a redirected PUT did not write")}
 """By file: the scenarios with writes to a path that is not normalized. Consul redirects those, and pyconsul refuses."""
+HIDDEN_QUERIES = {
+    "agent-check-kinds-slow": (
+        "http_check_follows_status_codes", "http_check_times_out", "failures_before_critical", "success_before_passing",
+        "success_threshold_holds_for_warnings", "check_flapping_wakes_readers",
+    )
+}  # fmt: skip
+"""By file: the scenarios in which an HTTP check's output has a URL with a query. pyconsul hides the query."""
 
 Results = dict[tuple[str, str], str]
 """What differs, by file and scenario; "" when it holds."""
@@ -55,6 +63,8 @@ def scenarios_of(name: str, tags: set[str], nodes: int = 1) -> list[dict[str, An
     for scenario in found:
         if scenario["name"] in REFUSED_WRITES.get(name, ()):
             _expect_refused_writes(scenario)
+        if scenario["name"] in HIDDEN_QUERIES.get(name, ()):
+            _expect_hidden_queries(scenario)
     return [one for one in found if one.get("cluster", 1) <= nodes and set(one.get("needs", [])) <= tags]
 
 
@@ -65,6 +75,14 @@ def _expect_refused_writes(scenario: dict[str, Any]) -> None:
             meant = step["expect"]["headers"]["Location"]
             headers = {"Content-Type": "text/plain; charset=utf-8"}
             step["expect"] = {"status": 400, "headers": headers, "body": f"Nothing was done: <any> the path {meant}"}
+
+
+def _expect_hidden_queries(scenario: dict[str, Any]) -> None:
+    """Makes each output of a check, which these scenarios select as ``o``, expect ``***`` in place of a URL's query."""
+    for step in scenario["steps"]:
+        body = step.get("expect", {}).get("body")
+        if isinstance(body, dict) and "o" in body:
+            body["o"] = re.sub(r'\?[^\s:"]+', "?***", body["o"], count=1)
 
 
 def play(nodes: Sequence[str], scenario: dict[str, Any], attempts: int = 3) -> str:
