@@ -165,7 +165,7 @@ def test_maintenance_that_failed_to_sync_can_be_enabled_and_disabled_with_a_vali
         assert client.request("PUT", "/v1/agent/service/register", WEB).status == 200
         server.request("DELETE", f"/v1/acl/token/{made['AccessorID']}")
         assert client.request("PUT", "/v1/agent/service/maintenance/web?enable=true").status == 200  # it is cached
-        assert passing().json()
+        assert bool(passing().json()) == (not agent_token), "the agent token stands in for the deleted one"
         client.token = MANAGEMENT
         assert client.request("PUT", "/v1/agent/service/maintenance/web?enable=true").status == 200
         assert not passing().json()
