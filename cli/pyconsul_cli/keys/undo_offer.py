@@ -48,6 +48,8 @@ class UndoOffer:
         ``are_guessed`` says that the user has not named the folders, which may have other people's keys.
         """
         if self._index and (names := [each for each in self._names if self._may_be_recorded(each)]):
+            if partial := [name or "the keys" for name in names if not self._may_restore(name)]:
+                self._context.err(one_line(f"Warning: an undo cannot bring back all of {', '.join(partial)}"))
             scope = "in these folders" if all(names) else "of any key"
             say(f"{HEADING}, and with it every later change {scope}:" if are_guessed else f"{HEADING}:")
             say("\n".join(map(self._command, names)))
