@@ -24,6 +24,9 @@ COMMAND_BYTES_MAX = MAX_PAYLOAD_BYTES - 1024
 RESTORED_INDEX_MAX = 2**63 - 1
 """The highest index that a restored snapshot may have. Later indexes count on from it, and must fit into 64 bits."""
 
+RECOVERY_BUMP_MAX = 2**32
+"""The most indexes that a recovery may skip, for the same reason."""
+
 DEPTH_MAX = go_json.DEPTH_MAX + 20
 """The deepest nesting that a command may have: that of a JSON body, plus the records around it.
 
@@ -59,6 +62,8 @@ def check_command(command: c.Command[Any]) -> None:
         raise _refused(f"the leader does not read data format {command.number}")
     if type(command) is c.RestoreEnd and command.index > RESTORED_INDEX_MAX:
         raise _refused(f"the index of the snapshot is above {RESTORED_INDEX_MAX}")
+    if type(command) is c.RecoveryEnd and not 0 <= command.bump <= RECOVERY_BUMP_MAX:
+        raise _refused(f"a recovery must skip between 0 and {RECOVERY_BUMP_MAX} indexes")
     _check_untyped(_restored_rows(command) if type(command) is c.RestorePiece else [command])
 
 

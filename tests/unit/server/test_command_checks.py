@@ -41,6 +41,8 @@ REFUSED: dict[str, c.Command[Any]] = {
     "no rows of kind 99": piece(99, 1),
     f"no rows of kind {HISTORY}": piece(HISTORY, (1, 1, 1, b"")),
     "index of the snapshot": c.RestoreEnd("a", 1, 2**64 - 1),
+    "a recovery must skip": c.RecoveryEnd("a", 2**64 - 1),
+    "must skip between 0": c.RecoveryEnd("a", -1),
     "nested more than": c.ConfigEntrySet(nested_entry(300)),
     "levels deep": piece(CONFIG_ENTRIES, nested_entry(300)),
     "type Ext": c.Register(NODE, Service("n", "s", "s", proxy={"DestinationServiceName": msgspec.msgpack.Ext(1, b"")})),
