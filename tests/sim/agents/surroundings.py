@@ -20,6 +20,7 @@ from pyconsul.server.replication import raft_loop, startup
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.history import key_history
 from pyconsul.storage import text_file
+from pyconsul.system import lazy_import
 from tests.sim.runtime import current_process, generators_of_processes
 from tests.sim.servers.fakes import SimDiskWriter, SimStorage, bind_both, current_node
 from tests.sim.servers.log import Failures
@@ -96,6 +97,7 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
             (startup, "RaftStorage", SimStorage),
             (raft_loop, "DiskWriter", SimDiskWriter),
             (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
+            (lazy_import, "_loaded", {archives.__name__}),  # or only a process's first run would wait for the import
             (last_run, "boot_id", lambda: str(current_node().boots)),
             (listener._Accepted, "__hash__", in_order),
             (HttpProtocol, "__hash__", in_order),

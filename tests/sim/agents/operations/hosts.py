@@ -145,6 +145,8 @@ class Host(AgentMachine):
         if isinstance(error, ConfigError) and UNUSED_NAME in str(error):
             self.refused_recoveries += 1
             self._exit(self.process)
+        elif isinstance(error, LogConflictError):  # As in ``_ended``: the leader may reach a server that still starts.
+            self._exit(self.process)
         else:
             super()._start_failed(error)
 
