@@ -203,7 +203,9 @@ class Inheritance:
     def _is_last(self, heirs: _Heirs, is_daemon: bool) -> bool:
         """Returns whether this process is the last in the block. A daemon first gives its ancestors time to exit."""
         ancestors = [each for each in self._line if each != os.getpid()]
-        while (standing := heirs.standing(ancestors)) is _Standing.OTHERS_RUNNING and is_daemon:
+        # If the owner had threads, its child can get a new parent just before the last of them closes the pipe.
+        is_patient = is_daemon or (ancestors == [self._owner] and os.getppid() != self._owner)
+        while (standing := heirs.standing(ancestors)) is _Standing.OTHERS_RUNNING and is_patient:
             patience_s = OWNER_EXIT_S if os.getppid() == self._owner else DETACH_S
             if now() >= _first_left_at.get() + patience_s:
                 break

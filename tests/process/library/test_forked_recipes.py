@@ -336,6 +336,21 @@ print(left_over(), file=sys.stderr)
     assert logged == ["[]"]
 
 
+def test_an_orphan_releases_a_lock_although_its_parents_last_thread_closes_the_pipe_late(program):
+    logged = program("""
+from pyconsul.client import inheritance
+inheritance.DETACH_S = 60
+with client.lock("lock"):
+    if os.fork():
+        os._exit(0)
+    outlive(parent)
+    is_readable, too_early = inheritance.is_readable, iter([False, False])
+    inheritance.is_readable = lambda number: next(too_early, True) and is_readable(number)
+print(left_over(), file=sys.stderr)
+""")
+    assert logged == ["[]"]
+
+
 def test_a_detached_child_neither_waits_nor_warns_while_its_parent_holds_the_lock(program):
     logged = program("""
 from pyconsul.client import inheritance
