@@ -26,7 +26,7 @@ from pyconsul.client.transport import now
 from pyconsul.system.forks import PerProcess
 
 DETACH_S = 1.0
-"""How long a daemon waits, in all, for the processes from which it has detached to exit."""
+"""How long a daemon or an orphan waits, in all, for the processes from which it was forked to exit."""
 OWNER_EXIT_S = 0.08
 """How long a daemon waits for its parent if that is the owner. The wait is short, since the owner may keep running."""
 DETACH_PAUSE_S = 0.01
@@ -201,7 +201,10 @@ class Inheritance:
         return False
 
     def _is_last(self, heirs: _Heirs, is_daemon: bool) -> bool:
-        """Returns whether this process is the last in the block. A daemon first gives its ancestors time to exit."""
+        """Returns whether this process is the last in the block.
+
+        A daemon, or a child whose owner has just exited, first gives its ancestors time to finish exiting.
+        """
         ancestors = [each for each in self._line if each != os.getpid()]
         # If the owner had threads, its child can get a new parent just before the last of them closes the pipe.
         is_patient = is_daemon or (ancestors == [self._owner] and os.getppid() != self._owner)
