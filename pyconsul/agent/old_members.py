@@ -9,9 +9,9 @@ from pyconsul.gossip.member import ALIVE, Member
 from pyconsul.system.log import pairs
 from pyconsul.system.log_throttle import LogThrottle
 
-REMEDY = "Stop all agents and upgrade them together, or first upgrade all agents to 0.8.0"
+REMEDY = "Stop all agents and upgrade them together, or first upgrade all agents to 0.9.0"
 TOO_OLD = (
-    f"A member's release is too old for this version, which runs in one cluster only with 0.8.0 and later. {REMEDY}"
+    f"A member's release is too old for this version, which runs in one cluster only with 0.9.0 and later. {REMEDY}"
 )
 
 

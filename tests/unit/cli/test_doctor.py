@@ -91,7 +91,7 @@ def test_consul_agents_get_only_a_note_but_an_outdated_pyconsul_agent_is_a_findi
 
 
 def test_doctor_advises_a_rolling_upgrade_for_an_agent_of_the_last_release() -> None:
-    last = agent("o", version="0.8.0", member={"Tags": {"build": "1.16.1:pyconsul", "format": "8", "use_tls": "1"}})
+    last = agent("o", version="0.9.0", member={"Tags": {"build": "1.16.1:pyconsul", "format": "8", "use_tls": "1"}})
     (finding,) = find([agent("a"), last], [], [], NOW)
     assert finding.remedy == "Update the older ones, one after the other."
 

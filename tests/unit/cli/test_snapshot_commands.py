@@ -20,7 +20,7 @@ pytestmark = pytest.mark.storage
 
 FULL = ROOT / "tests/unit/state/archive/data" / "full.snap"
 OF_SERVERS = sorted(ROOT.glob("tests/releases/raft/*/snapshots/*.snap"))
-WITHOUT_KEYS = ("f6094e4", "246c517e", "8c1dd303", "0dabb0d1", "8e59dad8", "1bfd9bf3")
+WITHOUT_KEYS = ("f6094e4", "246c517e", "8c1dd303", "0dabb0d1", "8e59dad8", "1bfd9bf3", "94974f956")
 """The releases whose recorded snapshot happens to contain no key."""
 
 SHOWN = """\
