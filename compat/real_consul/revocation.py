@@ -128,10 +128,8 @@ class BlockingQuery:
 def blocking_queries(
     stack: ExitStack, federation: Federation, route: Route, secret: str, revocation: Revocation
 ) -> Iterator[Read]:
-    """As in Consul, a query for keys that is waiting keeps the rights it began with, as long as its token exists."""
     name = revocation.name
-    other = f"kv/{name}/?keys&" if revocation.revoke in (delete_token, let_expire) else f"catalog/node/{name}?"
-    for path in (f"/v1/{other}wait=10m", f"/v1/health/service/{name}?wait=10m"):
+    for path in (f"/v1/kv/{name}/?keys&wait=10m", f"/v1/health/service/{name}?wait=10m"):
         query = stack.enter_context(closing(BlockingQuery(federation, route, secret, path)))
         yield Read(path, route, query.latest)
 

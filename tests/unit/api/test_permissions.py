@@ -69,7 +69,8 @@ async def test_lists_are_cached_per_set_of_permissions() -> None:
 async def waiting_for_more(agent: MemoryAgent, target: str, token: str) -> asyncio.Future[Response]:
     """A read that waits for the next change."""
     index = index_of(await agent.respond("GET", target, token=token))
-    waiting = asyncio.ensure_future(agent.respond("GET", f"{target}?index={index}", token=token))
+    separator = "&" if "?" in target else "?"
+    waiting = asyncio.ensure_future(agent.respond("GET", f"{target}{separator}index={index}", token=token))
     await asyncio.sleep(0)
     return waiting
 
@@ -81,6 +82,26 @@ async def test_a_blocking_query_gets_403_after_its_token_is_deleted() -> None:
     await agent.ask("PUT", "/v1/kv/docker/a", "secret", token="managing")
     answer = await waiting
     assert (answer.status, answer.body) == (403, b"ACL not found")
+
+
+@pytest.mark.parametrize(
+    ("target", "status"), [("docker/a", 403), ("docker/a?raw", 403), ("docker/?recurse", 404), ("docker/?keys", 404)]
+)
+async def test_a_blocking_query_gets_no_key_that_is_written_after_its_permission_is_revoked(target, status):
+    agent, tokens, _ = await guarded_agent(some='key_prefix "docker/" { policy = "read" }')
+    waiting = await waiting_for_more(agent, f"/v1/kv/{target}", "some")
+    tokens.give("some", 'key_prefix "docker/" { policy = "deny" }')
+    await agent.ask("PUT", "/v1/kv/docker/a", "secret", token="managing")
+    assert (await waiting).status == status
+
+
+@pytest.mark.parametrize("target", ["/v1/session/list", "/v1/session/node/n1"])
+async def test_a_blocking_query_gets_no_session_after_its_permission_is_revoked(target):
+    agent, tokens, _ = await guarded_agent(some='session "n1" { policy = "read" }')
+    waiting = await waiting_for_more(agent, target, "some")
+    tokens.give("some", "")
+    await agent.ask("PUT", "/v1/session/create", {"Node": "n1", "Checks": []}, token="managing")
+    assert (await waiting).body == b"[]"
 
 
 async def test_a_blocking_query_gets_403_when_its_service_is_renamed_to_a_forbidden_name() -> None:
