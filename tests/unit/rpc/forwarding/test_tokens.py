@@ -321,3 +321,68 @@ async def test_an_authorizer_is_freed_when_no_cached_token_has_its_rules() -> No
     source.says = NOT_FOUND
     await assert_rejected(tokens)
     assert authorizer() is None
+
+
+async def idle_for(server: TokenSource, seconds: int) -> None:
+    for _ in range(seconds):
+        server.clock.now += 1
+        await asyncio.sleep(1)
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("down_policy", ["extend-cache", "async-cache"])
+@pytest.mark.parametrize("rejection", [NOT_FOUND, LocalTokenError("dc1")])
+async def test_an_unused_token_that_was_deleted_long_before_an_outage_stays_rejected(down_policy, rejection):
+    server = TokenSource()
+    tokens = server.tokens(down_policy)
+    await resolved(tokens)
+    server.says = rejection
+    await idle_for(server, 301)
+    server.says = NoServersError()
+    await idle_for(server, 600)
+    await assert_rejected(tokens)
+
+
+@pytest.mark.virtual_time
+async def test_an_unused_token_has_its_latest_permissions_in_an_outage():
+    server = TokenSource()
+    tokens = server.tokens()
+    await resolved(tokens)
+    server.says = TokenRules("some", [Rule("key", "b", False, "read")])
+    await idle_for(server, 301)
+    server.says = NoServersError()
+    await idle_for(server, 600)
+    token = await resolved(tokens)
+    assert [token.allows("key:read", key) for key in "ab"] == [False, True]
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("idle_lookup", [READS, NoServersError()])
+async def test_the_lookup_of_an_unused_token_does_not_replace_that_of_its_next_request(idle_lookup):
+    server = TokenSource()
+    tokens = server.tokens()
+    await resolved(tokens)
+    server.says = idle_lookup
+    await idle_for(server, 301)
+    assert server.asked == 2
+    server.says = NOT_FOUND
+    await assert_rejected(tokens)
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(("is_client_agent", "lookups"), [(True, 4), (False, 50)])
+async def test_only_a_client_agent_looks_up_no_more_than_one_unused_token_per_ttl(is_client_agent, lookups):
+    server = TokenSource()
+    tokens = RemoteResolver(
+        server.ask,
+        server.clock,
+        30.0,
+        "extend-cache",
+        default=False,
+        metrics=Metrics(),
+        is_client_agent=is_client_agent,
+    )
+    for number in range(50):
+        await resolved(tokens, str(number))
+    await idle_for(server, 400)
+    assert server.asked == 50 + lookups
