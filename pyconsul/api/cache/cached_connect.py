@@ -48,7 +48,7 @@ def _authorize(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> 
         call.authorize()
         connection = connection_of(call)
         key = CacheKey(DECISIONS.encode(), ((b"name", connection.target.encode()),), call.effective_token, vital=True)
-        found = await cache.get(key, CacheControl(), patient=True)
+        found = await cache.get(key, CacheControl())
         if isinstance(found, Response):
             # Forward the request after a 4xx: a token may be allowed to authorize connections but not to read
             # intentions.

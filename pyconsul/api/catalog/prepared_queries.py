@@ -13,7 +13,7 @@ from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
 from pyconsul.api.body_format import JSON
-from pyconsul.api.cache.cached import FILLS_CACHE, parse_cache_control
+from pyconsul.api.cache.cached import FILLS_CACHE, CachedResponse, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
 from pyconsul.api.catalog.encoded_lists import RecordList
@@ -299,19 +299,26 @@ class ExecuteQuery(ExplainQuery):
             return (await self._execute(query, access, meta, info))[0]
         key = agent_cache_key(call), _permissions_everywhere(call.access)
         version = self._api.consensus.store.epoch, weakref.ref(call.access.authorizer), weakref.ref(access.authorizer)
-        body, age, is_remote = kept.find(key, version) or (b"", math.inf, False)
-        control = parse_cache_control(call.header(b"cache-control"))
-        hit = json_bytes(body, info=with_cache_status(info, age if body else 0))
+        control, now = parse_cache_control(call.header(b"cache-control")), self._api.clock.monotonic()
+        old = kept.find(key, version) or CachedResponse(b"", -math.inf, False)
+        age = now - old.created_at
+        hit = json_bytes(old.body, info=with_cache_status(info, age if old.body else 0))
+        may_be_old = old.is_remote and age < max(control.max_age, control.stale_if_error)
         # A result from a remote datacenter expires after the token TTL, because only a new request reveals whether the
         # token's permissions there have changed. A result for a token that the primary datacenter resolves expires then
         # too: programs in secondary datacenters may rely on that.
-        expires = is_remote or None in (call.access.index, access.index)
+        expires = old.is_remote or None in (call.access.index, access.index)
         is_due = expires and self._api.resolver is not None and age >= self._api.config.acl.token_ttl_seconds
         if age < control.max_age and not is_due:
             return hit
+        if old.tried_at is not None and may_be_old and not (control.is_patient or is_due):
+            if now - old.tried_at < control.max_age:  # Only one read in that time waits for datacenters that hang.
+                return hit
+            old.tried_at = now
         response, remote = await self._execute(query, access, meta, with_cache_status(info, None))
         if remote is not None and not remote.datacenter:  # No failover datacenter has replied.
-            return hit if is_remote and age < max(control.max_age, control.stale_if_error) else response
+            old.tried_at = self._api.clock.monotonic()
+            return hit if may_be_old else response
         kept.put(key, version, response.body, remote is not None)
         return response
 

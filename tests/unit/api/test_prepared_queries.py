@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,6 +14,7 @@ from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.server.backend import LookupResult
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
+from tests.support.set_clock import SetClock
 from tests.unit.api.guarded_agent import SomeTokens, guarded_agent
 
 ADMIN = "managing"
@@ -142,7 +144,7 @@ async def test_with_acls_a_cached_failover_result_is_refetched_but_kept_during_a
     await created(agent, "q")
     assert await found(agent, "q/execute?cached") == ["far"]
     far.result = LookupResult([], "dc2", tried=1)
-    assert await found(agent, "q/execute?cached") == ["far"], "without ACLs it stays as it was fetched"
+    assert await found(agent, "q/execute?cached") == ["far"], "without ACLs it stays for some seconds"
     agent.api.resolver = SomeTokens(anonymous="")
     far.result = Far.result
     assert await found(agent, "q/execute?cached") == ["far"]
@@ -150,6 +152,22 @@ async def test_with_acls_a_cached_failover_result_is_refetched_but_kept_during_a
     assert await found(agent, "q/execute?cached") == ["far"], "no datacenter has replied"
     far.result = LookupResult([], "dc2", tried=1)
     assert await found(agent, "q/execute?cached") == []
+
+
+async def test_one_cached_read_in_five_seconds_waits_for_failover_datacenters_that_do_not_reply():
+    agent = MemoryAgent(clock=(clock := SetClock()))
+    agent.api.server.remote_datacenters = FailoverFor("")
+    await created(agent, "q")
+    assert await found(agent, "q/execute?cached") == ["far"]
+    silent = AsyncMock(return_value=LookupResult([], "", tried=1))
+    agent.api.server.remote_datacenters = SimpleNamespace(fail_over=silent)
+    for _ in range(20):
+        clock.now += 1
+        assert await found(agent, "q/execute?cached") == ["far"]
+    assert silent.call_count == 4
+    await registered(agent)
+    clock.now += 5
+    assert len(await found(agent, "q/execute?cached")) == 3
 
 
 @pytest.mark.access_control

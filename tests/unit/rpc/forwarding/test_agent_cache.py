@@ -13,12 +13,14 @@ import pytest
 from pyconsul.agent import cached_lookups
 from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.api.cache import agent_cache
+from pyconsul.api.cache.cached import ResponseCache
 from pyconsul.api.catalog.health_stream import read_stream
 from pyconsul.dns import wire
 from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsRequest, LocalDnsBackend
 from pyconsul.dns.names import SERVICE, ParsedName
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import NoLeaderError, PyconsulError
+from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred
 from pyconsul.server.backend import ReadMeta, ReadMode, result_of
 from pyconsul.system.clock import seeded_random
@@ -161,6 +163,38 @@ async def test_in_an_outage_a_prepared_query_falls_back_to_another_clients_cache
     assert (await pair.ask(QUERY, x_forwarded_for="10.0.0.5", token="other")).status == 500
     pair.connect()
     assert (await pair.ask(QUERY, x_forwarded_for="10.0.0.3")).headers["X-Cache"] == "MISS"
+
+
+@pytest.mark.parametrize("at_server", [False, True])
+@pytest.mark.parametrize("control", ["", "stale-if-error=600"])
+async def test_a_cached_prepared_query_without_max_age_follows_the_catalog_within_seconds(pair, at_server, control):
+    async def nodes():
+        asked = pair.server.fetch("GET", QUERY, headers={"Cache-Control": control}) if at_server else None
+        return len((await (asked or pair.ask(QUERY, cache_control=control))).json()["Nodes"])
+
+    pair.server.api.response_cache = ResponseCache(pair.clock)
+    pair.server.api.clock = pair.clock
+    assert await nodes() == 1
+    await pair.register("n2")
+    pair.clock.now += 4
+    assert await nodes() == 1
+    pair.clock.now += 2
+    assert await nodes() == 2
+
+
+async def test_only_the_first_cached_read_waits_for_a_fetch_that_hangs(pair, monkeypatch):
+    await pair.ask(QUERY)
+    pair.clock.now += 10
+    hanging, send = Deferred(), pair.app.cache._send
+    monkeypatch.setattr(pair.app.cache, "_send", lambda *_: hanging)
+    with monkeypatch.context() as briefly:
+        briefly.setattr(agent_cache, "PATIENCE_SECONDS", 0.001)
+        assert (await pair.ask(QUERY)).headers["Age"] == "10"
+    async with asyncio.timeout(30):
+        assert (await pair.ask(QUERY)).headers["Age"] == "10"
+    await pair.register("n2")
+    hanging.follow(send(Request(b"GET", b"/v1/query/q/execute", {}), False))
+    await eventually(pair, QUERY, has("n2"))
 
 
 async def test_a_cached_dns_lookup_times_out_if_the_remote_datacenter_does_not_reply(
