@@ -114,7 +114,7 @@ class Cluster:
             config, connections, clock, self._random, LOGGER, self.fatal.append, metrics, primary=None
         )
         server.gossip.attach(Membership(self.gossip))
-        await server.start()
+        await server.start(await server.bootstrap.should_bootstrap_alone())
         self.servers[number] = server
         self.announce(number)
         return server

@@ -67,7 +67,7 @@ class Bootstrapper:
         """
         return bool(self._raft.core.last_index or self._raft.core.term)
 
-    async def should_bootstrap_alone(self, discover: Discover | None) -> bool:
+    async def should_bootstrap_alone(self, discover: Discover | None = None) -> bool:
         """Returns whether this server should bootstrap a single-server cluster.
 
         It should if it is in bootstrap mode, has an empty data directory, and finds no cluster at its join addresses.

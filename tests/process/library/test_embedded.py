@@ -16,11 +16,14 @@ import pytest
 
 import pyconsul
 import pyconsul.testing
-from pyconsul.agent import member_agent, supervisor
+from pyconsul.agent import member_agent, server_agent, supervisor
+from pyconsul.agent.http import AgentHttp
 from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.watches.runner import AgentWatches
 from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageError
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.leaf_certificates import LeafCertificateCache
+from pyconsul.server.peer_rpc.connections import Connections
 from pyconsul.server.replication import startup
 from pyconsul.server.verification.repair import Repair
 from pyconsul.storage.raft_storage import RaftStorage
@@ -252,6 +255,47 @@ async def test_a_start_that_is_cancelled_while_the_data_is_loaded_releases_the_d
         await starting
     async with server:
         assert server.failure is None
+
+
+@pytest.mark.parametrize("part", [Connections, GossipPool, AgentHttp], ids=lambda each: each.__name__)
+async def test_a_start_that_is_cancelled_again_and_again_while_it_opens_a_port_holds_nothing(
+    part, block, tmp_path, monkeypatch
+):
+    name, loop = "listen" if part is Connections else "start", asyncio.get_running_loop()
+    server, opening = pyconsul.Server(tmp_path, bind=block.address(1)), getattr(part, name)
+
+    def cancel():
+        if starting.cancel():
+            loop.call_soon(cancel)
+
+    async def open_and_cancel(*given):
+        await opening(*given)
+        cancel()
+        await asyncio.sleep(0)
+
+    with monkeypatch.context() as patch, pytest.raises(asyncio.CancelledError):
+        patch.setattr(part, name, open_and_cancel)
+        starting = asyncio.create_task(server.start())
+        await starting
+    async with pyconsul.Server(tmp_path, bind=block.address(1)) as again:
+        assert again.failure is None
+
+
+async def test_a_start_that_is_cancelled_while_it_looks_for_peers_ends_without_founding_a_cluster(
+    block, tmp_path, monkeypatch
+):
+    async def hang(*_):
+        starting.cancel()
+        await asyncio.Event().wait()
+
+    with monkeypatch.context() as patch, pytest.raises(asyncio.CancelledError):
+        patch.setattr(server_agent, "discover_before_bootstrap", hang)
+        starting = asyncio.create_task(pyconsul.Server(tmp_path, bind=block.address(1)).start())
+        await starting
+    async with pyconsul.Server(tmp_path, bind=block.address(1), expect=3) as again:
+        peers = await asyncio.to_thread(urllib.request.urlopen, f"http://{again.address}/v1/status/peers")
+        with peers:
+            assert json.load(peers) == []
 
 
 def test_the_server_in_memory_stops_when_it_cannot_apply_a_write(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -109,7 +109,7 @@ class Node:
             core = server.raft.core
             cluster.log(self, f"starts with term {core.term}, log to {core.last_index}, snapshot "
                               f"{server.snapshots.last_index}, commit {core.commit_index}")  # fmt: skip
-            await server.start()
+            await server.start(await server.bootstrap.should_bootstrap_alone())
             self.server = server
             try:
                 await cluster.gossip.join(self, server)
