@@ -152,6 +152,20 @@ def test_recursive_delete_forget_with_an_empty_prefix_needs_confirmation(run: Ru
     assert agent.requests == ["DELETE /v1/erase/?recurse="]
 
 
+def test_recursive_delete_forget_refuses_a_prefix_that_is_no_folder(run: Run, agent: CannedAgent) -> None:
+    code, _, said = run("kv", "delete", "-forget", "-recurse", "app/my log", environ=agent.environ)
+    assert (code, agent.requests) == (1, [])
+    assert "write app/my log/" in said and "kv history -forget -recurse 'app/my log'" in said
+
+
+@pytest.mark.parametrize(("key", "scope"), [("app/log", "that begin with app/log"), ("app/log/", "below app/log/")])
+def test_history_forget_tells_a_prefix_from_a_folder_when_it_asks_and_when_it_reports(
+    run: Run, environ: dict[str, str], key: str, scope: str
+) -> None:
+    code, shown, _ = run("kv", "history", "-forget", "-recurse", key, stdin=b"y\n", environ=environ)
+    assert code == 0 and shown.count(f"former values of all keys {scope}") == 2
+
+
 def test_a_key_is_deleted_and_its_history_forgotten_in_one_step(
     run: Run, at_terminal: AtTerminal, environ: dict[str, str]
 ) -> None:
