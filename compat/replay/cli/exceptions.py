@@ -50,6 +50,7 @@ NOT_ALONE = re.compile(
 ONE_SERVER_EXCEPTIONS = {
     **EXCEPTIONS,
     "http options: -http-addr with trailing slash": "the slash does no harm here; Consul asks for a wrong path",
+    "lock: the session is destroyed": "the exit code is 2, with a message, because the command has lost its lock",
     "watch: service": "the test's store registers the service consul without metadata",
     "watch: -filter on services by name": "the metadata has no grpc_tls_port, because that port is closed",
 }

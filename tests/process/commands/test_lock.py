@@ -1,5 +1,6 @@
 """``pyconsul lock`` with real processes and signals, against the HTTP API over a store in memory."""
 
+import json
 import os
 import signal
 from pathlib import Path
@@ -12,6 +13,8 @@ from tests.process.commands.lock_processes import Start, address, held, start
 
 __all__ = ["address", "start"]
 pytestmark = pytest.mark.consensus
+
+LOST = "Error! The lock was lost while the command ran"
 
 
 def test_a_signal_ends_the_child_and_gives_the_lock_back(start: Start, address: str) -> None:
@@ -50,14 +53,27 @@ def test_a_signal_while_waiting_ends_the_wait_and_the_session(start: Start, addr
         assert len(client.get("/v1/session/list").json()) == before
 
 
-def test_a_lost_session_ends_the_child(start: Start, address: str) -> None:
-    first = held(start, "lost", "-verbose")
+@pytest.mark.parametrize("flag", ["-n=1", "-n=2", "-child-exit-code", "-once-per=1h"])
+def test_a_lost_session_ends_the_child_and_is_a_failure_even_if_the_child_exits_with_0(
+    start: Start, address: str, flag: str
+) -> None:
+    first = held(start, f"lost{flag}", "-verbose", flag)
     with Client(Settings(address)) as client:
-        pair = client.get("/v1/kv/lost/.lock").json_objects()[0]
-        client.put(f"/v1/session/destroy/{pair['Session']}")
-    stdout, _ = first.communicate(timeout=20)
-    assert first.returncode == 0
+        pairs = client.get(f"/v1/kv/lost{flag}/", [("recurse", "")]).json_objects()
+        [session] = (pair["Session"] for pair in pairs if pair.get("Session"))
+        client.put(f"/v1/session/destroy/{session}")
+    stdout, stderr = first.communicate(timeout=20)
+    assert (first.returncode, stderr) == (2, f"{LOST}\n")
     assert "Lock lost, killing child" in stdout and "got TERM" in stdout
+
+
+def test_a_lost_lock_gives_exit_code_2_even_if_the_cleanup_fails_too(start: Start, address: str) -> None:
+    first = held(start, "replaced")
+    with Client(Settings(address)) as client:
+        operations = [{"KV": {"Verb": verb, "Key": "replaced/.lock"}} for verb in ("delete", "set")]
+        client.put("/v1/txn", body=json.dumps(operations).encode())
+    _, stderr = first.communicate(timeout=20)
+    assert first.returncode == 2 and stderr.startswith(f"{LOST}\nLock cleanup failed")
 
 
 @pytest.mark.linux

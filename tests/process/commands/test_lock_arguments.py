@@ -8,6 +8,10 @@ import pytest
 
 from pyconsul.agent.watches.handlers import handle
 from pyconsul.agent.watches.plans import ScriptHandler
+from pyconsul.client.blocking import Client, Lock
+from pyconsul_cli.command import Context
+from pyconsul_cli.commands import lock as lock_command
+from tests.kit.processes import wait_for
 from tests.unit.cli.canned_agent import Run
 
 FALSE = shutil.which("false") or ""
@@ -62,3 +66,18 @@ async def test_an_agent_watch_handler_logs_a_warning_if_the_shell_variable_is_bi
     monkeypatch.setenv("SHELL", FALSE)
     await handle(ScriptHandler(("cat",), by_shell=True), b"null", 7, logging.getLogger("watch"))
     assert caplog.messages[0] == f"SHELL is {FALSE}, which runs no commands. Set SHELL=/bin/sh"
+
+
+def test_a_lock_that_is_lost_only_after_the_command_has_exited_is_no_failure(
+    run: Run, environ: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    release = lock_command._release
+
+    def lose_and_release(context: Context, lock: Lock, error_code: int) -> None:
+        with Client(environ["CONSUL_HTTP_ADDR"]) as client:
+            client.request("PUT", f"/v1/session/destroy/{lock.session}")
+        wait_for("the loss is noticed", lambda: not lock.held)
+        release(context, lock, error_code)
+
+    monkeypatch.setattr(lock_command, "_release", lose_and_release)
+    assert run("lock", "job", "echo done", environ=environ) == (0, "done\n", "")

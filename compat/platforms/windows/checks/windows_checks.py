@@ -336,7 +336,7 @@ def test_lock_command_kills_the_child_of_its_shell_when_the_lock_is_lost(consul_
         child = script(f"import socket; socket.create_connection({listener.getsockname()}).recv(1)")
         started = pool.submit(listener.accept)
         started.add_done_callback(lambda _: client.kv.delete("job/.lock"))
-        assert "Lock lost" in run("lock -verbose job", f"{child} && echo survived")
+        assert "Lock lost" in run("lock -verbose job", f"{child} && echo survived", code=2)
         with started.result()[0] as connection:
             connection.settimeout(DEADLINE_SECONDS)
             with suppress(ConnectionResetError):
