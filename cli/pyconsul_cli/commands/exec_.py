@@ -12,6 +12,7 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.event import FILTER_FLAGS, read_filters
+from pyconsul_cli.inputs import VALUE_LIMIT, read_data
 from pyconsul_cli.output import to_json
 from pyconsul_cli.terminal import one_line
 lazy from pyconsul.client.http.client import Client
@@ -118,7 +119,7 @@ def _job(context: Context) -> dict[str, object]:
     if context.args == ["-"]:
         if not shell:
             raise CommandError("Cannot configure -shell=false when reading from stdin")
-        job["Script"] = b64encode(context.io.stdin.read()).decode("ascii")
+        job["Script"] = b64encode(read_data(context, "-", "Failed to read stdin", VALUE_LIMIT)).decode("ascii")
     elif shell:
         job["Command"] = " ".join(context.args)
     else:

@@ -12,7 +12,7 @@ from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.hint_tools import command_line
-from pyconsul_cli.inputs import read_text
+from pyconsul_cli.inputs import TEXT_LIMIT, InputLimit, read_text
 from pyconsul_cli.keys.import_writes import ImportedKey, may_be_refused_by_put, needs_several_transactions, write_keys
 from pyconsul_cli.keys.undo_offer import UndoOffer, covering_names
 from pyconsul_cli.progress import ProgressLine
@@ -29,6 +29,14 @@ _FIELDS = ("key", "flags", "value", "namespace", "partition")
 _SCOPES = {"namespace": "ns", "partition": "partition"}
 """The export fields of Consul Enterprise, mapped to their query parameters, which pyconsul's agents reject."""
 EXPECTED = '\tan export is a list of objects, with values in base64: [{"key": "a", "flags": 0, "value": "eA=="}]'
+EXPORT_LIMIT = InputLimit(2 << 30, "Export and import the keys by folders")
+"""The limit for an export, which is that of about ten million keys of 100 bytes.
+
+An import takes up to five times the size of its input in memory. So input that is no export has a lower limit.
+"""
+NO_EXPORT_LIMIT = TEXT_LIMIT._replace(remedy="It does not begin like an export. Give the output of kv export")
+_START_OF_EXPORT = rb'(?is)[\xef\xbb\xbf\xfe\xff]*\s*\[\s*\{.*?"(key|value)"\s*:'
+"""A byte order mark, if any, and then a list of objects with a field of an export."""
 
 
 def import_(context: Context) -> int:
@@ -39,7 +47,7 @@ def import_(context: Context) -> int:
     if not context.args[0]:
         raise CommandError("Error! Empty DATA argument")
     try:
-        entries = _entries(read_text(context, context.args[0], "Error! Failed to read file"))
+        entries = _entries(read_text(context, context.args[0], "Error! Failed to read file", _limit_for))
     except CommandError as error:
         if os.path.isfile(context.args[0]):
             error.hint = f"To read a file:\n{command_line(context, [], [f'@{context.args[0]}'])}"
@@ -68,6 +76,11 @@ def import_(context: Context) -> int:
         if offer and done:
             offer.print(context.err, are_guessed=True)
     return 0
+
+
+def _limit_for(start: bytes) -> InputLimit:
+    """Returns the limit for the input that begins with these bytes, which may be UTF-16."""
+    return EXPORT_LIMIT if re.match(_START_OF_EXPORT, start.replace(b"\0", b"")) else NO_EXPORT_LIMIT
 
 
 def _entries(document: str) -> list[ImportedKey]:

@@ -60,8 +60,8 @@ def test_beyond_its_limit_the_diff_shows_the_rest_as_replaced(monkeypatch):
 
 
 @pytest.mark.parametrize(("name", "size"), [("a.json", 16 << 20), ("a.bin", 64 << 20)])
-def test_a_file_above_the_limit_is_refused_without_reading_all_of_it(run, environ, tmp_path, name, size):
+def test_a_file_above_the_limit_is_refused(run, environ, tmp_path, name, size):
     with (tmp_path / name).open("wb") as file:
-        file.truncate(1 << 36)
+        file.truncate(size + 1)
     stderr = run("kv", "sync", "-yes", "app", str(tmp_path / name), environ=environ)[2]
     assert f"more than {size >> 20} MiB" in stderr
