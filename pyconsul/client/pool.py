@@ -71,7 +71,8 @@ class Pool[C]:
         self._refused_since = math.inf
         """When the agent first refused a connection after its latest response to an ordinary request."""
         self._loans = 0
-        """How many more ordinary requests may borrow the spare. Blocking queries and background work never do."""
+        """How many more ordinary requests may borrow the spare. Blocking queries and background threads never do. Nor
+        does any request of a watch: it retries without end, so it would take the spare again and again."""
         self._doubts_idle = False
         """Whether the latest renewal, heartbeat or release got no response. The next one then connects anew: a firewall
         that has silently dropped one connection has dropped the idle ones too, and a session has no time to try them
@@ -94,7 +95,7 @@ class Pool[C]:
             # Only a connection that is marked as broken will do, because it reconnects when it is used.
             if is_vital and self._doubts_idle:
                 return self._idle.pop(0)[1] if self._idle[0][0] == -math.inf else None
-            if self._loans > 0 and not is_vital and not leave and "index" not in dict(call.query):
+            if self._loans > 0 and not (is_vital or leave or call.watches) and "index" not in dict(call.query):
                 self._loans -= 1
                 return self._idle.pop()[1]
             return self._idle.pop(-1 if is_vital else -1 - self._keeps_spare - leave)[1]

@@ -99,7 +99,7 @@ class Requests:
         self._warn = tell
         self._agent = ""
         """The agent that gets the requests that never fail over; empty for the client's first agent."""
-        self._is_local = self._is_cleanup = self._releases = False
+        self._is_local = self._is_cleanup = self._releases = self._is_watch = False
         self._deadline = math.inf
         """After this time, no request is retried, and a first attempt waits only for ``HURRIED_S``."""
 
@@ -151,6 +151,12 @@ class Requests:
         requests._releases = True
         return requests
 
+    def for_watch(self) -> Requests:
+        """Returns a copy for a loop of blocking queries, which never borrows the connection reserved for renewals."""
+        requests = copy(self)
+        requests._is_watch = True
+        return requests
+
     def for_interruption(self) -> Requests:
         """Returns a copy for cleaning up after Ctrl-C or a cancellation, with ``CLEANUP_S`` seconds in total.
 
@@ -172,7 +178,9 @@ class Requests:
         if self._is_cleanup and self.transport.now() < self.failover.hurried_until:
             timeout_s = min(timeout_s, HURRIED_S)
         datacenter = [("dc", self.datacenter)] if self.datacenter else []
-        return Call(method, path, [*query, *datacenter], body, timeout_s, releases=self._releases)
+        return Call(
+            method, path, [*query, *datacenter], body, timeout_s, releases=self._releases, watches=self._is_watch
+        )
 
     async def send(
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,
@@ -265,7 +273,7 @@ class Requests:
                 raise
 
         with self.watches.begin(self.transport) as watch:
-            requests, retry_s = self.on(watch.transport), None
+            requests, retry_s = self.on(watch.transport).for_watch(), None
             while answer := await requests.retry(read, partial(is_retryable, True), retry_s):
                 yield answer
                 # An index that went backwards, as after a restore, is reset to 0, so the next read returns at once.
