@@ -7,7 +7,7 @@ from shlex import quote
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Client
-from pyconsul.client.http.errors import RequestError
+from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.hidden_keys import has_acls
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
@@ -47,7 +47,7 @@ def _serves_https(url: str) -> bool:
         client.timeout_s = TIMEOUT_SECONDS
         try:
             return has_acls(client.request("GET", "/v1/status/leader"))
-        except RequestError as error:
+        except ClientError as error:
             return error_texts.TLS_REFUSED.matches(error)  # The agent requires a client certificate.
 
 

@@ -10,7 +10,7 @@ from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.inheritance import Inheritance
 from pyconsul.client.kv import Value, encoded
-from pyconsul.client.requests import LOGGER, RemoteSessionError, Requests, encode, is_outage, is_retryable
+from pyconsul.client.requests import LOGGER, RemoteSessionError, Requests, encode, is_outage, is_retryable, is_true
 from pyconsul.client.transport import Helper, Transport
 from pyconsul.codec.duration import format_seconds
 from pyconsul.system.forks import Owner
@@ -150,8 +150,7 @@ class AsyncSession:
         """
         if not self.id:
             raise RuntimeError("the session has not begun, or has ended: call put() within its with block")
-        response = await self._requests.send("PUT", f"/v1/kv/{key}", (("acquire", self.id),), encoded(value))
-        return response.body.strip() == b"true"
+        return is_true(await self._requests.send("PUT", f"/v1/kv/{key}", (("acquire", self.id),), encoded(value)))
 
     async def end(self) -> None:
         """Destroys the session, which releases or deletes all keys that it has locked.

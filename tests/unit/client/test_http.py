@@ -164,7 +164,8 @@ def test_redirects_to_another_path_of_the_agent_are_followed(serve: Serve) -> No
     elsewhere = b"HTTP/1.1 301 X\r\nLocation: //evil/\r\nContent-Length: 0\r\n\r\n"
     client = Client(Settings(serve([moved, OK, elsewhere], [moved] * 10)))
     assert client.get("/v1/kv//a").body == b"ok"
-    assert client.request("GET", "/x").status == 301
+    with pytest.raises(StatusError, match=r"301 \(a redirect to http://evil/ is not followed"):
+        client.request("GET", "/x")
     client.close()
     with pytest.raises(RequestError, match="stopped after 10 redirects"):
         client.get("/v1/kv//a")
@@ -270,7 +271,7 @@ def test_client_stops_sending_a_large_body_after_an_early_413_response(is_secure
         with context.wrap_socket(plain, server_side=True) if is_secure else plain as connection:
             connection.settimeout(10)
             _read_request(connection)
-            connection.sendall(OK)
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ntrue")
             connection.recv(65536)
             connection.sendall(b"HTTP/1.1 413 Too Large\r\nContent-Length: 3\r\n\r\nbig")
             with suppress(OSError):
@@ -281,7 +282,7 @@ def test_client_stops_sending_a_large_body_after_an_early_413_response(is_secure
         (thread := threading.Thread(target=refuse_and_drain, daemon=True)).start()
         address = f"{'https' if is_secure else 'http'}://127.0.0.1:{listener.getsockname()[1]}"
         with Client(resolve({}, {"http-addr": address, "ca-file": str(authority)})) as client:
-            assert client.request("PUT", "/accepted", body=bytes(100_000)).body == b"ok"
+            assert client.request("PUT", "/accepted", body=bytes(100_000)).body == b"true"
             answer = client.request("PUT", "/refused", body=bytes(size))
             assert (answer.status, answer.body) == (413, b"big")
             assert not client._connection.reusable

@@ -1,14 +1,32 @@
-"""A redirect never turns a write into a read, or into a write of something else: with both transports."""
+"""With both transports, a secret goes only to the agent, and a write succeeds only if the agent has answered it."""
 
 import asyncio
+import inspect
 from collections.abc import Callable, Iterator
+from contextlib import closing
+from typing import Any
 
 import pytest
 
 import pyconsul
+from pyconsul.client import txn
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.http1 import ChunkedBody
+from pyconsul.client.http.settings import Settings
 from tests.unit.cli.canned_agent import CannedAgent
 
 Send = Callable[[str, str], bytes]
+Operation = Callable[[Any], Any]
+Perform = Callable[[Operation], Any]
+
+PAGE = b"\n<html>Sign in</html>"
+WRITES: dict[str, Operation] = {
+    "put": lambda client: client.kv.put("a", "1"),
+    "delete": lambda client: client.kv.delete("a"),
+    "transaction": lambda client: client.transaction([txn.put("a", "1")]),
+    "register": lambda client: client.services.register("shop"),
+}
+READS: dict[str, Operation] = {"get": lambda client: client.kv.get("a"), "stream": lambda client: client.follow("a")}
 
 
 @pytest.fixture
@@ -20,16 +38,107 @@ def agent() -> Iterator[CannedAgent]:
 
 
 @pytest.fixture(params=["blocking", "async"])
-def send(request: pytest.FixtureRequest, agent: CannedAgent) -> Send:
-    def blocking(method: str, path: str) -> bytes:
-        with pyconsul.Client(agent.address) as client:
-            return client.request(method, path).body
+def perform(request: pytest.FixtureRequest, agent: CannedAgent) -> Perform:
+    """Calls an operation with either client, and returns its result, or the first event of a stream."""
 
-    async def on_a_loop(method: str, path: str) -> bytes:
-        async with pyconsul.AsyncClient(agent.address) as client:
-            return (await client.request(method, path)).body
+    def blocking(operation: Operation) -> Any:
+        with pyconsul.Client(agent.address, "secret", retry_s=0) as client:
+            result = operation(client)
+            return next(result) if isinstance(result, Iterator) else result
 
-    return blocking if request.param == "blocking" else lambda method, path: asyncio.run(on_a_loop(method, path))
+    async def on_a_loop(operation: Operation) -> Any:
+        async with pyconsul.AsyncClient(agent.address, "secret", retry_s=0) as client:
+            result = operation(client)
+            return await (result if inspect.isawaitable(result) else anext(result))
+
+    return blocking if request.param == "blocking" else lambda operation: asyncio.run(on_a_loop(operation))
+
+
+@pytest.fixture
+def send(perform: Perform) -> Send:
+    return lambda method, path: perform(lambda client: client.request(method, path)).body
+
+
+@pytest.mark.parametrize("status", [302, 307])
+@pytest.mark.parametrize("operation", WRITES | READS)
+def test_a_redirect_to_another_address_is_refused_and_named_without_its_secrets(
+    perform: Perform, agent: CannedAgent, operation: str, status: int
+) -> None:
+    with closing(CannedAgent()) as other:
+        location = f"http://me:password@{other.address}/sign-in?state=1#ticket"
+        agent.otherwise, agent.more_headers = (status, location.encode()), {"Location": location}
+        with pytest.raises(pyconsul.StatusError) as refused:
+            perform((WRITES | READS)[operation])
+        assert other.requests == []
+    assert str(refused.value) == (
+        f"Unexpected response code: {status} (a redirect to http://{other.address}/sign-in is not followed, "
+        "because only the agent's address may get the token)"
+    )
+
+
+@pytest.mark.parametrize("location", ["https://{}/", "//me:password@{}0/", "ftp://me:password@{}/?password#password"])
+def test_another_scheme_or_port_is_another_address(send: Send, agent: CannedAgent, location: str) -> None:
+    agent.otherwise, agent.more_headers = (301, b""), {"Location": location.format(agent.address)}
+    with pytest.raises(pyconsul.StatusError, match=f"{agent.address}.* is not followed") as refused:
+        send("GET", "/v1/kv")
+    assert "password" not in str(refused.value) and len(agent.requests) == 1
+
+
+def test_a_redirect_to_a_whole_url_at_the_agents_address_is_followed(send: Send, agent: CannedAgent) -> None:
+    agent.otherwise, agent.more_headers = (307, b""), {"Location": f"http://{agent.address}/v1/kv/a%2Fb?c=d"}
+    agent.says("PUT /v1/kv/a%2Fb?c", b"true")
+    assert send("PUT", "/v1/kv/a") == b"true"
+    assert agent.headers[-1]["x-consul-token"] == "secret"
+
+
+def test_a_stream_follows_a_redirect_at_the_agents_address(perform: Perform, agent: CannedAgent) -> None:
+    agent.says("GET /v1/stream", b"", 301)
+    agent.says("GET /v1/kv/", b"arrived", 400)
+    with pytest.raises(pyconsul.StatusError, match="arrived"):
+        perform(READS["stream"])
+
+
+@pytest.mark.parametrize("write", WRITES)
+def test_a_write_follows_no_redirect_out_of_the_api(perform: Perform, agent: CannedAgent, write: str) -> None:
+    agent.otherwise, agent.more_headers = (307, b""), {"Location": "/sign-in?state=1"}
+    agent.says("PUT /sign-in", b"")
+    with pytest.raises(pyconsul.ClientError, match="is redirected to /sign-in, which is outside the agent's API"):
+        perform(WRITES[write])
+    assert len(agent.requests) == 1
+
+
+def test_an_upload_that_can_be_read_only_once_follows_no_redirect(agent: CannedAgent) -> None:
+    agent.says("PUT /v1/snapshot", b"", 307)
+    with Client(Settings(agent.address)) as client, pytest.raises(pyconsul.ClientError, match="cannot be sent twice"):
+        client.put("/v1/snapshot", body=ChunkedBody(iter([b"data"]), lambda _: None))
+    assert agent.requests == ["PUT /v1/snapshot"]
+
+
+@pytest.mark.parametrize("page", [PAGE, b"forbidden: sign in"])
+@pytest.mark.parametrize("write", WRITES)
+def test_a_sign_in_page_counts_as_no_write(perform: Perform, agent: CannedAgent, write: str, page: bytes) -> None:
+    agent.otherwise = 200, page
+    with pytest.raises(pyconsul.AnswerError, match="is this an agent's HTTP address"):
+        perform(WRITES[write])
+
+
+@pytest.mark.parametrize(("write", "body"), [("put", b"true\n"), ("transaction", b'{"Results":[]}'), ("register", b"")])
+def test_a_write_succeeds_at_an_agent_that_labels_all_responses_as_web_pages(
+    perform: Perform, agent: CannedAgent, write: str, body: bytes
+) -> None:
+    agent.otherwise, agent.more_headers = (200, body), {"Content-Type": "text/html"}
+    perform(WRITES[write])
+    assert len(agent.requests) == 1
+
+
+@pytest.mark.parametrize("body", [b"", b'{"sign_in": true}'])
+@pytest.mark.parametrize("write", ["put", "delete"])
+def test_a_write_of_a_key_fails_unless_the_answer_is_true_or_false(
+    perform: Perform, agent: CannedAgent, write: str, body: bytes
+) -> None:
+    agent.otherwise = 200, body
+    with pytest.raises(pyconsul.AnswerError, match="neither true nor false"):
+        perform(WRITES[write])
 
 
 def test_a_redirected_write_fails_at_once(send: Send, agent: CannedAgent) -> None:
