@@ -9,7 +9,9 @@ from pyconsul.codec.join_entry import HIDDEN as HIDDEN
 from pyconsul.codec.join_entry import redact_entry
 from pyconsul.errors import ConfigError
 
-_SECRET_PATH = re.compile(r"(?:^encrypt|tokens?|secret(?:_?id)?|password|private_?key|headers?|body)(?:$|[.\[])", re.I)
+_SECRET_PATH = re.compile(
+    r"(?:^encrypt|tokens?|secret(?:_?id)?|password|private_?key|headers?|body|args)(?:$|[.\[])", re.I
+)
 _SECRET_FLAG = re.compile(r"--?(?:encrypt|hcl|[\w-]*(?:token|secret|password))", re.I)
 
 _WORDS = "key|token|secret|passw"
@@ -75,6 +77,11 @@ def redacted_errors() -> Iterator[None]:
     except ConfigError as error:
         error.args = (redact(error.problem) + error.remedy,)
         raise
+
+
+def shown_program(word: str) -> str:
+    """Returns the first word of a command line, or "hidden" if it has a space and so may be the whole line."""
+    return HIDDEN if len(word.split()) > 1 else word
 
 
 def is_secret(path: str) -> bool:

@@ -7,6 +7,7 @@ import signal
 from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 
+from pyconsul.codec.redact import HIDDEN, shown_program
 from pyconsul.system.oserrors import exec_error
 from pyconsul.system.pipes import InputPipe, OutputPipe
 
@@ -18,10 +19,14 @@ A process that is blocked on a hung mount, or belongs to another user, may never
 
 
 class StartError(Exception):
-    """A program could not be started. The message is worded as in Go."""
+    """A program could not be started. The message is worded as in Go, and has none of the arguments."""
 
     def __init__(self, program: str, error: Exception) -> None:
-        super().__init__(exec_error(program, error) if isinstance(error, OSError) else f"fork/exec {program}: {error}")
+        if shown_program(program) != program and not os.path.lexists(program):
+            text = f"fork/exec {HIDDEN}: no such program, and its name has a space: list each argument separately"
+        else:
+            text = exec_error(program, error) if isinstance(error, OSError) else f"fork/exec {program}: {error}"
+        super().__init__(text)
 
 
 @contextlib.asynccontextmanager

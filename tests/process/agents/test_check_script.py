@@ -77,6 +77,7 @@ async def test_binary_output_of_a_script_is_tolerated() -> None:
     ("words", "why"),
     [
         (["/no/such/program"], "fork/exec /no/such/program: no such file or directory"),
+        (["a -pb"], "fork/exec hidden: no such program, and its name has a space: list each argument separately"),
         (["/"], "fork/exec /: permission denied"),
         (["a\0b"], "fork/exec a\0b: embedded null byte"),
     ],

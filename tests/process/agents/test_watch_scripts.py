@@ -113,6 +113,16 @@ async def test_a_reload_starts_new_watches_stops_removed_ones_and_keeps_the_rest
     assert len(runner.runs("gone")) == 1
 
 
+async def test_a_reload_leaves_the_blocking_query_of_a_healthy_watch_alone(runner: WatchRunner) -> None:
+    watches, blocked = [runner.script("got")], runner.agent.app.api.meter.watches
+    runner.watches.configure(watches)
+    await until(lambda: blocked)
+    (query,) = blocked
+    runner.watches.configure([*watches, runner.script("witness")])
+    await until(lambda: runner.runs("witness"))
+    assert query in blocked
+
+
 async def test_failures_are_logged_and_the_watch_goes_on(runner: WatchRunner, caplog: pytest.LogCaptureFixture) -> None:
     missing = {**KEY, "args": ["/no/such/program"]}
     runner.watches.configure([runner.script("got", "exit 3"), missing])
@@ -220,3 +230,103 @@ async def test_a_reload_reads_the_token_file_again(
     guarded.watches.configure(watches)
     await until(lambda: len(guarded.runs("got")) == 2)
     assert [bool(keys) for _, keys in guarded.runs("got")] == [False, True]
+
+
+async def reader(guarded: WatchRunner, name: str) -> dict[str, Any]:
+    """Creates a token that may read all keys, and writes it to the token file."""
+    token: dict[str, Any] = await guarded.agent.create_token('key_prefix "" { policy = "read" }', name)
+    (guarded.folder / "token").write_text(token["SecretID"])
+    return token
+
+
+@pytest.fixture
+def _token_file(guarded: WatchRunner, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(guarded.folder / "token"))
+
+
+@pytest.mark.access_control
+@pytest.mark.usefixtures("_token_file")
+@pytest.mark.parametrize("method", ["DELETE", "PUT"], ids=["deleted", "without policies"])
+async def test_a_watch_reads_the_token_file_again_when_its_token_has_lost_its_rights(
+    guarded: WatchRunner, caplog: pytest.LogCaptureFixture, method: str
+) -> None:
+    """A token without policies gets an empty list instead of an error. The handler must not get that list."""
+    old = await reader(guarded, "old")
+    guarded.watches.configure([guarded.script("got", of=ALL_KEYS)])
+    await until(lambda: guarded.runs("got"))
+    await reader(guarded, "new")
+    await guarded.agent.ask(method, f"/v1/acl/token/{old['AccessorID']}", {"Policies": []})
+    await guarded.agent.ask("PUT", "/v1/kv/a", b"2")
+    await until(lambda: len(guarded.runs("got")) == 2)
+    assert [keys and keys[0]["Value"] for _, keys in guarded.runs("got")] == ["MQ==", "Mg=="]
+    assert "Watch errored" not in caplog.messages
+
+
+@pytest.mark.access_control
+@pytest.mark.usefixtures("_token_file")
+@pytest.mark.parametrize("file", ["replaced", "removed"])
+async def test_a_reload_after_a_change_of_the_token_file_does_not_run_the_handler_again(
+    guarded: WatchRunner, file: str
+) -> None:
+    watches = [guarded.script("got")]
+    await reader(guarded, "old")
+    guarded.watches.configure(watches)
+    await until(lambda: guarded.runs("got"))
+    await reader(guarded, "new")
+    if file == "removed":
+        (guarded.folder / "token").unlink()
+    guarded.watches.configure([*watches, guarded.script("witness", of={**KEY, "token": MANAGEMENT})])
+    await until(lambda: guarded.runs("witness"))
+    await guarded.agent.ask("PUT", "/v1/kv/a", b"2")
+    await until(lambda: guarded.runs("got")[-1][1]["Value"] == "Mg==")
+    assert len(guarded.runs("got")) == 2
+
+
+@pytest.mark.access_control
+async def test_a_reload_ends_the_pause_of_a_refused_watch(
+    guarded: WatchRunner, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("pyconsul.client.http.watch.RETRY_S", 180)
+    secret = "22222222-2222-4222-8222-222222222222"
+    watches = [guarded.script("got", of={**KEY, "token": secret})]
+    guarded.watches.configure(watches)
+    await until(lambda: "Watch errored" in caplog.messages)
+    await guarded.agent.ask("PUT", "/v1/acl/token", {"SecretID": secret, "Policies": [{"Name": "global-management"}]})
+    guarded.watches.configure(watches)
+    await until(lambda: guarded.runs("got"))
+    assert caplog.messages.count("Watch errored") == 1
+
+
+@pytest.mark.access_control
+async def test_a_reload_gives_a_watch_the_keys_that_its_token_could_not_read_before(guarded: WatchRunner) -> None:
+    token = await guarded.agent.create_token('key "b" { policy = "read" }', "narrow")
+    watches = [guarded.script("got", of={**ALL_KEYS, "token": token["SecretID"]})]
+    guarded.watches.configure(watches)
+    await until(lambda: guarded.runs("got"))
+    wider = {"Policies": [{"Name": "global-management"}]}
+    await guarded.agent.ask("PUT", f"/v1/acl/token/{token['AccessorID']}", wider)
+    guarded.watches.configure(watches)
+    await until(lambda: len(guarded.runs("got")) == 2)
+    assert [bool(keys) for _, keys in guarded.runs("got")] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("handler", "program"),
+    [
+        ({"args": ["/bin/sh", "-c", "exit 1", "Wq7"]}, "/bin/sh"),
+        ({"args": ["/no/such/program", "-pWq7"]}, "/no/such/program"),
+        ({"args": "mysql -pWq7"}, "hidden"),
+        ({"handler": "MYSQL_PWD=Wq7 false"}, "/bin/sh"),
+    ],
+)
+async def test_the_log_of_a_failed_program_has_its_name_and_the_watched_path_but_no_argument(
+    runner: WatchRunner, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch,
+    handler: dict[str, Any], program: str,
+) -> None:  # fmt: skip
+    monkeypatch.setenv("SHELL", "/bin/sh")
+    caplog.set_level(logging.DEBUG, "agent.watch")
+    runner.watches.configure([KEY | handler])
+    await until(lambda: "watch handler output" in caplog.messages)
+    logged = [vars(record)["pairs"] for record in caplog.records if "watch handler" in record.message]
+    assert [(each["watch_handler"], each["watched"]) for each in logged] == 2 * [(program, "/v1/kv/a")]
+    assert "Wq7" not in str(logged)

@@ -60,5 +60,5 @@ async def test_an_agent_watch_handler_logs_a_warning_if_the_shell_variable_is_bi
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SHELL", FALSE)
-    await handle(ScriptHandler(("cat",), by_shell=True), b"null", 7, logging.getLogger("watch"))
+    await handle(ScriptHandler(("cat",), by_shell=True), b"null", 7, "/v1/kv/a", logging.getLogger("watch"))
     assert caplog.messages[0] == f"SHELL is {FALSE}, which runs no commands. Set SHELL=/bin/sh"

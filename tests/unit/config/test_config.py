@@ -338,6 +338,10 @@ def test_blank_or_comment_only_hcl_flag_is_accepted() -> None:
         ('node_meta = "x"', "'node_meta' expected a map, got 'string'"),
         ("node_meta { a = 1 }", "'node_meta[a]' expected type 'string', got unconvertible type 'int', value: '1'"),
         ("recursors = [1.5]", "'recursors[0]' expected type 'string', got unconvertible type 'float64', value: '1.5'"),
+        (
+            'checks { args = ["mysql", ["-pSECRET"]] }',
+            "'checks[0].args[1]' expected type 'string', got unconvertible type '[]interface {}', value: 'hidden'",
+        ),
         ("datacenter = true", "'datacenter' expected type 'string', got unconvertible type 'bool', value: 'true'"),
         (
             'domain = ["a", "b"]',
