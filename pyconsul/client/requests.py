@@ -10,7 +10,7 @@ from typing import Any
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
-from pyconsul.client.http.errors import ClientError, RequestError, StatusError
+from pyconsul.client.http.errors import AnswerError, ClientError, RequestError, StatusError
 from pyconsul.client.http.redirects import require_clean
 from pyconsul.client.remedies import with_notes, with_status_remedy
 from pyconsul.client.transport import Call, Query, Transport
@@ -99,7 +99,7 @@ class Requests:
         self._warn = tell
         self._agent = ""
         """The agent that gets the requests that never fail over; empty for the client's first agent."""
-        self._is_local = self._is_cleanup = self._releases = False
+        self._is_local = self._is_cleanup = self._releases = self._is_watch = False
         self._deadline = math.inf
         """After this time, no request is retried, and a first attempt waits only for ``HURRIED_S``."""
 
@@ -151,6 +151,12 @@ class Requests:
         requests._releases = True
         return requests
 
+    def for_watch(self) -> Requests:
+        """Returns a copy for a loop of blocking queries, which never borrows the connection reserved for renewals."""
+        requests = copy(self)
+        requests._is_watch = True
+        return requests
+
     def for_interruption(self) -> Requests:
         """Returns a copy for cleaning up after Ctrl-C or a cancellation, with ``CLEANUP_S`` seconds in total.
 
@@ -172,7 +178,9 @@ class Requests:
         if self._is_cleanup and self.transport.now() < self.failover.hurried_until:
             timeout_s = min(timeout_s, HURRIED_S)
         datacenter = [("dc", self.datacenter)] if self.datacenter else []
-        return Call(method, path, [*query, *datacenter], body, timeout_s, releases=self._releases)
+        return Call(
+            method, path, [*query, *datacenter], body, timeout_s, releases=self._releases, watches=self._is_watch
+        )
 
     async def send(
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,
@@ -265,7 +273,7 @@ class Requests:
                 raise
 
         with self.watches.begin(self.transport) as watch:
-            requests, retry_s = self.on(watch.transport), None
+            requests, retry_s = self.on(watch.transport).for_watch(), None
             while answer := await requests.retry(read, partial(is_retryable, True), retry_s):
                 yield answer
                 # An index that went backwards, as after a restore, is reset to 0, so the next read returns at once.
@@ -292,6 +300,14 @@ def encode(value: object) -> bytes:
 def objects(answer: Answer) -> Sequence[dict[str, Any]]:
     """Parses a response as a JSON list of objects. Status 404 gives an empty list."""
     return [] if answer.status == MISSING else answer.json_objects()
+
+
+def is_true(answer: Answer) -> bool:
+    """Parses the response to a write of a key, which says whether it was applied. Raises AnswerError for any other."""
+    body = answer.body.strip()
+    if body not in (b"true", b"false"):
+        raise AnswerError("the answer is neither true nor false: is this an agent's HTTP address?")
+    return body == b"true"
 
 
 def is_retryable(again: bool, error: ClientError) -> bool:
