@@ -12,7 +12,6 @@ from pyconsul.config.checks import CHANGE_BYTES_MAX
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sections import SIZE_LIMITS, Limits
 from pyconsul.config.setting import default
-from pyconsul.model.addresses import TRANSLATES_TAG
 
 ONLY_SERVERS_TRANSLATE = (
     "The servers have translate_wan_addrs, but this agent does not: it returns the LAN addresses of other "
@@ -20,12 +19,9 @@ ONLY_SERVERS_TRANSLATE = (
 )
 
 
-def setting_tags(config: RuntimeConfig) -> dict[str, str]:
-    """Returns the gossip tags that advertise ``translate_wan_addrs`` and a server's increased size limits.
-
-    An agent with the default settings has none of these tags.
-    """
-    tags = {TRANSLATES_TAG: "1"} if config.translate_wan_addrs else {}
+def size_limit_tags(config: RuntimeConfig) -> dict[str, str]:
+    """Returns the gossip tags that advertise a server's increased size limits. With the defaults, there are none."""
+    tags = {}
     for name in SIZE_LIMITS if config.server else ():
         if (size := getattr(config.limits, name)) > getattr(default(Limits), name):
             tags[name] = str(size)

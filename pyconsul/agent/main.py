@@ -33,7 +33,6 @@ from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load
 from pyconsul.config.checks import NoDataDirError, has_own_state
-from pyconsul.config.reload import changes
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sources import files_of, omits_local_config
 from pyconsul.config.tls import files_of_tls
@@ -181,7 +180,7 @@ class _Process:
     ) -> None:
         self._argv = argv
         self._config = config
-        self._files = FileWatch(lambda: [*files_of(argv), *files_of_tls(self._config.tls)], stamp)
+        self._files = FileWatch(lambda: [*files_of(argv), *files_of_tls(self._running_config().tls)], stamp)
         self._node_id = node_id
         self._data_dir = data_dir
         self._logs = logs
@@ -224,6 +223,9 @@ class _Process:
             signal.signal(signal.SIGUSR1, before)
             self._systemd.stop_watchdog()
             watchdog.stop()
+
+    def _running_config(self) -> RuntimeConfig:
+        return self._config if self._agent is None else self._agent.config
 
     def _dump_metrics(self) -> None:
         if self._agent is not None:
@@ -417,11 +419,7 @@ class _Process:
         wanted = _configuration(self._argv)
         check_after_banner(wanted)
         self._warn(wanted)
-        found = changes(self._config, wanted)
-        for name in found.restart:
-            self._logger.warning("a changed setting takes effect after a restart", extra=pairs(setting=name))
-        self._config = found.config
-        return found.config
+        return wanted
 
     def _write_pid_file(self) -> None:
         if not self._config.pid_file:

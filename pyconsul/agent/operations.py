@@ -4,6 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, ClassVar, NamedTuple, Self
 
+from pyconsul.acl.agent_tokens import AgentTokens
 from pyconsul.agent.context import AgentContext
 from pyconsul.agent.coordinates import coordinates_of_servers
 from pyconsul.agent.info.self_info import DebugConfigCache, member_info, self_info
@@ -32,13 +33,14 @@ NOT_A_SERVER = "this agent is not a server: send the request to a server"
 
 
 class Lifecycle(NamedTuple):
-    """``MemberAgent.leave`` and ``MemberAgent.reload``, for the HTTP API.
+    """``MemberAgent.leave``, ``reload`` and ``end_reads_of``, for the HTTP API.
 
     This is a real cycle: the agent starts, reconfigures and stops the very API through which it is told to do so.
     """
 
     leave: Callable[[], Awaitable[list[str]]]
-    reload: Callable[[], Awaitable[None]]
+    reload: Callable[[], Awaitable[list[str]]]
+    end_reads_of: Callable[[AgentTokens], Awaitable[None]]
 
 
 class AgentOperations(ABC):
@@ -124,8 +126,11 @@ class AgentOperations(ABC):
     async def leave(self) -> list[str]:
         return await self._lifecycle.leave()
 
-    async def reload(self) -> None:
-        await self._lifecycle.reload()
+    async def reload(self) -> list[str]:
+        return await self._lifecycle.reload()
+
+    async def end_reads_of(self, old: AgentTokens) -> None:
+        await self._lifecycle.end_reads_of(old)
 
     async def why_not_ready(self) -> str:
         supervisor = self._context.supervisor

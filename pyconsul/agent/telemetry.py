@@ -47,7 +47,7 @@ class Telemetry:
         self, config: TelemetryConfig, clock: Clock, logger: logging.Logger, stalls: StallCounter | None = None,
         has_crashed: bool = False,
     ) -> None:  # fmt: skip
-        self.metrics = Metrics(naming_of(config), config.prometheus_retention_seconds)
+        self.metrics = Metrics(retention_seconds=config.prometheus_retention_seconds)
         self._stalls = stalls
         self._has_crashed = has_crashed
         self._process = ProcessGauges(self.metrics, clock.wall())

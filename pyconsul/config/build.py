@@ -20,7 +20,7 @@ from pyconsul.config.addresses import UNIX_PREFIX, HostNetwork, ListenAddress, i
 from pyconsul.config.ca import check_config
 from pyconsul.config.certificate_purposes import purpose_warnings
 from pyconsul.config.interfaces import lacks_ipv4, private_ipv4, public_ipv6
-from pyconsul.config.keys import CONFIG
+from pyconsul.config.keys import CONFIG, keys_with_effect
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
 from pyconsul.config.sections import (
@@ -180,6 +180,7 @@ class _Builder:
             checks=own_checks,
             watches=values.objects("watches"),
             config_entries=values.objects("config_entries.bootstrap"),
+            fixed_keys=_fixed_keys(values),
             files=tuple(self._sources.files),
             warnings=(),
             without_effect=ignored,
@@ -537,6 +538,10 @@ def _gossip(values: Values, pool: str, base: Timings) -> Timings:
         suspicion_mult=values.integer(f"{pool}.suspicion_mult"),
         retransmit_mult=values.integer(f"{pool}.retransmit_mult"),
     )
+
+
+def _fixed_keys(values: Values) -> dict[str, object]:
+    return {key.name: values.get(key.name) for key in keys_with_effect() if not key.live and values.is_set(key.name)}
 
 
 def _unserved(tree: Tree, dev: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:

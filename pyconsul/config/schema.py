@@ -66,6 +66,8 @@ class Key(msgspec.Struct, frozen=True):
     aliases: tuple[str, ...] = ()
     reason: str = ""
     """Why the key is not supported. The configuration reference shows this text."""
+    live: bool = False
+    """Whether a reload applies a change of the key. Otherwise the change needs a restart."""
     moot: tuple[Value, ...] = ()
     """The values of an unsupported key that match what pyconsul does anyway, and so cause no warning.
 

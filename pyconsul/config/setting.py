@@ -4,7 +4,7 @@ A field made by ``setting`` is a configuration key. Its type, default, flag and 
 and ``values`` fills it.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import msgspec
@@ -47,34 +47,45 @@ def setting(
 ) -> Any:  # fmt: skip
     """Declares a struct field that holds the value of the configuration key with the dotted path ``name``.
 
-    ``flag`` names the key's command-line flag. With ``live``, a reload applies changes to the key. Otherwise they need
-    a restart, except in the sections that a reload replaces as a whole: TLS and the ACL tokens. ``unserved`` marks a
+    ``flag`` names the key's command-line flag. With ``live``, a reload applies changes to the key. ``unserved`` marks a
     key that has no effect, although its value is shown or validated, and gives the reason.
     """
-    return _Setting(Key(name, "", default, help, flag, IGNORED if unserved else SERVED, reason=unserved), live)
+    return Key(name, "", default, help, flag, IGNORED if unserved else SERVED, reason=unserved, live=live)
 
 
-class _Setting(msgspec.Struct, frozen=True):
-    """A key's declaration, stored as the default of its field. ``Values.build`` always supplies the real value."""
+def computed(source: str, default: object = None) -> Any:
+    """Declares a struct field that is computed from the key, or the block of keys, with the dotted path ``source``.
 
-    key: Key
-    live: bool
+    A reload applies the field if it applies those keys.
+    """
+    return _Computed(source, default)
 
 
-def _settings(section: type[msgspec.Struct]) -> Iterator[tuple[str, _Setting]]:
+class _Computed(msgspec.Struct, frozen=True):
+    source: str
+    default: object
+
+
+def _declared[T](section: type[msgspec.Struct], kind: type[T]) -> dict[str, T]:
+    """Returns the declarations of one kind, which are stored as the defaults of their fields, by field name."""
     names, defaults = section.__struct_fields__, section.__struct_defaults__
-    for name, default in zip(names[len(names) - len(defaults) :], defaults, strict=True):
-        if isinstance(default, _Setting):
-            yield name, default
+    fields = zip(names[len(names) - len(defaults) :], defaults, strict=True)
+    return {name: default for name, default in fields if isinstance(default, kind)}
 
 
 def keys_of(section: type[msgspec.Struct]) -> dict[str, Key]:
     """Returns the configuration key of each field that the section declares with ``setting``, by field name."""
     found = {}
-    for name, given in _settings(section):
+    for name, key in _declared(section, Key).items():
         kind = DURATION if name.endswith("_seconds") else _KINDS[section.__annotations__[name]]
-        found[name] = msgspec.structs.replace(given.key, kind=kind)
+        found[name] = msgspec.structs.replace(key, kind=kind)
     return found
+
+
+def sources_of(section: type[msgspec.Struct]) -> dict[str, str]:
+    """Returns the dotted path of the key or block that each declared field of the section comes from, by field name."""
+    keys = {name: key.name for name, key in _declared(section, Key).items()}
+    return keys | {name: field.source for name, field in _declared(section, _Computed).items()}
 
 
 def default[Section: msgspec.Struct](section: type[Section], **given: object) -> Section:
@@ -82,18 +93,13 @@ def default[Section: msgspec.Struct](section: type[Section], **given: object) ->
     for name, key in keys_of(section).items():
         if name not in given:
             given[name] = _typed(key)
-    return section(**given)
+    return section(**{name: field.default for name, field in _declared(section, _Computed).items()} | given)
 
 
 def _typed(key: Key) -> object:
     if key.default is None:
         return _UNSET[key.kind]
     return parse_duration(str(key.default)) / SECOND if key.kind == DURATION else key.default
-
-
-def live_fields(section: type[msgspec.Struct]) -> set[str]:
-    """Returns the names of the section's fields that are declared as reloadable, with ``live=True``."""
-    return {name for name, given in _settings(section) if given.live}
 
 
 def matching_fields(receiver: type[msgspec.Struct], *sections: msgspec.Struct) -> dict[str, Any]:

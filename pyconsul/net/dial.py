@@ -14,6 +14,7 @@ from pyconsul.net.connection import FrameConnection, OutboundProtocol
 from pyconsul.net.frames import TLS_PROTOCOL
 from pyconsul.net.resolver import try_addresses
 from pyconsul.net.source_address import SourceAddress
+from pyconsul.net.tls_rules import REDIAL_SECONDS, TlsRules
 from pyconsul.system.failures import error_for_caller
 
 DIAL_SECONDS_MAX = 5.0
@@ -51,6 +52,8 @@ class Dialer:
         self.context: ssl.SSLContext | None = None
         self.server_name = ""
         self._source: SourceAddress | None = None
+        self._sessions: dict[asyncio.Transport, ssl.SSLObject] = {}
+        """The TLS session of each connection, by its socket's transport. Closed ones are dropped at the next dial."""
 
     def bind(self, address: str, logger: logging.Logger) -> None:
         """Sets the source address of outgoing connections, unless ``address`` is a wildcard.
@@ -58,6 +61,26 @@ class Dialer:
         Pass the agent's bind address rather than its advertised address, which may belong to a NAT.
         """
         self._source = None if address in ("", "0.0.0.0", "::") else SourceAddress(address, logger)
+
+    def close_refused_soon(self) -> bool:
+        """Returns whether ``context`` would refuse an open TLS connection. If so, the caller should redial.
+
+        Such connections are closed after ``REDIAL_SECONDS``, even if calls still use them.
+        """
+        if not self._refused():
+            return False
+        asyncio.get_running_loop().call_later(REDIAL_SECONDS, self._close_refused)
+        return True
+
+    def _close_refused(self) -> None:
+        for transport in self._refused():
+            transport.abort()
+
+    def _refused(self) -> list[asyncio.Transport]:
+        if self.context is None:
+            return []
+        rules = TlsRules(self.context)
+        return [each for each, session in self._sessions.items() if not (each.is_closing() or rules.allow(session))]
 
     async def dial(
         self,
@@ -119,5 +142,7 @@ class Dialer:
             raise
         if secure is None:
             raise ConnectionResetError(errno.ECONNRESET, "closed during the TLS handshake")
+        self._sessions = {each: session for each, session in self._sessions.items() if not each.is_closing()}
+        self._sessions[plain] = secure.get_extra_info("ssl_object")
         connection.below_tls = plain
         connection.connection_made(secure)

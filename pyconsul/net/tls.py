@@ -12,6 +12,7 @@ from typing import Any, cast
 
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
 from pyconsul.net.direct_write import DirectWriter
+from pyconsul.net.tls_rules import TlsRules
 from pyconsul.system.fair_timers import FairTicker, fair_timeout
 from pyconsul.system.time_slices import TimeSlices
 
@@ -56,7 +57,6 @@ class TlsServer:
         plaintext_response: bytes = b"",
         *,
         for_agents: bool = False,
-        handshakes: ClientLimit | None = None,
     ) -> None:
         self.context = context
         self.first_steps = time_slices.child()
@@ -66,7 +66,7 @@ class TlsServer:
         self.handshake_seconds = handshake_seconds
         self.plaintext_response = plaintext_response
         self.for_agents = for_agents
-        self.handshakes = handshakes or ClientLimit(0)
+        self.handshakes = ClientLimit(0)
 
     def accept(
         self, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext | None = None, *, urgent: bool = False
@@ -167,6 +167,10 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._refuse(f"TLS handshake: {_reason(error)}")
             return
         self._flush()
+        # The server port judges a connection later, when it knows the protocol.
+        if not (self._server.for_agents or TlsRules(self._server.context).allow(self._tls)):
+            self._refuse("the TLS settings have changed during the handshake")
+            return
         self._handshake_ended()
         self._above = self._protocol_factory()
         self._above.connection_made(self)

@@ -69,7 +69,7 @@ async def open_consensus_server(
         core, machine, storage, connections.raft_transport, clock, raft_logger, config.tick_seconds, applier, metrics
     )
     raft.times.restore_seconds = restore_seconds
-    snapshots = Snapshotter(raft, storage, raft_logger, config.raft, clock)
+    snapshots = Snapshotter(raft, storage, raft_logger, clock)
     tasks = Tasks(raft.fail)
     gossip = GossipView(lambda: core.configuration)
 
@@ -150,4 +150,4 @@ async def _open_verifier(
     await dispute.open(config.node_id, config.node_name)
     repair = Repair(consensus.raft, snapshots, files, dispute, pool, peers.healthy_voters, clock, tasks, logger)
     await repair.open()
-    return Verifier(consensus, repair, dispute, peers.is_in_service, config.raft_verification, clock, logger)
+    return Verifier(consensus, repair, dispute, peers.is_in_service, clock, logger)

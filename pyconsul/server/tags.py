@@ -66,14 +66,12 @@ def server_tags(
     bootstrap: bool,
     expect: int,
     wan_join_port: int | None,
-    uses_tls: bool = False,
     acls: bool = False,
 ) -> dict[str, str]:
     """Returns the gossip tags of a server. An ``expect`` of 0 is not announced.
 
-    ``uses_tls`` says that the server port uses TLS; without its tag, Consul's client agents subscribe to changes in
-    plaintext. ``acls`` says that ACLs are enabled; Consul's agents before 1.11 stay in legacy ACL mode until all
-    servers announce that.
+    ``acls`` says that ACLs are enabled; Consul's agents before 1.11 stay in legacy ACL mode until all servers announce
+    that.
     """
     tags = {
         **_common_tags(SERVER_ROLE, node_id, datacenter),
@@ -84,8 +82,6 @@ def server_tags(
     }
     if wan_join_port is not None:
         tags["wan_join_port"] = str(wan_join_port)
-    if uses_tls:
-        tags["use_tls"] = "1"
     if acls:
         tags["acls"] = "1"
     if bootstrap:

@@ -113,6 +113,7 @@ class Cluster:
         server = await open_consensus_server(
             config, connections, clock, self._random, LOGGER, self.fatal.append, metrics, primary=None
         )
+        server.configure(config)
         server.gossip.attach(Membership(self.gossip))
         await server.start(await server.bootstrap.should_bootstrap_alone())
         self.servers[number] = server

@@ -12,7 +12,7 @@ import pytest
 from pyconsul.agent.http_listeners import PLAINTEXT_RESPONSE
 from pyconsul.config.sections import TlsProtocolConfig
 from pyconsul.config.tls_context import incoming_context, outgoing_context
-from pyconsul.net.admission import ClientLimit, RefusalLog
+from pyconsul.net.admission import RefusalLog
 from pyconsul.net.tls import TlsServer
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.system.time_slices import TimeSlices
@@ -96,10 +96,8 @@ def https_port(files: Files) -> Start:
         backend.consensus.apply(KVSet(b"a", b"value"))
         server = await local_server(DEFAULT_CONFIG, backend)
         refusals = RefusalLog(logging.getLogger("test"), "refused")
-        tls = TlsServer(
-            incoming_context(part), server.app.time_slices, refusals, handshake_seconds, PLAINTEXT_RESPONSE,
-            handshakes=ClientLimit(handshakes_max),
-        )  # fmt: skip
+        tls = TlsServer(incoming_context(part), server.app.time_slices, refusals, handshake_seconds, PLAINTEXT_RESPONSE)
+        tls.handshakes.maximum = handshakes_max
         [(_, port)] = await server.start(["127.0.0.1"], tls=tls)
         try:
             yield HttpsPort(port, tls, server.app.time_slices, files)

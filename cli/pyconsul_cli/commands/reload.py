@@ -6,8 +6,9 @@ from pyconsul_cli.command import CliCommand, Context, failing
 def run(context: Context) -> int:
     client = context.client()
     with failing("Error reloading"):
-        client.put("/v1/agent/reload")
+        response = client.put("/v1/agent/reload")
     context.out("Configuration reload triggered")
+    context.warn(response)
     return 0
 
 
@@ -17,7 +18,7 @@ COMMANDS = {
         sets="C",
         about="Makes the agent reload its configuration files. If they are invalid, the command fails and the agent "
         "keeps its current configuration. A reload applies services, checks, watches, tokens, TLS certificates, the "
-        "log level and some other settings. The agent logs a warning for each changed setting that needs a restart.",
+        "log level and some other settings. A warning names each changed setting that needs a restart.",
         examples=("reload",),
     )
 }

@@ -63,10 +63,9 @@ async def force_leave(call: Call) -> Response:
 
 async def reload(call: Call) -> Response:
     try:
-        await call.api.backend.agent.reload()
+        return warned(EMPTY, await call.api.backend.agent.reload())
     except ConfigError as error:
         raise CallerError(str(error), 500) from error
-    return EMPTY
 
 
 ROUTES = (

@@ -146,7 +146,8 @@ def forward_request(
     """Sends a request to a server, with the caller's node, settings and default token."""
     request.headers = {**request.headers, SETTINGS_HEADER: caller.settings.encode()}
     if (default := caller.effective_token("")) and not token_of(query, request.headers):
-        request.headers[b"x-consul-token"] = default.encode()
+        # The connection's own request stays without a token, because it is served again if the default changes.
+        request = replace(request, headers={**request.headers, b"x-consul-token": default.encode()})
     if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
         request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
     blocks = request.method == b"GET" and query.get("index") not in ("", "0")

@@ -72,7 +72,7 @@ class Quota:
     """
 
     def __init__(self, config: ServerConfig, raft: RaftLoop, disks: DiskLimits) -> None:
-        self.quota_bytes = config.limits.quota_bytes
+        self.quota_bytes = 0
         self._config = config
         self._raft = raft
         self._disks = disks

@@ -28,13 +28,13 @@ class Connections:
 
     def __init__(self, config: ServerConfig, clock: Clock, metrics: Metrics, logger: logging.Logger) -> None:
         self.port = config.rpc_port
-        limits, rpc_logger = config.limits, logger.getChild("rpc")
+        rpc_logger = logger.getChild("rpc")
         self.dialer = Dialer()
         self.dialer.bind(config.bind_address, rpc_logger)
         self.raft_transport = RaftTransport(logger.getChild("raft"), self.dialer)
         self.listener = Listener(
-            rpc_logger, limits.rpc_handshake_timeout_seconds, limits.rpc_max_conns_per_client, clock,
-            self.raft_transport.is_peer_host,
+            rpc_logger, config.limits.rpc_handshake_timeout_seconds, clock=clock,
+            is_peer_host=self.raft_transport.is_peer_host,
         )  # fmt: skip
         self.pool = self.new_pool()
         self.rpc = RpcServer(metrics.count(RPC_REQUEST), metrics.count(RPC_REQUEST_ERROR))

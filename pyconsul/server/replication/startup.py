@@ -98,11 +98,6 @@ async def _recover_if_needed(
 
 
 def _create_core(config: ServerConfig, random: Random, recovered: Recovered) -> Raft:
-    raft_config = RaftConfig(
-        id=config.node_id,
-        election_ticks=ELECTION_TICKS,
-        heartbeat_ticks=HEARTBEAT_TICKS,
-        trailing_entries=config.raft.trailing_logs,
-    )
+    raft_config = RaftConfig(id=config.node_id, election_ticks=ELECTION_TICKS, heartbeat_ticks=HEARTBEAT_TICKS)
     entries = [*recovered.trailing, *recovered.entries]
     return Raft(raft_config, random, recovered.hard_state, entries, recovered.snapshot)

@@ -16,6 +16,7 @@ import msgspec
 from pyconsul.errors import RpcError
 from pyconsul.gossip.pool import pool
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
+from pyconsul.net.admission import ClientLimit
 from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
@@ -72,11 +73,10 @@ class SimTransport:
 class SimListener:
     """Listener: the node is reachable while its process runs."""
 
-    def __init__(
-        self, logger: logging.Logger, handshake_seconds: float, per_address: int, clock: Clock, is_peer_host: None
-    ) -> None:
+    def __init__(self, logger: logging.Logger, handshake_seconds: float, clock: Clock, is_peer_host: None) -> None:
         self.protocols: dict[Any, Any] = {}
         self.time_slices = TimeSlices(clock)
+        self.clients = ClientLimit(0)
 
     async def start(self, host: str, port: int) -> int:
         return port

@@ -103,6 +103,7 @@ class Node:
                 cluster.log(self, f"does not start: {error}")
                 self.die(False)
                 return
+            server.configure(config)
             self.on_payloads = server.raft.receive
             self._watch(server)
             cluster.checker.starts(self, server)

@@ -260,6 +260,7 @@ async def test_reload_serves_a_new_certificate_but_keeps_the_old_if_the_key_is_i
     config = load([*argv, "-hcl", f"tls {{ defaults {{ {part} }} }}"])
     server = await local_server()
     addresses = HttpListeners(server, logging.getLogger("test"))
+    addresses.configure(config)
     await addresses.open(config)
 
     async def shown() -> bytes:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyconsul.agent.inherited_settings import setting_tags, with_limits_of_servers
+from pyconsul.agent.inherited_settings import size_limit_tags, with_limits_of_servers
 from pyconsul.config.checks import CHANGE_BYTES_MAX
 from pyconsul.config.sections import SIZE_LIMITS
 from pyconsul.testing.config import agent_config
@@ -23,7 +23,7 @@ DEFAULT = 524_288
     ],
 )
 def test_client_raises_a_size_limit_to_the_servers_maximum_only_if_unconfigured(name, own, of_servers, expected):
-    tags = [setting_tags(agent_config(server=True, limits={name: size})) for size in of_servers]
+    tags = [size_limit_tags(agent_config(server=True, limits={name: size})) for size in of_servers]
     limits = with_limits_of_servers(agent_config(limits={name: own} if own else {}), tags).limits
     assert [getattr(limits, each) for each in SIZE_LIMITS] == [
         expected if each == name else DEFAULT for each in SIZE_LIMITS
@@ -35,5 +35,5 @@ def test_invalid_size_limit_in_a_servers_tag_is_ignored_and_a_huge_one_is_clampe
     assert with_limits_of_servers(agent_config(), [{"kv_max_value_size": tag}]).limits.kv_max_value_size == expected
 
 
-def test_server_with_default_settings_advertises_no_setting_tags():
-    assert setting_tags(agent_config(server=True)) == {}
+def test_server_with_default_settings_advertises_no_size_limit_tags():
+    assert size_limit_tags(agent_config(server=True)) == {}

@@ -45,7 +45,9 @@ async def listeners(hcl: str, monkeypatch: pytest.MonkeyPatch, error: int = 0) -
     monkeypatch.setattr(DnsServer, "start_udp", AsyncMock(side_effect=lambda *where: bind("udp", *where)))
     monkeypatch.setattr(DnsServer, "start_tcp", AsyncMock(side_effect=lambda *where: bind("tcp", *where)))
     config = configured(hcl)
-    await HttpListeners(Mock(start=AsyncMock(side_effect=start)), LOGGER).open(config)
+    http = HttpListeners(Mock(start=AsyncMock(side_effect=start), connections=[]), LOGGER)
+    http.configure(config)
+    await http.open(config)
     await AgentDns(Mock(), MemoryAgent(config).api, LOGGER).start(config)
     return opened
 

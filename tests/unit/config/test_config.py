@@ -102,6 +102,7 @@ def test_a_config_file_that_sets_every_key_builds_the_golden_configuration(monke
     """A file that sets every key gives exactly the golden configuration."""
     monkeypatch.chdir(DATA)
     found = plain(validate_files(["every_field.hcl"], network=HOST))
+    assert found.pop("fixed_keys")["ports.http"] == found["ports"]["http"]
     assert found == json.loads((DATA / "every_field.json").read_text()), (
         "if that is intended, make the same change in tests/unit/config/data/every_field.json"
     )

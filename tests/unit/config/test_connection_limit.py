@@ -5,7 +5,7 @@ import resource
 import pytest
 
 from pyconsul.agent.info.debug_config import debug_config
-from pyconsul.config.reload import changes
+from pyconsul.config.reload import reloaded
 from pyconsul.errors import ConfigError
 from pyconsul.system.descriptors import FILE_RESERVE, unreserved
 from pyconsul.testing.config import agent_config
@@ -41,10 +41,9 @@ def test_explicit_limit_applies_on_reload_and_removing_it_restores_the_default(
     monkeypatch: pytest.MonkeyPatch, value: int
 ) -> None:
     allow_files(monkeypatch, 4096)
-    reload = changes(agent_config(), agent_config(limits={"http_max_conns_per_client": value}))
-    with_value = reload.config
-    assert with_value.limits.http_max_conns_per_client == value and not reload.restart
-    assert changes(with_value, agent_config()).config.limits.http_max_conns_per_client == 888
+    with_value, pending = reloaded(agent_config(), agent_config(limits={"http_max_conns_per_client": value}))
+    assert with_value.limits.http_max_conns_per_client == value and not pending
+    assert reloaded(with_value, agent_config())[0].limits.http_max_conns_per_client == 888
 
 
 def test_explicit_connection_limit_of_6000_is_refused_if_the_open_file_limit_is_lower(

@@ -7,7 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from unittest import mock
 
+from pyconsul.acl.agent_tokens import AgentTokens
 from pyconsul.errors import NoLeaderError
+from pyconsul.local.agent_tokens import AgentTokenStore
 from pyconsul.local.cluster import CatalogAccess, DirectCatalog
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.persistence import LocalFiles, hashes_of
@@ -76,6 +78,12 @@ def ttl(check_id: str = "c", seconds: float = 10.0, service_id: str = "web", **m
 
 def state() -> LocalState:
     return LocalState("here", seeded_random(1))
+
+
+def token_store(configured: AgentTokens, folder: Path | None = None) -> AgentTokenStore:
+    store = AgentTokenStore(folder)
+    store.configure(configured)
+    return store
 
 
 async def planned(here: LocalState, node: Node = NODE) -> list[Register | Deregister]:

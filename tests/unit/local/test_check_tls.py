@@ -31,7 +31,8 @@ async def test_https_check_presents_the_agents_current_certificate_after_reload_
     ca.write_bytes(authority.certificate_pem)
     own.write_text(issue(authority, "first"))
     files = {"ca_file": str(ca), "cert_file": str(own), "key_file": str(own)}
-    config = agent_config(enable_agent_tls_for_checks=True, tls={"internal_rpc": files})
+    settings = {"tls": {"internal_rpc": files}, "auto_encrypt": {"tls": True}, "server": False}
+    config = agent_config(enable_agent_tls_for_checks=True, **settings)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(ca)
@@ -57,7 +58,7 @@ async def test_https_check_presents_the_agents_current_certificate_after_reload_
         assert (await output()).endswith("Output: issued")
         await tls.configure(config)
         assert (await output()).endswith("Output: issued")
-        await tls.configure(agent_config(tls={"internal_rpc": files}))
+        await tls.configure(agent_config(**settings))
         assert "certificate verify failed" in await output(config.node_name)
         connect_ca = create_ca(1, "consul", "", "", [])
         use_pem(context, issue(connect_ca, config.node_name))

@@ -15,7 +15,7 @@ from pyconsul.agent.node_id import setup_node_id, uuid_error
 from pyconsul.errors import ConfigError, DiskFullError, StorageError
 from pyconsul.gossip.pool.keyring_file import open_keyring, save_keyring
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
-from pyconsul.local.agent_tokens import FILE, AgentTokenStore
+from pyconsul.local.agent_tokens import FILE
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.lost_checks import LOST_REASON, are_stand_ins
 from pyconsul.local.state import maintenance_id
@@ -23,7 +23,7 @@ from pyconsul.model.catalog import CRITICAL, PASSING, Service
 from pyconsul.state.fsm.commands import Command
 from pyconsul.storage.files import Files
 from pyconsul.storage.text_file import TextFile
-from tests.unit.local.harness import AgentOnDisk, full_disk, passing, service, ttl
+from tests.unit.local.harness import AgentOnDisk, full_disk, passing, service, token_store, ttl
 
 pytestmark = pytest.mark.storage
 
@@ -222,10 +222,10 @@ async def test_damaged_token_file_disables_the_configured_default_and_recovery_t
     tmp_path: Path, damage: Damage
 ) -> None:
     configured = AgentTokens(default="mighty", agent="own", agent_recovery="leaked")
-    await AgentTokenStore(configured, tmp_path).set("default", "modest")
+    await token_store(configured, tmp_path).set("default", "modest")
     damage(tmp_path / FILE)
     for _ in range(2):
-        tokens = AgentTokenStore(configured, tmp_path)
+        tokens = token_store(configured, tmp_path)
         [warning] = tokens.load()
         assert f"{FILE}.damaged" in warning and tokens.now == AgentTokens(agent="own")
     await tokens.set("default", "modest")

@@ -142,7 +142,7 @@ async def test_changes_are_persisted_later_after_a_transient_io_error(agent: Age
 
 
 async def test_token_store_saves_again_after_a_transient_io_error(tmp_path: Path, disk: threading.Event) -> None:
-    tokens, again = AgentTokenStore(None, tmp_path), AgentTokenStore(None, tmp_path)
+    tokens, again = AgentTokenStore(tmp_path), AgentTokenStore(tmp_path)
     with mock.patch.object(Files, "write", side_effect=BROKEN), pytest.raises(StorageError):
         await tokens.set("default", "first")
     await tokens.set("default", "second")

@@ -11,18 +11,19 @@ from pyconsul.acl.resolver import ANONYMOUS_ID, UnknownTokenError
 from pyconsul.errors import StorageError
 from pyconsul.local.agent_tokens import FILE, AgentTokenStore
 from tests.kit.memory import MemoryAgent
+from tests.unit.local.harness import token_store
 
 pytestmark = pytest.mark.access_control
 
 
 async def test_persisted_token_has_file_mode_0600_and_overrides_the_configured_token(tmp_path: Path) -> None:
     configured = AgentTokens(default="from the file", agent="agent")
-    tokens = AgentTokenStore(configured, tmp_path)
+    tokens = token_store(configured, tmp_path)
     await tokens.set("default", "set")
     await tokens.set("agent", "")
     assert tokens.now == AgentTokens(default="set")
     assert stat.S_IMODE((tmp_path / FILE).stat().st_mode) == 0o600
-    again = AgentTokenStore(configured, tmp_path)
+    again = token_store(configured, tmp_path)
     again.load()
     assert again.now == AgentTokens(default="set", agent="agent")
     again.configure(AgentTokens(replication="new"))
@@ -30,7 +31,7 @@ async def test_persisted_token_has_file_mode_0600_and_overrides_the_configured_t
 
 
 async def test_reload_discards_tokens_set_at_runtime_without_persistence() -> None:
-    tokens = AgentTokenStore(AgentTokens(agent="old"))
+    tokens = token_store(AgentTokens(agent="old"))
     await tokens.set("agent", "set")
     await tokens.set("default", "set")
     assert tokens.now == AgentTokens(agent="set", default="set")
@@ -49,7 +50,7 @@ async def test_several_tokens_can_be_set_concurrently(tmp_path: Path) -> None:
 
 def test_unknown_token_type_in_the_token_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"default": "a", "dns": "b"}')
-    tokens = AgentTokenStore(AgentTokens(), tmp_path)
+    tokens = AgentTokenStore(tmp_path)
     tokens.load()
     assert tokens.now == AgentTokens(default="a")
 
@@ -57,7 +58,7 @@ def test_unknown_token_type_in_the_token_file_is_ignored(tmp_path: Path) -> None
 def test_malformed_token_file_raises_an_error_with_its_name_but_no_secret(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"default": ["secret"]}')
     with pytest.raises(StorageError, match=FILE) as raised:
-        AgentTokenStore(AgentTokens(), tmp_path).load()
+        AgentTokenStore(tmp_path).load()
     assert "secret" not in str(raised.value)
 
 
@@ -77,7 +78,7 @@ async def test_recovery_token_resolves_only_locally_and_grants_agent_write_and_n
 @pytest.mark.parametrize("configured", ["", "configured"])
 def test_agent_master_token_of_consul_1_10_gets_a_warning_unless_there_is_a_recovery_token(tmp_path, configured):
     (tmp_path / FILE).write_text('{"agent_master": "s3cret", "agent": "own"}')
-    tokens = AgentTokenStore(AgentTokens(agent_recovery=configured), tmp_path)
+    tokens = token_store(AgentTokens(agent_recovery=configured), tmp_path)
     warnings = tokens.load()
     assert tokens.now == AgentTokens(agent="own", agent_recovery=configured)
     assert ["set-agent-token recovery" in each and "s3cret" not in each for each in warnings] == (

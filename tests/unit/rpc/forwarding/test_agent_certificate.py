@@ -62,7 +62,7 @@ async def test_a_dial_waits_a_bounded_time_for_the_first_auto_encrypt_certificat
     gets_one: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Dialer, "reach", reach := AsyncMock())
-    dialer = WaitingDialer(auto_encrypt=True)
+    dialer = WaitingDialer()
     dial = asyncio.create_task(dialer.reach("server:8300", Mock(), ""))
     await asyncio.wait([dial], timeout=FIRST_CERTIFICATE_SECONDS_MAX / 2)
     assert not reach.called
