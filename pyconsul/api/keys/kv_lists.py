@@ -85,15 +85,25 @@ class PrefixQuery(SharedQuery):
         index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
         if acl_filter is not None:
             found = acl_filter.keys(self.prefix, found)
-        return index, entries_body(found, len(found), self._call.body_format)
+        return index, entries_body(found, len(found), self._call.body_format, self._is_lone_watcher(acl_filter))
+
+    def _is_lone_watcher(self, acl_filter: AclFilter | None) -> bool:
+        """Returns whether this is a blocking query whose result may differ from those of all other watchers.
+
+        One change can wake thousands of these, so each holds only one chunk of its response at a time.
+        """
+        return acl_filter is not None and bool(self._call.options.index)
 
 
-def entries_body(entries: Iterable[KVEntry], count: int, body_format: BodyFormat) -> Body:
-    """Encodes KV entries as a response body. Returns a stream for a large list, and b"" for an empty one."""
-    if count > UNSTREAMED_ENTRIES_MAX:
+def entries_body(entries: Iterable[KVEntry], count: int, body_format: BodyFormat, by_chunks: bool = False) -> Body:
+    """Encodes KV entries as a response body. Returns a stream for a large list, and b"" for an empty one.
+
+    With ``by_chunks``, a list is large as soon as it exceeds one chunk.
+    """
+    if count > (PART_ROWS if by_chunks else UNSTREAMED_ENTRIES_MAX):
         return _stream_entries(entries, body_format)
     entries = list(entries)
-    if value_bytes(entries) > UNSTREAMED_BYTES_MAX:
+    if value_bytes(entries) > (PART_BYTES if by_chunks else UNSTREAMED_BYTES_MAX):
         return _stream_entries(entries, body_format)
     return encode_list(entries, body_format) if entries else b""
 
@@ -125,20 +135,22 @@ class KeyNamesQuery(PrefixQuery):
         if acl_filter is not None:
             found = acl_filter.keys(self.prefix, found)
         cut = truncate_keys(found.lists(), self.prefix, separator_of(self._call.query))
-        names = list(chain.from_iterable(islice(cut, NAME_LISTS_PER_CHUNK)))
-        if len(found.blocks) > NAME_LISTS_PER_CHUNK:
-            return index, self._stream(names, cut)
+        lists_per_chunk = 1 if self._is_lone_watcher(acl_filter) else NAME_LISTS_PER_CHUNK
+        names = list(chain.from_iterable(islice(cut, lists_per_chunk)))
+        if len(found.blocks) > lists_per_chunk and len(found) > PART_ROWS:
+            return index, self._stream(names, cut, lists_per_chunk)
+        names += chain.from_iterable(cut)
         return index, self._encode(names) if names or not self.prefix else b""
 
     def _encode(self, names: list[bytes]) -> bytes:
         return self._call.body_format.encode(to_texts(names))
 
-    async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes]:
-        """Yields the encoded key names in chunks: first ``names``, then the lists in ``more``.
+    async def _stream(self, names: list[bytes], more: Iterator[list[bytes]], count: int) -> AsyncGenerator[bytes]:
+        """Yields the encoded key names in chunks: first ``names``, then ``count`` of the lists in ``more`` each.
 
         A chunk is empty if all of its keys, once cut at the separator, equal a name that was already sent.
         """
         yield self._encode(names)
-        while lists := list(islice(more, NAME_LISTS_PER_CHUNK)):
+        while lists := list(islice(more, count)):
             names = list(chain.from_iterable(lists))
             yield self._encode(names) if names else b""

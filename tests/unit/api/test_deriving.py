@@ -71,3 +71,17 @@ async def test_a_watcher_that_loses_its_permission_while_it_waits_for_its_turn_g
         tokens.give("some", "")
         register(server, "newer")
     assert (await watcher).json() == []
+
+
+@pytest.mark.access_control
+@pytest.mark.parametrize(("form", "count", "size"), [("recurse", 2000, 1), ("recurse", 3, 100_000), ("keys", 3000, 1)])
+async def test_a_watcher_of_a_filtered_list_of_keys_waits_for_its_turn(server, form, count, size):
+    server.api.resolver = SomeTokens(some='key_prefix "k/" { policy = "read" } key "k/0" { policy = "deny" }')
+    for number in range(count):
+        server.store.kv.set(2, b"k/%d" % number, bytes(size), 0)
+    server.store.kv.set(2, b"k/last", bytes(size), 0)
+    async with server.api.deriving:
+        watcher = asyncio.ensure_future(reply_of(server.begin("GET", f"/v1/kv/k/?{form}&index=1", token="some")))
+        await asyncio.sleep(1)
+        assert not watcher.done()
+    assert len((await watcher).json()) == count
