@@ -6,7 +6,7 @@ TTL checks are not kept. A report names only the check's ID, so nothing tells wh
 a live service would get no reports and fail, and with both services' reports a dead one would still pass.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -19,6 +19,11 @@ DISPLACED_PREFIX = "_displaced:"
 def displaced_id(check: CheckDefinition) -> str:
     """Returns the ID under which a check runs on after it has lost its own."""
     return f"{DISPLACED_PREFIX}{check.service_id}:{check.check_id}"
+
+
+def are_displaced(checks: Iterable[LocalCheck]) -> list[str]:
+    """Returns the IDs of those of the given checks that have lost their own."""
+    return [check.record.check_id for check in checks if check.record.check_id.startswith(DISPLACED_PREFIX)]
 
 
 def with_own_ids(checks: Sequence[CheckDefinition]) -> list[CheckDefinition]:

@@ -55,6 +55,15 @@ async def test_only_the_live_service_is_offered_also_after_repeated_registration
     assert owners(agent) == {f"_displaced:{names[0]}:health": names[0], second_id: names[1]}
 
 
+async def test_a_service_that_is_registered_with_another_check_loses_its_displaced_one(agent):
+    await with_service(agent, "live")
+    await with_service(agent, "dead")
+    turn(agent, "live", CRITICAL)
+    await with_service(agent, "live", "own")
+    assert await agent.start() == {"live"}
+    assert owners(agent) == {"own": "live", "health": "dead"}
+
+
 async def test_a_service_that_takes_its_id_back_keeps_its_own_status(agent):
     await with_service(agent, "live")
     await with_service(agent, "dead")
