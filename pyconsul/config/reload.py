@@ -26,7 +26,10 @@ def reloaded(running: RuntimeConfig, wanted: RuntimeConfig) -> tuple[RuntimeConf
     if not (fields := [name for name in names if getattr(config, name) != getattr(wanted, name)]):
         return config, []  # A key may have been written in another way, or with its default.
     old, new = running.fixed_keys, wanted.fixed_keys
-    return config, sorted(key for key in {*old, *new} if old.get(key) != new.get(key)) or fields
+    changed = sorted(key for key in {*old, *new} if old.get(key) != new.get(key))
+    defaults = {path: key.default for path, key in leaves(CONFIG.keys)}
+    differing = [key for key in changed if old.get(key, defaults[key]) != new.get(key, defaults[key])]
+    return config, differing or changed or fields
 
 
 def _merged[Section: msgspec.Struct](old: Section, new: Section, fixed: list[str]) -> Section:

@@ -39,7 +39,7 @@ OLD_VERSIONS_ALLOWED = ":@SECLEVEL=0"
 
 def incoming_context(part: TlsProtocolConfig) -> ssl.SSLContext:
     """Creates the server-side TLS context for incoming connections. Raises ConfigError."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = pem.AnchoredContext(ssl.PROTOCOL_TLS_SERVER)
     # TLS 1.3 session tickets are disabled: hardly any client resumes a session, and each ticket costs a tenth of a
     # handshake. Sessions of older TLS versions can still be resumed.
     context.num_tickets = 0
@@ -55,7 +55,7 @@ def outgoing_context(part: TlsProtocolConfig) -> ssl.SSLContext:
 
     The context verifies the server's certificate if ``verify_outgoing`` is set. It does not verify the host name.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = pem.AnchoredContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     _configure(context, part)
     if part.verify_outgoing:
@@ -67,7 +67,7 @@ def outgoing_context(part: TlsProtocolConfig) -> ssl.SSLContext:
 
 def check_files(part: TlsProtocolConfig) -> None:
     """Checks that the certificates can be loaded, even if nothing uses them yet. Raises ConfigError."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = pem.AnchoredContext(ssl.PROTOCOL_TLS_SERVER)
     _configure(context, part)
     if part.ca_file or part.ca_path:
         _load_ca_certificates(context, part)
@@ -77,7 +77,7 @@ def ca_certificates(part: TlsProtocolConfig) -> list[str]:
     """Returns the configured CA certificates as PEM strings. Raises ConfigError if they cannot be loaded."""
     if not (part.ca_file or part.ca_path):
         return []
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = pem.AnchoredContext(ssl.PROTOCOL_TLS_SERVER)
     _load_ca_certificates(context, part)
     return list(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True)))
 
@@ -114,12 +114,12 @@ def _load_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) ->
         raise ConfigError(f"Failed to load cert/key pair: {error}") from error
 
 
-def _load_ca_certificates(context: ssl.SSLContext, part: TlsProtocolConfig) -> None:
+def _load_ca_certificates(context: pem.AnchoredContext, part: TlsProtocolConfig) -> None:
     # Any configured CA is a trust anchor, even an intermediate one.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     for file in ca_files(part):
         try:
-            pem.load_ca_file(context, str(file))
+            context.anchors |= frozenset(pem.load_ca_file(context, str(file)))
         except ConfigError as error:
             raise ConfigError(f"Error loading CA File: {error}") from error
         except OSError as error:

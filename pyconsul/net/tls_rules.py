@@ -3,6 +3,8 @@
 import ssl
 from functools import cached_property
 
+from pyconsul.system.pem import AnchoredContext
+
 REDIAL_SECONDS = 5.0
 """How long an agent may take to replace a connection that new TLS settings do not allow."""
 
@@ -13,7 +15,7 @@ class TlsRules:
     def __init__(self, context: ssl.SSLContext) -> None:
         self._context = context
         self._removed: dict[ssl.SSLContext, set[bytes]] = {}
-        """For each former context, the CAs (DER) that only it trusts."""
+        """For each former context, the certificates (DER) that only it trusts."""
 
     @cached_property
     def _ciphers(self) -> set[str]:
@@ -30,11 +32,15 @@ class TlsRules:
         if ssl.CERT_NONE in (old.verify_mode, new.verify_mode):
             return new.verify_mode == ssl.CERT_NONE
         if old not in self._removed:
-            self._removed[old] = {*old.get_ca_certs(binary_form=True)} - {*new.get_ca_certs(binary_form=True)}
+            self._removed[old] = _trusted_by(old) - _trusted_by(new)
         if not self._removed[old]:
             return True
         root = root_of(session)  # A resumed session does not tell its root, which may be one of those removed.
         return bool(root) and root not in self._removed[old]
+
+
+def _trusted_by(context: ssl.SSLContext) -> set[bytes]:
+    return {*context.get_ca_certs(binary_form=True), *(context.anchors if isinstance(context, AnchoredContext) else ())}
 
 
 def root_of(session: ssl.SSLObject | None) -> bytes:

@@ -18,6 +18,8 @@ MEDIA_TYPE = "text/event-stream"
 HEAD = EVENT_STREAM_HEAD + b"Cache-Control: no-cache\r\nX-Accel-Buffering: no\r\n"
 """The response headers of a stream. ``X-Accel-Buffering`` keeps nginx from buffering the events."""
 
+FORGET_POSITION = b"id: 0\n\n"
+"""Makes the client ask for a new snapshot when it reconnects, since another token may see other keys."""
 BOUNDARY = b"\n\n"
 """The separator that ends each event, and occurs nowhere else in a stream."""
 RETRY_MS, RESUME_MS = 1000, 250

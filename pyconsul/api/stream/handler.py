@@ -98,6 +98,9 @@ class ChangeStream:
         """Returns the memory that is taken by the write that is being sent, unless other streams share it."""
         return self._subscription.private_bytes if self._rest else 0
 
+    def last_words(self) -> bytes:
+        return b"" if self._rest else events.FORGET_POSITION  # Nothing can follow a part of an event.
+
     def stop(self) -> None:
         self._is_stopping = True
         if self._stream.ending is None and self._due:
@@ -164,8 +167,9 @@ async def stream(call: Call) -> StreamedResponse:
         await call.read(ReadMode.CONSISTENT)  # The client's previous server may have been ahead of this server.
     changes = ChangeStream(call, index)
     return StreamedResponse(
-        head=events.HEAD, pieces=changes.pieces(), hurry=changes.stop, held_bytes=changes.held_bytes
-    )
+        head=events.HEAD, pieces=changes.pieces(), hurry=changes.stop, held_bytes=changes.held_bytes,
+        last_words=changes.last_words,
+    )  # fmt: skip
 
 
 class StreamRead(Read):

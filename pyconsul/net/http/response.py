@@ -123,12 +123,14 @@ class StreamedResponse(Response, eq=False, kw_only=True):
     JSON lists, which are joined into one, or a single JSON value. ``size`` is the length of the whole body, or None if
     unknown. ``hurry`` is set only for an endless body, and is called to end it when the server stops.
     ``held_bytes`` returns how much ``pieces`` has encoded for this response alone and not yet yielded.
+    ``last_words`` returns what to send after the pieces so far, if the body is cut off because its token has changed.
     """
 
     pieces: AsyncGenerator[bytes]
     size: int | None = None
     hurry: Callable[[], None] | None = None
     held_bytes: Callable[[], int] | None = None
+    last_words: Callable[[], bytes] = bytes
 
 
 Answer = Union[Response, Deferred]  # noqa: UP007

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul import AsyncClient
 from pyconsul.net import dial, listener
 from tests.kit.virtual_time import poll, until
 from tests.process.reloads.kit import DENIED, READER, ROOT, Host, with_certificate
@@ -73,6 +74,23 @@ async def test_a_configured_watch_gets_nothing_more_for_a_former_default_token(h
     assert seen.read_text() == "null\n"
 
 
+@pytest.mark.parametrize("at_client", [False, True])
+async def test_a_view_without_a_token_gets_the_keys_of_the_new_default_token(hosts, at_client):
+    server, client = hosts
+    host, settings = client if at_client else server, {"acl.tokens.agent": ROOT}
+    async with server.running(settings), client.running(settings):
+        for key, secret in (("a", READER), ("b", DENIED)):
+            await server.ask("PUT", "/v1/acl/policy", {"Name": key, "Rules": f'key "{key}" {{ policy = "deny" }}'})
+            await server.ask("PUT", "/v1/acl/token", {"SecretID": secret, "Policies": [{"Name": key}]})
+        for key in "ab":
+            await server.ask("PUT", f"/v1/kv/{key}", "value")
+        await host.reload(settings | {"acl.tokens.default": READER})
+        async with AsyncClient(f"{host.address}:8500") as library, library.kv_view("") as view:
+            assert list(view.value) == ["b"]
+            await host.reload(settings | {"acl.tokens.default": DENIED})
+            await until(lambda: list(view.value) == ["a"], "the keys of the new token")
+
+
 async def test_a_stream_of_a_replaced_recovery_token_ends(hosts):
     server, _ = hosts
     async with server.running({"acl.tokens.agent_recovery": "old"}):
@@ -116,6 +134,18 @@ async def test_an_https_client_without_a_certificate_is_closed_once_one_is_requi
             assert not await connection.is_served()
 
 
+async def test_an_https_client_is_closed_once_its_own_certificate_is_no_longer_in_the_ca_file(hosts):
+    server, _ = hosts
+    settings = with_certificate("first") | {"tls.https.verify_incoming": True, "tls.https.ca_file": "second.pem"}
+    async with server.running(settings):
+        with ExitStack() as stack:
+            connection = await server.connect(stack, "second")
+            await server.reload(settings)
+            assert await connection.is_served()
+            await server.reload(settings | {"tls.https.ca_file": "first.pem"})
+            assert not await connection.is_served()
+
+
 async def test_a_reload_that_changes_nothing_closes_no_connection_and_wakes_no_watcher(hosts):
     server, client = hosts
     common = {"acl.tokens.default": ROOT, "services": [{"name": "web", "check": {"ttl": "1h"}}], **VERIFYING}
@@ -146,7 +176,7 @@ async def test_the_response_to_a_reload_names_each_key_that_needs_a_restart(host
     fixed = {f"gossip_{pool}.{name}": 7 for pool in ("lan", "wan") for name in ("gossip_nodes", "suspicion_mult")}
     fixed |= {f"ports.{name}": 7000 + at for at, name in enumerate(("http", "dns", "server", "serf_lan", "serf_wan"))}
     async with server.running({}):
-        await server.reload(fixed)
+        await server.reload(fixed | {"datacenter": "dc1"})  # That is the default.
         warnings = (await server.request("PUT", "/v1/agent/reload")).info.warnings
     assert [key for each in warnings for key in each.partition(": ")[2].split(", ")] == sorted(fixed)
     logged = [each.pairs["setting"] for each in caplog.records if each.message.endswith("after a restart")]
