@@ -10,6 +10,7 @@ OF_DAEMONS = (
     "gc",  # weakref imports gc when the interpreter exits.
     "pyconsul.client.aio",
     "pyconsul.client.http.tls",
+    "pyconsul.codec.url",
     "pyconsul.config.getifaddrs",
     "pyconsul.net.proxy",
     "pyconsul.system.text_files",
