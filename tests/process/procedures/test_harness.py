@@ -158,6 +158,7 @@ def test_the_background_client_fails_a_step_if_its_check_updates_do_not_reach_th
         token = new_token(client, "web", RULES)
         with pytest.raises(AssertionError, match=f"{CHECK}.*DNS does not show"), Bystander(client, page, token) as each:
             [policy] = call_api(client, "GET", "/v1/acl/token/self", token=token)["Policies"]
+            call_api(client, "PUT", "/v1/agent/token/agent", {"Token": token})  # Or the agent would use its own.
             reading = {"Name": "web", "Rules": RULES.replace("write", "read", 1)}
             call_api(client, "PUT", f"/v1/acl/policy/{policy['ID']}", reading)
             monkeypatch.setattr("tests.process.procedures.bystander.RECOVERY_SECONDS_MAX", 10)
