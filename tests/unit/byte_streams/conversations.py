@@ -46,6 +46,8 @@ from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.http.protocol import HttpProtocol
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import StreamedResponse
 from pyconsul.net.http.server import HttpServer
 from pyconsul.net.listener import SWEEP_SECONDS, Listener
 from pyconsul.net.outbound import connect
@@ -368,7 +370,9 @@ async def change_stream_to_the_async_client(link: Link, text: bytes) -> None:
 @conversation
 async def change_stream_through_a_client_agent(link: Link, text: bytes) -> None:
     events = b"data: %b\n\n" % text * 2
-    relayed = [chunk async for chunk in event_relay._with_end(arriving(link.split(events), NoLeaderError()))]
+    response = StreamedResponse(pieces=arriving(link.split(events), NoLeaderError()))
+    relay = event_relay.EventRelay(Request(b"GET", b"/v1/stream", {}, b"", 0))
+    relayed = [chunk async for chunk in relay.relayed(response).pieces]
     assert b"".join(relayed[:-1]) == events
     assert b"event: end" in relayed[-1]
 
