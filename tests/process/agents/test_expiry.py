@@ -18,6 +18,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -235,8 +236,12 @@ def query_cache(site: ShiftedAgents, name: str):
     yield 0
 
     def execute() -> tuple[str, int]:
-        answer = site.server.request("GET", f"/v1/query/{query}/execute?cached")
-        return answer.headers["x-cache"], len(answer.json()["Nodes"])
+        """Allows a higher age than the cache does."""
+        headers = {"Cache-Control": f"max-age={int(9 * DAY)}", "X-Consul-Token": site.server.token}
+        with closing(HTTPConnection(site.server.address, 8500, timeout=15)) as connection:
+            connection.request("GET", f"/v1/query/{query}/execute?cached", headers=headers)
+            answer = connection.getresponse()
+            return answer.headers["X-Cache"], len(json.load(answer)["Nodes"])
 
     assert execute() == ("MISS", 0)
     instance = {"Node": name, "Address": "10.0.0.1", "Service": {"Service": name}}
