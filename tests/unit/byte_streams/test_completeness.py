@@ -36,7 +36,7 @@ EXEMPT = {
         server/secondary/config_entry_replication:_unpacked
         state/archive/config_entry_records:config_entry_from_record""",
     "leaves the framing to a buffered reader of the standard library": """
-        agent/auto_join/exec:output_of agent/auto_join/lookup:_results_of_process
+        agent/auto_join/exec:output_of agent/auto_join/lookup:_results_of_process inputs:_read_within
         keys/sources:_keys_of server/backups/restore_spool:RestoreSpool._read_batch""",
     "only calls a reader that is in a conversation": """
         gossip/pool/exchanges:Exchanges._exchange gossip/pool/exchanges:Exchanges.serve snapshot_file:_records
