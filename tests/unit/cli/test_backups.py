@@ -1,6 +1,8 @@
 """``pyconsul snapshot agent`` and ``snapshot drill``: which snapshots are kept, in a folder and in a bucket."""
 
+import base64
 import errno
+import hashlib
 import os
 import socket
 import ssl
@@ -239,7 +241,10 @@ def test_an_s3_host_in_either_spelling_of_no_proxy_is_reached_directly(
 
 
 class PlainStore(BaseHTTPRequestHandler):
-    """Refuses bodies with checksums behind them, as several stores do that call themselves compatible with S3."""
+    """Refuses bodies with checksums behind them, as several stores do that call themselves compatible with S3.
+
+    Like a bucket with Object Lock, it also refuses an upload without ``Content-MD5``.
+    """
 
     protocol_version = "HTTP/1.1"
     kept: ClassVar[dict[str, bytes]] = {}
@@ -255,6 +260,8 @@ class PlainStore(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         if "aws-chunked" in self.headers.get("Content-Encoding", ""):
             self.say(501, b"<Error><Code>NotImplemented</Code></Error>")
+        elif self.headers["Content-MD5"] != base64.b64encode(hashlib.md5(body).digest()).decode():
+            self.say(400, b"<Error><Code>InvalidRequest</Code></Error>")
         else:
             self.kept[self.path] = body
             self.say(200, b"")
@@ -275,7 +282,7 @@ class PlainStore(BaseHTTPRequestHandler):
 
 
 @pytest.mark.parametrize("by_flag", [True, False], ids=["named by the flag", "named in a profile"])
-def test_uploads_work_with_an_s3_store_that_refuses_chunked_checksums(
+def test_uploads_work_with_an_s3_store_that_refuses_chunked_checksums_and_requires_md5(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, by_flag: bool
 ) -> None:
     pytest.importorskip("boto3")
