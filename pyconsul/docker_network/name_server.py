@@ -12,9 +12,11 @@ if the administrator has chosen servers in daemon.json.
 
 import asyncio
 import logging
+from bisect import bisect
 from collections.abc import Callable
 from functools import partial
 from ipaddress import ip_address
+from itertools import accumulate
 
 from pyconsul.dns import wire
 from pyconsul.dns.names import reversed_address
@@ -27,12 +29,6 @@ from pyconsul.system.tasks import Tasks
 ADDRESS = "169.254.53.53"
 PORT = 53
 TTL_SECONDS = 5
-ANSWERS_MAX = 15
-"""The most records in a response.
-
-This many fit into the 512 bytes that every client accepts, unless the name is long.
-"""
-
 PAUSES, PAUSE_SECONDS = 50, 0.02
 """How many times, and for how long each, a response is delayed while the client's network priorities are unknown."""
 
@@ -114,15 +110,15 @@ class NameServer:
             return []
 
     def _authoritative_answer(self, question: wire.Question, records: list[wire.Record], over_tcp: bool) -> bytes:
+        """Returns the records in random order. If they do not all fit, the answer says so, and has those that do."""
         wanted = [record for record in records if question.type in (record.type, wire.ANY)]
-        chosen = self._random.sample(wanted, min(len(wanted), ANSWERS_MAX))
+        self._random.shuffle(wanted)
         size_max = wire.MESSAGE_MAX if over_tcp else max(question.payload or 0, wire.PLAIN_MAX)
-        while True:
-            writer = wire.MessageWriter(question, compress=True)
-            writer.add(chosen)
-            if len(answer := writer.end(wire.AUTHORITATIVE)) <= size_max:
-                return answer
-            chosen.pop()
+        room = size_max - len(wire.write_rcode(question, wire.NOERROR))
+        count = bisect(list(accumulate(wire.MessageWriter(question, compress=True).add(wanted))), room)
+        writer = wire.MessageWriter(question, compress=True)
+        writer.add(wanted[:count])
+        return writer.end(wire.AUTHORITATIVE | (wire.TRUNCATED if count < len(wanted) else 0))
 
     async def _forward(
         self, resolver: AgentResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send

@@ -3,7 +3,7 @@
 from tests.sim.overlay_machine import Machine
 from tests.sim.overlay_maintenance import ON_CONTAINERS, OUTAGES, SUBNETS, Maintenance
 
-KINDS = (*ON_CONTAINERS * 3, *OUTAGES, "plugin", "plugin", "prune", "prune", "clone", "wait")
+KINDS = (*ON_CONTAINERS * 3, *OUTAGES, "crash and outage", "plugin", "plugin", "prune", "prune", "clone", "wait")
 
 
 class Churn(Maintenance):
@@ -54,6 +54,12 @@ class Churn(Maintenance):
             host.begin(host.stop_engine())
         elif kind == "agent":
             host.stop_agent()
+        elif kind == "crash and outage":
+            for container in self.random.sample(containers, min(2, len(containers))):
+                host.begin(
+                    self.random.choice((host.crash_container, host.crash_container, host.start_container))(container)
+                )
+            host.begin(self.lose_agent(host))
         elif kind == "power cut":
             host.cut_power()
         elif kind == "clone":
@@ -76,4 +82,11 @@ class Churn(Maintenance):
         elif (container := self.random.choice(containers)).state == "stopped" and kind == "remove":
             container.networks = {}
         else:
-            host.begin((host.stop_container if kind == "stop" else host.restart_container)(container))
+            actions = {"stop": host.stop_container, "crash": host.crash_container}
+            host.begin(actions.get(kind, host.restart_container)(container))
+
+    async def lose_agent(self, host: Machine) -> None:
+        """At some moment of a crash, and while a reconciliation runs."""
+        host.notice()
+        await self.runtime.sleep(self.random.random() * 0.15)
+        host.stop_agent()

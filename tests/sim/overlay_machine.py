@@ -30,6 +30,8 @@ class LocalContainer:
     restarts: bool = False
     state: Literal["stopped", "busy", "running"] = "stopped"
     starts: int = 0
+    former_addresses: set[str] | None = None
+    """Those that it had at its crash, while its restart policy is starting it."""
 
     @property
     def sandbox(self) -> str:
@@ -162,6 +164,23 @@ class Machine(Host):
         await self.stop_container(container)
         await self.start_container(container)
 
+    async def crash_container(self, container: LocalContainer) -> None:
+        """Its restart policy tries once to start it again."""
+        if container.state == "running":
+            before = set(self.addresses(container))
+            await self._leave(container)
+            await self._delay()
+            if container.state == "stopped":
+                container.former_addresses = before
+                try:
+                    await self.start_container(container)
+                finally:
+                    container.former_addresses = None
+
+    def restarted_container(self, network: EngineNetwork) -> str:
+        busy = [one for one in self.containers if one.state == "busy" and network.shared.name in one.networks]
+        return f"id-{busy[0].names[0]}" if len(busy) == 1 and busy[0].former_addresses is not None else ""
+
     async def connect(self, container: LocalContainer, name: str) -> None:
         if container.state == "busy" or not container.networks or name in container.networks:
             return
@@ -180,13 +199,13 @@ class Machine(Host):
         if network is None or container.networks[name] not in (0, network.id):
             raise EngineError("network not found")
         vni, fixed, before = network.shared.vni, container.fixed.get(name, ""), self.runtime.view()
-        addresses = [await self._alive(self.controller.add_endpoint(vni, fixed))]
+        addresses = [await self._request_address(container, vni, fixed)]
         if vni not in before.networks:
             seen["kept network shared"] += 1
         elif fixed in before.endpoints[vni].by_address and not self.engine_answers:
             seen["stale record reused"] += 1
         if network.shared.subnet6:
-            addresses.append(await self._alive(self.controller.add_endpoint(vni, is_ipv6=True)))
+            addresses.append(await self._request_address(container, vni, is_ipv6=True))
         await self._delay()
         try:
             if not network.is_known:
@@ -200,6 +219,16 @@ class Machine(Host):
         container.networks[name] = network.id
         seen["interface"] += 1
         self.notice()
+
+    async def _request_address(
+        self, container: LocalContainer, vni: int, fixed: str = "", is_ipv6: bool = False
+    ) -> str:
+        store, commits = self.store, self.store.commits
+        address = await self._alive(self.controller.add_endpoint(vni, fixed, is_ipv6))
+        if store.commits == commits:
+            assert address in (container.former_addresses or ()), "a container has got the address of a crashed one"
+            self.runtime.seen["restarted without the store"] += 1
+        return address
 
     async def _leave(self, container: LocalContainer) -> None:
         container.state, addresses = "busy", self.addresses(container)

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Coroutine
 from copy import deepcopy
 
+from pyconsul.docker_network.overlay.controller import Controller
 from tests.sim.overlay_cluster import Runtime
 from tests.sim.overlay_machine import LocalContainer, Machine
 from tests.sim.overlay_run import ACTIONS, ROUNDS_MAX, Run
@@ -12,7 +13,7 @@ from tests.sim.runtime import Violation
 SUBNETS = {"front": ("10.77.0.0/24", ""), "back": ("10.77.1.0/24", "fd00:5::/64")}
 """The first of the pool, which a network without a subnet gets if they are free."""
 CONTAINERS_MAX = 6
-ON_CONTAINERS = ("run", "run", "stop", "stop", "start", "start", "restart", "remove", "connect", "duplicate")
+ON_CONTAINERS = ("run", "run", "stop", "stop", "start", "start", "restart", "crash", "remove", "connect", "duplicate")
 ON_NETWORKS = ("prune", "prune", "create")
 OUTAGES = ("agent", "plugin", "live-restore", "engine", "engine crash", "reboot", "power cut")
 OTHERS = ("reboot all", "stop all and prune", "clone", "wait")
@@ -37,6 +38,8 @@ class Maintenance(Run):
         self.changed: set[LocalContainer] = set()
         self.pruned: set[tuple[Machine, str]] = set()
         self.down: Machine | None = None
+        self.before_outage: Controller | None = None
+        """The controller that the host ``down`` had when its outage began."""
         self.log: list[str] = []
         self._checked = (0, 0)
 
@@ -116,6 +119,12 @@ class Maintenance(Run):
             self.running.discard(container)
             self.do(host.stop_container(container))
             container.networks = container.networks if kind == "stop" else {}
+        elif kind == "crash" and container in self.running:
+            # During an outage, only a plugin that has seen the container run can give it its address again.
+            if host is self.down and not (host.has_plugin and host.controller is self.before_outage):
+                self.running.discard(container)
+            self.do(host.crash_container(container))
+            assert container not in self.running or host.addresses(container) == before
         elif host is self.down:
             self.running.discard(container)
             self.do(host.restart_container(container))
@@ -154,6 +163,7 @@ class Maintenance(Run):
         """Users go on meanwhile."""
         self.down, ended = host, [] if kind in ("agent", "plugin", "live-restore") else host.running()
         self.running -= set(ended)
+        self.before_outage = host.controller
         self.changed |= set(ended) if kind == "engine crash" else set()  # their records stay, and the plugin answers
         if kind in ("engine", "reboot"):
             self.do(host.stop_engine())
@@ -162,9 +172,11 @@ class Maintenance(Run):
         elif kind != "engine":
             {"agent": host.stop_agent, "plugin": host.stop_plugin}.get(kind, host.cut_power)()
         self.do()
+        if kind == "agent" and host.running():
+            self.act_on(host, "crash")
         for _ in range(self.random.randrange(5)):
             other = self.random.choice([one for one in self.hosts if one.engine_answers])
-            if other is host and host.has_plugin:
+            if other is host and host.has_plugin and self.random.random() < 0.5:
                 host.kill_plugin()
             self.act_on(other, self.random.choice(ON_CONTAINERS + ON_NETWORKS * 2 * (other is not host)))
         self.log.append(f"{host.name}: back")

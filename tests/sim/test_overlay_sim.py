@@ -47,6 +47,7 @@ def test_container_network_and_host_operations_give_the_same_results_as_a_model_
 ) -> None:
     seen = Maintenance.run_seeds(first_seed() + block * MAINTENANCE_SEEDS, MAINTENANCE_SEEDS)
     assert {"kept network shared", "reconnected", "stale record reused", "address kept", "duplicate"} <= set(seen), seen
+    assert "restarted without the store" in seen
     assert {"first instruction in two networks", "resolved by pings", "no quorum", "HostConflictError"} <= set(seen), (
         seen
     )
@@ -56,6 +57,7 @@ def test_container_network_and_host_operations_give_the_same_results_as_a_model_
 def test_concurrent_maintenance_under_faults_never_gives_two_containers_one_address(block: int) -> None:
     seen = Churn.run_seeds(first_seed() + block * MAINTENANCE_SEEDS, MAINTENANCE_SEEDS)
     assert {"not attached", "stale record reused", "AddressInUseError", "HostConflictError"} <= set(seen), seen
+    assert "restarted without the store" in seen
 
 
 @pytest.mark.parametrize("block", BLOCKS)

@@ -70,6 +70,26 @@ def test_only_the_waiting_sockets_of_the_containers_namespace_are_found(containe
     assert Path("/proc/thread-self/ns/net").readlink() == before
 
 
+@pytest.mark.parametrize(("protocol", "kind"), [("tcp", "SOCK_STREAM"), ("udp", "SOCK_DGRAM")])
+@pytest.mark.parametrize(("is_ipv6_only", "address"), [(1, "::"), (0, "0.0.0.0")])
+def test_a_socket_on_all_ipv6_addresses_counts_for_ipv4_unless_it_is_ipv6_only(
+    container, protocol, kind, is_ipv6_only, address
+):
+    execute(container, f"a = socket(AF_INET6, {kind}); a.setsockopt(IPPROTO_IPV6, IPV6_V6ONLY, {is_ipv6_only})")
+    execute(container, "a.bind(('::', 80)); a.type == SOCK_STREAM and a.listen()")
+    assert listeners(container.pid, [port := ContainerPort(80, protocol)]) == {port: {address}}
+
+
+def test_ports_are_found_on_a_kernel_without_proc_thread_self(container, monkeypatch):
+    def open_on_linux_3_10(path, *arguments, original=Path.open):
+        return original(Path(str(path).replace("thread-self", "missing")), *arguments)
+
+    execute(container, "server = create_server(('', 80))")
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "open", open_on_linux_3_10)
+        assert listeners(container.pid, [port := ContainerPort(80, "tcp")]) == {port: {"0.0.0.0"}}
+
+
 def test_an_opened_port_is_seen_at_once_a_closed_one_within_seconds_and_a_zombie_has_ended(container):
     kernel = KernelObserver(clock := MovableClock())
     process = kernel.identify(container.pid)

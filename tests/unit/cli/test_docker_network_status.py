@@ -39,8 +39,8 @@ def status(run, monkeypatch):
     monkeypatch.setattr(docker_network_status, "is_dns_configured", lambda root: True)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
 
-    def run_status(networks, containers=(), requests=()):
-        values = {NETWORKS: Networks(networks)}
+    def run_status(networks, containers=(), requests=(), values=(), flags=()):
+        values = {NETWORKS: Networks(networks), **dict(values)}
         for one, name in zip(networks, containers, strict=False):
             endpoint = ContainerEndpoint(f"host-{name}", name, [name])
             values[f"{ENDPOINTS}{one.vni}"] = Endpoints(by_address={f"10.77.{one.vni}.2": endpoint})
@@ -54,7 +54,7 @@ def status(run, monkeypatch):
                     assert connection.getresponse().status == 200
             with Client(address) as client, client.session() as session:
                 assert session.put(f"{HOSTS}docker1", msgspec.json.encode(Host("192.0.2.1")))
-                code, out, _ = run("docker-network", "status", environ=environ)
+                code, out, _ = run("docker-network", "status", *flags, environ=environ)
         return code, out.strip().split("\n\n")[1:]
 
     return run_status
@@ -125,4 +125,24 @@ def test_the_services_of_containers_are_listed_with_their_ids_and_the_reason_of_
         "admin    c:admin  host     (this host):80  critical: Service Maintenance Mode: new disk",
         "web      a:web    prod     10.77.0.3:80    critical: The container is paused",
         "web      b:web    prod     10.77.0.2:80    passing",
+    ]
+
+
+def test_the_containers_of_all_hosts_are_listed_on_request_with_their_addresses_and_aliases(status):
+    web, db = (
+        ContainerEndpoint("docker2", "0a1", ["web-1", "0a1", "web", "www"]),
+        ContainerEndpoint("docker1", "0b2", ["db"]),
+    )
+    front = {"10.77.1.2": web, "fd00::2": web, "10.77.1.3": ContainerEndpoint("docker3")}
+    values = {
+        f"{ENDPOINTS}1": Endpoints("", front),
+        f"{ENDPOINTS}2": Endpoints("", {"10.77.2.2": web, "10.77.2.3": db}),
+    }
+    _, (_, table, *_) = status([network(1, "front"), network(2, "back")], values=values, flags=["-containers"])
+    assert table.splitlines() == [
+        "Container   Host     Network  Address            Other names",
+        "(starting)  docker3  front    10.77.1.3          -",
+        "db          docker1  back     10.77.2.3          -",
+        "web-1       docker2  back     10.77.2.2          web, www",
+        "web-1       docker2  front    10.77.1.2 fd00::2  web, www",
     ]

@@ -12,7 +12,7 @@ import dns.rrset
 import pytest
 
 from pyconsul.dns.server import DnsListener
-from pyconsul.docker_network import agent_resolver, host_resolver
+from pyconsul.docker_network import agent_answers, agent_resolver, host_resolver
 from pyconsul.docker_network.agent_resolver import PATIENCE_SECONDS, AgentResolver, DnsInterface
 from pyconsul.docker_network.host_resolver import TIMEOUT_SECONDS, HostResolver
 from pyconsul.system.clock import SystemClock, seeded_random
@@ -35,7 +35,7 @@ class Server:
     def __init__(self, addresses=(), zones=()):
         self.addresses, self.zones = dict(addresses), zones
         self.root = ""
-        self.drops_soa = self.is_down = False
+        self.drops_soa = self.is_down = self.refuses = False
         self.delay_seconds = 0.0
         self.asked = []
 
@@ -47,7 +47,9 @@ class Server:
         zone = next((zone for zone in self.zones if name.endswith(f".{zone}")), "")
         soa = dns.rrset.from_text(f"{zone or self.root}.", 0, "IN", "SOA", "ns. admin. 1 1 1 1 0")
         response = dns.message.make_response(query)
-        if question.rdtype == dns.rdatatype.SOA and zone:
+        if self.refuses:
+            response.set_rcode(dns.rcode.REFUSED)
+        elif question.rdtype == dns.rdatatype.SOA and zone:
             response.answer = [soa]
         elif address := self.addresses.get(name):
             response.answer = [dns.rrset.from_text(question.name, 0, "IN", "A", address)]
@@ -175,6 +177,51 @@ async def test_query_fails_before_dockers_timeout_if_the_agent_does_not_answer(s
     site.agent.is_down = True
     assert await site.look_up(WEB) is None
     assert elapsed() == pytest.approx(TIMEOUT_SECONDS)
+
+
+@pytest.mark.parametrize("fault", ["is_down", "refuses"])
+async def test_last_answer_stands_in_for_a_failing_agent_for_a_minute(site, fault):
+    await site.look_up(WEB)
+    setattr(site.agent, fault, True)
+    assert [await site.look_up(WEB) for _ in range(20)] == [OWN_WEB] * 20
+    assert elapsed() == pytest.approx(agent_answers.PATIENCE_SECONDS if fault == "is_down" else 0)
+    assert await site.look_up(DB) is None
+    await asyncio.sleep(agent_answers.STALE_SECONDS + 1)
+    assert await site.look_up(WEB) is None
+
+
+async def test_last_answer_does_not_stand_in_for_an_agent_that_answers_in_time(site):
+    await site.look_up(WEB)
+    site.agent.is_down = True
+    await site.look_up(WEB)
+    site.agent.is_down, site.agent.delay_seconds = False, agent_answers.PATIENCE_SECONDS * 0.8
+    assert await site.look_up(DB) == OWN_DB
+    await asyncio.sleep(TIMEOUT_SECONDS)
+    del site.agent.addresses[WEB]
+    assert await site.look_up(WEB) == "NXDOMAIN"
+
+
+async def test_oldest_answer_is_forgotten_when_the_answers_take_too_much_memory(site, monkeypatch):
+    monkeypatch.setattr(agent_answers, "BYTES_MAX", 80)
+    for name in (WEB, DB, DB):
+        await site.look_up(name)
+    site.agent.is_down = True
+    assert [await site.look_up(name) for name in (WEB, DB)] == [None, OWN_DB]
+
+
+@pytest.mark.parametrize(
+    ("domain", "was_forwarded", "expected"),
+    [("consul.local", False, OWN_WEB), ("consul.local", True, None), ("corp.test", False, None)],
+)
+async def test_refusal_of_the_hosts_resolver_leads_to_the_agent_only_for_an_unforwarded_domain_under_local(
+    site, domain, was_forwarded, expected
+):
+    name, site.dns = f"web.service.{domain}", DnsInterface(site.dns.address, (domain,))
+    site.agent.addresses[name], site.first.addresses[name] = OWN_WEB, OTHER_WEB
+    if was_forwarded:
+        assert await site.look_up(name) == OTHER_WEB
+    site.first.refuses = site.second.refuses = True
+    assert await site.look_up(name) == expected
 
 
 async def test_name_of_the_greatest_length_gets_the_answer_of_the_hosts_resolver(site):

@@ -83,8 +83,17 @@ def test_local_container_shadowing_a_remote_name_in_a_preferred_network_is_repor
 def test_failed_container_start_is_a_problem_with_a_restart_policy_and_otherwise_a_note():
     refusal = "IpamDriver.RequestAddress: no leader"
     report = diagnose([container("db", error=refusal, restart="always"), container("once", error=refusal)], VIEW, IDS)
-    assert report.problems == [f"The container db could not start ({refusal}): docker start db"]
+    assert report.problems == [
+        f"The container db could not start ({refusal})",
+        "Docker does not repeat a failed start. Run `docker start db`",
+    ]
     assert report.notes == [f"The container once could not start ({refusal}): docker start once"]
+
+
+def test_one_command_starts_all_failed_containers_that_have_a_restart_policy_and_need_no_repair():
+    failed = [container(name, error="IpamDriver: no leader", restart="always") for name in ("web", "db")]
+    misfit = container("old", {"NetworkID": "0123456789ab"}, "network 0123456789ab not found", "always")
+    assert diagnose([*failed, misfit], VIEW, IDS).problems[-1].endswith("Run `docker start db web`")
 
 
 @pytest.mark.parametrize(

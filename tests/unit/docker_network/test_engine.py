@@ -1,5 +1,9 @@
 """What the helper makes of the answers of a Docker Engine."""
 
+import asyncio
+import json
+import time
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -30,12 +34,19 @@ class FakeDocker:
 
     def __init__(self) -> None:
         self.network: dict[str, Any] = {"Id": "n1", "Name": "prod", "Internal": False, "Labels": None}
-        self.network |= {"IPAM": {"Config": [{"Subnet": PROD.subnet}]}, "Containers": {"c1": ENDPOINT}}
+        self.network |= {
+            "IPAM": {"Config": [{"Subnet": PROD.subnet}], "Options": {"vni": "7"}},
+            "Containers": {"c1": ENDPOINT},
+        }
         self.container: dict[str, Any] = {"Id": "c1", "Name": "/web", "Labels": {}, "State": "running"}
         self.container |= {"HostConfig": {"NetworkMode": "prod"}, "NetworkSettings": {"Networks": {"prod": SETTINGS}}}
         self.has_container = True
         self.posted: list[tuple[str, Any]] = []
         self.events: list[bytes] = []
+        self.others: list[dict[str, Any]] = []
+        self.locked: set[str] = set()
+        """The containers whose inspection gets no answer."""
+        self.root = ""
 
     def set_state(self, state: str, is_connected: bool) -> None:
         self.network["Containers"] = {"c1": ENDPOINT} if is_connected and state == "running" else {}
@@ -48,11 +59,14 @@ class FakeDocker:
             return web.json_response({})
         if path == "/events":
             return web.Response(body=b"".join(self.events))
+        if path.split("/")[-2] in self.locked:
+            await asyncio.Event().wait()
         answers = {
+            "/info": {"DockerRootDir": self.root},
             "/version": {"Version": "28.5.2", "ApiVersion": "1.51", "MinAPIVersion": "1.24"},
             "/networks": [self.network],
             "/networks/n1": self.network,
-            "/containers/json": [self.container] * self.has_container,
+            "/containers/json": [self.container] * self.has_container + self.others,
         }
         if self.has_container:
             answers["/containers/c1/json"] = self.container | {"Config": {"Labels": self.container["Labels"]}}
@@ -75,7 +89,7 @@ def known(tmp_path: Path):
 async def engine(docker, known, tmp_path: Path):
     app = web.Application()
     app.router.add_route("*", "/{path:.*}", docker.answer)
-    runner = web.AppRunner(app)
+    runner = web.AppRunner(app, handler_cancellation=True)
     await runner.setup()
     await web.UnixSite(runner, str(tmp_path / "docker.sock")).start()
     made = DockerEngine(str(tmp_path / "docker.sock"), known)
@@ -180,3 +194,49 @@ async def test_settings_of_a_service_are_forgotten_when_it_no_longer_needs_them(
 async def test_an_event_with_a_megabyte_of_labels_arrives_whole(docker, engine) -> None:
     docker.events = [b"x" * 1_000_000 + b"\n", b"{}\n"]
     assert [line async for line in engine.events()] == [b"", *docker.events]
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(
+    ("state", "network", "locked", "expected"),
+    [
+        pytest.param("created", "prod", {"c1"}, "c1", id="alone"),
+        pytest.param("created", "prod", {"other"}, "", id="another-starts-between-two-restarts"),
+        pytest.param("created", "prod", {"c1", "other"}, "", id="another-starts-too"),
+        pytest.param("created", "n1", {"c1", "other"}, "", id="another-starts-with-the-networks-id"),
+        pytest.param("created", "bridge", {"c1", "other"}, "c1", id="another-starts-elsewhere"),
+        pytest.param("running", "bridge", {"c1", "other"}, "", id="another-is-being-connected"),
+        pytest.param("running", "prod", {"c1", "other"}, "c1", id="another-is-stopping"),
+        pytest.param("created", "prod", set(), "", id="engine-without-locks"),
+    ],
+)
+async def test_a_request_for_an_address_counts_as_a_crashed_containers_only_if_no_other_could_have_made_it(
+    docker, engine, state, network, locked, expected
+):
+    await engine.network(7)
+    docker.set_state("restarting", is_connected=True)
+    docker.others = [{"Id": "other", "State": state, "NetworkSettings": {"Networks": {network: {}}}}]
+    docker.locked = locked
+    assert await engine.restarted_container(7, {"c1"}) == expected
+    assert await engine.restarted_container(7, {"stranger"}) == ""
+
+
+@pytest.mark.parametrize("file", ["readable", "missing", "changed"])
+async def test_a_removal_by_up_is_recognised_by_the_engines_files_and_any_doubt_is_logged_and_stops_nothing(
+    docker, engine, service, tmp_path, caplog, file
+):
+    await engine.network(7)
+    await engine.restore_services(7)
+    removal = {
+        "Type": "network",
+        "Action": "destroy",
+        "timeNano": time.time_ns(),
+        "Actor": {"Attributes": {"name": "prod"}},
+    }
+    created = datetime.fromtimestamp(removal["timeNano"] / 1e9, UTC).isoformat()
+    docker.events, docker.root = [json.dumps(removal).encode()], str(tmp_path)
+    (folder := tmp_path / "containers/c1").mkdir(parents=True)
+    if file != "missing":
+        (folder / "config.v2.json").write_text(json.dumps({"Created" if file == "readable" else "Made": created}))
+    assert await engine.was_removed_by_up(7) == (file == "readable")
+    assert ("Cannot tell whether Compose" in caplog.text) == (file != "readable")

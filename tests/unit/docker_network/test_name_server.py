@@ -16,7 +16,7 @@ from pyconsul.dns.server import DnsListener
 from pyconsul.docker_network import host_resolver
 from pyconsul.docker_network.agent_resolver import AgentResolver, DnsInterface
 from pyconsul.docker_network.host_resolver import HostResolver
-from pyconsul.docker_network.name_server import ANSWERS_MAX, PAUSES, NameServer
+from pyconsul.docker_network.name_server import PAUSES, NameServer
 from pyconsul.system.clock import SystemClock, seeded_random
 
 pytestmark = pytest.mark.loopback_addresses
@@ -74,8 +74,6 @@ async def ask(address: tuple[str, int], question: bytes, over_tcp: bool = False)
         ("six", wire.A, wire.NOERROR, 1),
         ("six", wire.AAAA, wire.NOERROR, 1),
         ("other", wire.A, wire.REFUSED, 0),
-        ("all", wire.A, wire.NOERROR, ANSWERS_MAX),
-        ("all", wire.AAAA, wire.NOERROR, ANSWERS_MAX),
     ],
 )
 async def test_a_dns_answer_has_the_right_code_and_fits_into_a_datagram(
@@ -89,6 +87,24 @@ async def test_a_dns_answer_has_the_right_code_and_fits_into_a_datagram(
     assert {record.type for record in records} <= {kind}
     assert {str(ip_address(record.data)) for record in records} <= set(NAMES.get(name, []))
     assert len(answer) <= wire.PLAIN_MAX
+
+
+@pytest.mark.parametrize(
+    ("kind", "payload", "over_tcp", "count"),
+    [
+        ("A", None, True, 198),
+        ("AAAA", None, True, 198),
+        ("A", 4096, False, 198),
+        ("A", 1232, False, 75),
+        ("A", None, False, 30),
+    ],
+)
+async def test_an_answer_has_all_addresses_that_fit_and_says_if_there_are_more(kind, payload, over_tcp, count):
+    async with served() as address:
+        answer = await ask(address, dns.message.make_query("all", kind, payload=payload).to_wire(), over_tcp)
+    response = dns.message.from_wire(answer)
+    assert (len(response.answer[0]), bool(response.flags & wire.TRUNCATED)) == (count, count < 198)
+    assert over_tcp or len(answer) <= (payload or wire.PLAIN_MAX)
 
 
 @pytest.mark.parametrize(

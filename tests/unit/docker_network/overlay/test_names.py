@@ -1,6 +1,7 @@
 """What a name means depends on who asks."""
 
 import msgspec
+import pytest
 from msgspec.structs import replace
 
 from pyconsul.docker_network.overlay.allocations import Allocations
@@ -132,3 +133,16 @@ def test_a_reverse_lookup_gives_name_and_network_of_a_live_container_in_the_netw
 def test_container_not_yet_registered_can_resolve_names_in_its_network() -> None:
     assert find(1, "10.77.0.5", "db") == find(1, "10.77.0.99", "db") == ["10.77.0.3"]
     assert find(3, "10.77.0.2", "db") is None
+
+
+@pytest.mark.parametrize("name", ["tasks.www", "Tasks.WWW", "tasks.www.prod_net"])
+def test_the_prefix_tasks_lists_the_replicas_of_a_name_on_all_hosts(name):
+    assert find(1, "10.77.0.2", name) == ["10.77.0.2", "10.77.0.3"]
+
+
+@pytest.mark.parametrize("name", ["tasks.", "tasks.lost", "tasks.tasks.www", "tasks.web.test", "tasks.example.com"])
+def test_the_prefix_tasks_finds_no_dead_host_no_foreign_network_and_no_alias_with_a_dot(name):
+    prod = PROD | {"10.77.0.6": ContainerEndpoint("docker1", "eee", ["proxy", "example.com"])}
+    names = Directory(lambda _: False, view(prod=prod), LocalEndpoints(Allocations()), {})
+    assert names.find_addresses(1, "10.77.0.2", "example.com") == ["10.77.0.6"]
+    assert names.find_addresses(1, "10.77.0.2", name) is None

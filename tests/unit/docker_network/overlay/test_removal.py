@@ -1,10 +1,13 @@
 """What becomes of a shared network that a user removes on one host, or creates there a second time."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT
 from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, RULE
+from pyconsul.docker_network.overlay.lost_changes import QUIET_SECONDS
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from tests.sim.overlay_cluster import Host, Runtime
 
@@ -80,6 +83,41 @@ async def test_undone_replacements_of_two_networks_fail_one_start_and_not_that_o
     with pytest.raises(Refused, match="the network db stays"):
         await host.start(host.named("db"), "service")
     assert await host.start(host.named("front"), "service")
+
+
+@pytest.mark.parametrize("labels", [{}, {COMPOSE_PROJECT: "shop"}], ids=["by-hand", "compose"])
+@pytest.mark.parametrize("seems_removed_by_up", [False, True], ids=["by-down", "by-up"])
+async def test_a_removal_without_services_fails_one_start_if_up_seems_to_have_made_it(labels, seems_removed_by_up):
+    host = await host_with_network(labels=labels)
+    host.seems_removed_by_up = seems_removed_by_up
+    await host.remove(host.named("db"))
+    with pytest.raises(Refused, match="stays") if labels and seems_removed_by_up else nullcontext():
+        await host.start(host.named("db"), "service")
+    assert await host.start(host.named("db"), "next")
+
+
+async def test_a_restarted_engine_is_not_asked_who_has_removed_a_network():
+    host = await host_with_network(labels={COMPOSE_PROJECT: "shop"})
+    host.seems_removed_by_up = True
+    await host.remove(host.named("db"))
+    host.controller.engine_started()
+    assert await host.start(host.named("db"), "service")
+
+
+async def test_an_undone_replacement_refuses_all_services_of_one_up_although_their_starts_come_one_after_another():
+    host = await host_with_network(labels={COMPOSE_PROJECT: "shop"})
+    host.has_disconnected_services = True
+    await host.remove(host.named("db"))
+
+    async def start(number):
+        await host.runtime.sleep(number * QUIET_SECONDS / 3)
+        await host.start(host.named("db"), f"service{number}")
+
+    for number in range(8):
+        host.runtime.start(start(number))
+    host.runtime.run(lambda: None)
+    assert (host.runtime.seen["Refused"], host.named("db").running()) == (8, [])
+    assert await host.start(host.named("db"), "next")
 
 
 async def test_a_prune_after_an_undone_replacement_lets_the_next_container_start():

@@ -48,6 +48,14 @@ def inspection(labels=WEB, networks=("prod",), *, name="app", ports=None, mode="
     }
 
 
+def health(status, *exit_codes, hour="08"):
+    """The ``Health`` of a container with the results of its last probes, which by default ran after its start."""
+    return {
+        "Status": status,
+        "Log": [{"Start": f"2027-01-15T{hour}:00:30.123456789Z", "ExitCode": code} for code in exit_codes],
+    }
+
+
 def gateway_bridge(*containers):
     """Docker connects a container to it if its only way out is a shared network."""
     members = {

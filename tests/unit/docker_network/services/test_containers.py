@@ -4,7 +4,7 @@ import pytest
 
 from pyconsul.docker_network.services.core.containers import LiveContainer, signal_number
 from pyconsul.docker_network.services.core.records import STOPPING
-from tests.unit.docker_network.services.engine_answers import ON_GATEWAY, STARTED_AT, WEB, described
+from tests.unit.docker_network.services.engine_answers import ON_GATEWAY, STARTED_AT, WEB, described, health
 
 NODE = "192.0.2.1"
 PUBLISHED = {"80/tcp": ":::8081 0.0.0.0:8080"}
@@ -133,3 +133,18 @@ def test_a_port_must_be_open_where_clients_arrive_and_is_probed_only_where_the_h
     (declared, (location,), _) = container.services[0]
     live = LiveContainer(container, {declared.port: frozenset(bound.split())})
     assert (live.port_fault(declared.port, location, NODE), live.probe(declared.port, location, NODE)) == (fault, probe)
+
+
+@pytest.mark.parametrize(
+    ("state", "is_healthy"),
+    [
+        pytest.param({"Health": health("unhealthy", 1, 0)}, True, id="after-a-pause"),
+        pytest.param({"Health": health("unhealthy", 0), "Paused": True}, False, id="during-a-pause"),
+        pytest.param({"Health": health("unhealthy", 0, 1)}, False, id="last-probe-failed"),
+        pytest.param({"Health": health("unhealthy")}, False, id="never-probed"),
+        pytest.param({"Health": health("unhealthy", 0, hour="07")}, False, id="probe-of-an-earlier-run"),
+        pytest.param({"Health": health("starting", 0)}, False, id="probe-that-a-restarted-docker-had-saved"),
+    ],
+)
+def test_a_container_that_docker_does_not_call_healthy_serves_only_if_a_pause_is_the_cause(state, is_healthy):
+    assert (described(**state).fault == "") == is_healthy

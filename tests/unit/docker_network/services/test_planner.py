@@ -10,7 +10,7 @@ from pyconsul.docker_network.services.core import records
 from pyconsul.docker_network.services.core.containers import LiveContainer
 from pyconsul.docker_network.services.core.planner import AgentListing, ServicePlanner, wrong_port_problems
 from tests.kit.memory import MemoryAgent
-from tests.unit.docker_network.services.engine_answers import STARTED_AT, WEB, described
+from tests.unit.docker_network.services.engine_answers import STARTED_AT, WEB, described, health
 
 ID = "app:web"
 
@@ -127,6 +127,20 @@ async def test_a_recovering_container_gets_a_new_check_and_its_service_and_port_
     paths = [request.path for request, _ in await host.sync(live())]
     assert paths == [f"/v1/agent/check/deregister/{ID}:container", "/v1/agent/check/register"]
     assert await host.checks() == {"container": "passing", "port": "passing"}
+
+
+@pytest.mark.parametrize("accident", ["", "plugin restarts", "agent loses the service"])
+@pytest.mark.parametrize("before", ["healthy", "unhealthy", "starting"])
+async def test_a_container_that_outlives_docker_keeps_its_health_until_docker_has_probed_it(host, before, accident):
+    await host.sync(live(Health=health(before)))
+    if accident == "plugin restarts":
+        host.planner = ServicePlanner()
+    elif accident == "agent loses the service":
+        await host.agent.ask("PUT", f"/v1/agent/service/deregister/{ID}")
+    await host.sync(live(Health=health("starting")))
+    assert bool(await host.offered()) == (before == "healthy")
+    await host.sync(live(Health=health("starting"), process="200 2 boot"))
+    assert not await host.offered()
 
 
 async def test_a_new_token_registers_each_service_again_once(host):

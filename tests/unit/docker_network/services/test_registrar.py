@@ -12,14 +12,22 @@ from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.overlay.identity import Identity
 from pyconsul.docker_network.overlay.interfaces import EngineError, EngineUnreachableError
 from pyconsul.docker_network.report import Findings, Report
+from pyconsul.docker_network.saved_state import load_has_services
 from pyconsul.docker_network.services.core.containers import LiveContainer
-from pyconsul.docker_network.services.registrar import REQUESTS_MAX, ServiceRegistrar
+from pyconsul.docker_network.services.registrar import COMPARE_SECONDS, PROBE_SECONDS, REQUESTS_MAX, ServiceRegistrar
 from pyconsul.docker_network.services.watcher import ContainerWatcher
 from pyconsul.errors import RetryError
 from pyconsul.system.clock import SystemClock
 from tests.kit.memory import MemoryAgent
 from tests.kit.virtual_time import settle
-from tests.unit.docker_network.services.engine_answers import NETWORKS, STARTED_AT, WEB, gateway_bridge, inspection
+from tests.unit.docker_network.services.engine_answers import (
+    NETWORKS,
+    STARTED_AT,
+    WEB,
+    gateway_bridge,
+    health,
+    inspection,
+)
 
 pytestmark = pytest.mark.virtual_time
 
@@ -126,7 +134,9 @@ class SimulatedHost:
         await self.stop_plugin()
         self.findings = Findings(SystemClock())
         watcher = ContainerWatcher(self.docker, self.docker, self._data_dir)
-        registrar = ServiceRegistrar(watcher, self.docker, self.store, self.identity, self.findings, SystemClock())
+        registrar = ServiceRegistrar(
+            watcher, self.docker, self.store, self.identity, self.findings, SystemClock(), self._data_dir
+        )
         self._task = asyncio.create_task(registrar.run())
         await settle()
 
@@ -161,12 +171,12 @@ async def test_events_reach_the_catalog_without_waiting_for_a_timer(host):
     assert await host.offered_after(0.1) == ["a"]
 
 
-async def test_unlabelled_containers_cause_no_request_no_file_and_no_problem_even_without_an_agent(host, tmp_path):
+async def test_unlabelled_containers_cause_no_request_and_no_problem_even_without_an_agent(host):
     host.docker.asked.clear()
     host.store.is_up = False
     host.docker.run("job", {"other": "label"}), host.docker.announce("connect", "job", "network")
     await asyncio.sleep(30)
-    assert (host.docker.asked, host.findings.report(), list(tmp_path.iterdir())) == ([], Report(), [])
+    assert (host.docker.asked, host.findings.report()) == ([], Report())
 
 
 async def test_many_containers_need_few_connections_no_writes_while_idle_and_one_inspection_for_an_event(host):
@@ -270,3 +280,32 @@ async def test_a_missing_rule_is_named_for_a_living_and_for_a_dead_container_unt
     await host.agent.ask("PUT", policy, {"Name": "p", "Rules": RULE})
     assert await host.offered_after(6) == ["new"]
     assert host.findings.report() == Report()
+
+
+async def test_a_container_passes_when_its_pause_ends_and_fails_soon_after_a_failed_probe_without_an_event(host):
+    host.docker.run("app")
+    state = host.docker.containers["app"]["State"]
+    state["Health"] = health("unhealthy", 0)
+    host.docker.announce("unpause", "app")
+    assert await host.offered_after(10) == ["app"]
+    state["Health"] = health("unhealthy", 0, 1)
+    assert await host.offered_after(PROBE_SECONDS + 1.1) == []
+    host.docker.asked.clear()
+    await asyncio.sleep(10)
+    assert host.docker.asked == []
+
+
+async def test_the_saved_state_says_that_the_agent_has_services_until_the_last_one_is_known_to_be_removed(
+    host, tmp_path
+):
+    assert not load_has_services(tmp_path)
+    host.docker.run("app")
+    assert await host.offered_after(1) == ["app"]
+    host.store.is_up = False
+    host.docker.end("app")
+    await host.start_plugin()
+    await asyncio.sleep(2 * COMPARE_SECONDS)
+    assert load_has_services(tmp_path)
+    host.store.is_up = True
+    await asyncio.sleep(2 * COMPARE_SECONDS)
+    assert not load_has_services(tmp_path)
