@@ -89,8 +89,8 @@ class PluginHost:
         self.signal("helper", "TERM")
         assert self._helper.wait(20) == 0
 
-    def status(self) -> str:
-        return self.engine.run(*tutorial.console_script(), "docker-network", "status").stdout
+    def status(self, *flags: str) -> str:
+        return self.engine.run(*tutorial.console_script(), "docker-network", "status", *flags).stdout
 
     def uninstall(self) -> None:
         """There is no systemd: the helper ends before, and ``systemctl`` does nothing."""
@@ -129,6 +129,10 @@ class PluginHost:
     def shell(self, script: str) -> None:
         done = self.engine.run("sh", "-ec", script)
         assert done.returncode == 0, done.stderr
+
+    def crash(self, container: str) -> None:
+        """Kills a container's process without Docker, so that its restart policy applies."""
+        self.shell(f"kill -9 {self.docker('inspect', '--format={{.State.Pid}}', container)}")
 
     def reaches(self, container: str, name: str) -> bool:
         """From one of its containers."""

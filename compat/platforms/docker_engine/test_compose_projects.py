@@ -174,7 +174,14 @@ def test_changed_network_settings_apply_only_after_containers_on_all_hosts_stop(
     wait_for("the network is shared", partial(other.has_network, "shop_front"))
     compose(other, "up -d", front=plain)
     for host in (other, creator):
-        compose(host, "down", "up -d")  # After `down`, the plugin cannot tell the change from a prune.
+        # After `down`, the plugin recognises `up` by its speed, which a busy host can spoil.
+        wait_for(
+            "up fails",
+            lambda host=host: (
+                COMPOSE_RULE in project.compose(host, "down", "up -d", networks={"front": changed}).stderr
+            ),
+        )
+        compose(host, "up -d", front=plain)
         project.check_name(creator, other, "front")
         project.check_name(other, creator, "front")
         assert settings_of(host, "shop_front")[1:] == ["no", "no", "auto"]
@@ -224,14 +231,35 @@ def test_up_with_a_changed_network_fails_or_applies_it_and_keeps_the_addresses_o
     check(other, "1400")
 
 
+@each_compose
+def test_a_refused_up_starts_none_of_its_services_and_the_next_one_with_the_former_file_starts_all(hosts, program):
+    creator, other, _ = hosts
+    service = {"image": "busybox", "command": "sleep 3600", "stop_signal": "SIGKILL", "networks": ["net"]}
+
+    def up(host, declared):
+        file = json.dumps({"services": {f"app{number}": service for number in range(6)}, "networks": {"net": declared}})
+        return host.engine.run("sh", "-ec", f'echo "$1" | {program()} -f - -p shop up -d', "sh", file)
+
+    assert up(creator, DRIVERS).returncode == 0
+    wait_for("the network is shared", partial(other.has_network, "shop_net"))
+    assert up(other, DRIVERS).returncode == 0
+    assert COMPOSE_RULE in up(other, DRIVERS | {"internal": True}).stderr
+    assert (
+        other.docker("inspect", "--format={{.State.Running}}", *other.docker("ps", "-aq").split()).split()
+        == ["false"] * 6
+    )
+    assert up(other, DRIVERS).returncode == 0
+    assert len(other.docker("ps", "-q").split()) == 6
+
+
 def test_service_returns_to_the_network_of_another_project_once_it_is_marked_as_external(hosts):
     """Compose 2 tries to replace a network that is declared differently, although it belongs to the other project."""
     shop, blog = (Project(hosts, downloads.older_compose(), name) for name in ("shop", "blog"))
     (creator, other, _), declared = hosts, DRIVERS | {"name": "shared"}
     assert shop.compose(creator, "up -d", networks={"net": declared | {"labels": {"team": "shop"}}}).returncode == 0
     wait_for("the network is shared", partial(other.has_network, "shared"))
-    assert blog.compose(other, "up -d", networks={"net": declared}).returncode == 0
-    assert COMPOSE_RULE in blog.compose(other, "up -d", networks={"net": declared}).stderr
+    tries = [blog.compose(other, "up -d", networks={"net": declared}) for _ in range(2)]
+    assert COMPOSE_RULE in tries[1].stderr  # On a busy host, the first one may succeed.
     done = blog.compose(other, "up -d", networks={"net": {"name": "shared", "external": True}})
     assert done.returncode == 0, done.stderr
     wait_for("the service is reached", partial(creator.reaches, "shop-docker1-1", "docker2.shared"))

@@ -49,10 +49,6 @@ def expect(hosts: list[PluginHost], *passing: str) -> None:
     wait_for(f"exactly {passing} pass", lambda: instances(hosts[0], "passing") == set(passing))
 
 
-def crash(host: PluginHost, name: str) -> None:
-    host.shell(f"kill -9 {host.docker('inspect', '--format={{.State.Pid}}', name)}")
-
-
 @pytest.mark.parametrize("hosts", ["ordinary", "current"], indirect=True)
 def test_a_service_follows_health_pause_stop_and_crash_and_uninstall_removes_the_rest(hosts) -> None:
     host = hosts[1]
@@ -67,7 +63,7 @@ def test_a_service_follows_health_pause_stop_and_crash_and_uninstall_removes_the
     for _ in range(3):
         expect(hosts, *PLACES, "app")
         before = registered_process(host)
-        crash(host, "app")
+        host.crash("app")
         wait_for("the new process is registered", lambda before=before: registered_process(host) not in ("", before))
 
     expect(hosts, *PLACES, "app")
@@ -98,7 +94,7 @@ def test_services_outlast_restarts_of_the_plugin_the_agent_and_the_engine_but_no
     expect(hosts, *PLACES)
 
     host.stop_helper()
-    crash(host, "shared")
+    host.crash("shared")
     expect(hosts, "inner", "published")
     host.engine.stop()  # With live-restore, the containers run on.
     host.start_helper()
@@ -112,6 +108,21 @@ def test_services_outlast_restarts_of_the_plugin_the_agent_and_the_engine_but_no
     host.engine.config = {**CONFIG, "live-restore": False}
     host.restart("engine")
     wait_for("the services have ended with their containers", lambda: not instances(hosts[0]))
+
+
+def test_a_healthy_service_needs_no_further_probe_after_a_commit_or_a_restart_of_docker(hosts) -> None:
+    host = hosts[1]
+    health = ("--health-cmd=:", "--health-interval=1h", "--health-start-period=1m", "--health-start-interval=1s")
+    for name in ("committed", "restored"):
+        run(host, name, "--network=prod_net", *health, *SERVER)
+    expect(hosts, *PLACES, "committed", "restored")
+    host.docker("pause", "committed")
+    expect(hosts, *PLACES, "restored")
+    host.docker("unpause", "committed")
+    expect(hosts, *PLACES, "committed", "restored")
+    host.restart("engine")
+    run(host, "later", "--network=prod_net", *SERVER)
+    expect(hosts, *PLACES, "committed", "restored", "later")
 
 
 def test_no_service_passes_after_a_power_cut_even_without_the_plugin(hosts) -> None:

@@ -491,6 +491,26 @@ async def the_hosts_record_names_a_missing_network_whether_the_engine_hangs_or_f
         plugin.cancel()
 
 
+async def a_network_that_a_stopped_engine_lacks_is_a_problem_only_on_its_own_host() -> None:
+    folder = Path(tempfile.mkdtemp(dir="/run"))
+    socket_path = folder / "plugin.sock"
+
+    def is_reported() -> bool:
+        problems = asyncio.run(ask_plugin(str(socket_path))).problems if socket_path.exists() else []
+        return any(problem.startswith("The network db is missing on") for problem in problems)
+
+    with server() as consul, patch.object(daemon, "CHECK_SECONDS", 0.2):
+        await asyncio.to_thread(consul.client.kv.put, NETWORKS, json.encode(Networks([replace(PLAIN, name="db")])))
+        options = Options(
+            Settings(consul.address), "none.sock", socket_path, folder, IPv4Network("10.77.0.0/16"), False
+        )
+        running = Daemon(options)
+        plugin = asyncio.create_task(running.run())
+        await asyncio.to_thread(wait_for, "the network is missing", is_reported)
+        assert running._record().conflicts == []
+        plugin.cancel()
+
+
 needs_wireguard = pytest.mark.skipif(
     not shutil.which("wg") or not shutil.which("wireguard-go"), reason="there is no WireGuard here"
 )
@@ -512,6 +532,7 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
         the_plugin_starts_on_a_kernel_without_vxlan_and_reports_it,
         the_plugin_takes_no_record_until_its_host_has_the_address_of_the_agent,
         the_hosts_record_names_a_missing_network_whether_the_engine_hangs_or_fails_in_ever_new_words,
+        a_network_that_a_stopped_engine_lacks_is_a_problem_only_on_its_own_host,
         a_name_server_of_the_host_works_beside_ours,
         pytest.param(containers_of_all_networks_ask_the_resolver_of_the_host, marks=needs_iptables),
         without_tools_nothing_is_encrypted,

@@ -58,6 +58,17 @@ with pyconsul.Server(folder, bind=address) as server, pyconsul.Client(server.add
     client.kv["a"] = "2"
     assert client.kv["a"] == b"2"
 """
+FROZEN_MODULES = """
+from PyInstaller.building.build_main import discover_hook_directories
+from PyInstaller.config import CONF
+from PyInstaller.depend.analysis import initialize_modgraph
+
+CONF["pathex"] = []
+graph = initialize_modgraph(user_hook_dirs=discover_hook_directories())
+graph.import_hook("pyconsul")
+print(*(module.identifier for module in graph.iter_graph()))
+"""
+"""Prints the modules that PyInstaller finds. A whole build would need a Python with a shared library."""
 
 
 def run(*command: str | Path) -> str:
@@ -114,3 +125,8 @@ def test_the_client_has_its_types_and_its_extra_and_outlasts_the_server(wheels: 
     assert "pyconsul_client" not in run(python, "-c", "import pyconsul; print(pyconsul.__file__)")
     run(*PIP, "--python", python, "uninstall", "--yes", "pyconsul-server")
     run(python, "-c", "import pyconsul; pyconsul.Client(); pyconsul.AsyncClient()")
+
+
+def test_pyinstaller_finds_the_modules_of_the_client(wheels: dict[str, Path], python: Path) -> None:
+    run(*PIP, "--python", python, "install", "--no-compile", wheels["client"], "pyinstaller")
+    assert "pyconsul.client.http.client" in run(python, "-c", FROZEN_MODULES).split()
