@@ -16,8 +16,11 @@ from typing import Any
 from pyconsul.docker_network.engine_api import JOIN, EngineApi, filters
 from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT
 
-SAME_PROCESS_SECONDS = 0.025
-"""How soon after the end of a removal only the same process can create something. A new one takes 38 ms or more."""
+SAME_PROCESS_SECONDS = 0.015
+"""How soon after the end of a removal only the same process can create something.
+
+The same process usually takes 2 to 6 ms. A new one takes 20 ms or more, and through ``docker compose`` twice as long.
+"""
 BEFORE_SECONDS = 0.5
 """How long before the removal an action counts as part of the same command."""
 

@@ -221,6 +221,17 @@ async def test_a_request_for_an_address_counts_as_a_crashed_containers_only_if_n
     assert await engine.restarted_container(7, {"stranger"}) == ""
 
 
+@pytest.mark.virtual_time
+async def test_the_starting_services_of_a_network_are_its_stopped_containers_that_answer_no_inspection(docker, engine):
+    await engine.network(7)
+    docker.others = [
+        {"Id": name, "Names": [f"/{name}"], "State": "created", "NetworkSettings": {"Networks": {network: {}}}}
+        for name, network in (("starts", "prod"), ("waits", "prod"), ("elsewhere", "bridge"))
+    ]
+    docker.locked = {"c1", "starts", "elsewhere"}
+    assert await engine.starting_services([7]) == ["/starts"]
+
+
 @pytest.mark.parametrize("file", ["readable", "missing", "changed"])
 async def test_a_removal_by_up_is_recognised_by_the_engines_files_and_any_doubt_is_logged_and_stops_nothing(
     docker, engine, service, tmp_path, caplog, file

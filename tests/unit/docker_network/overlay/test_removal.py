@@ -7,7 +7,7 @@ import pytest
 from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT
 from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, RULE
-from pyconsul.docker_network.overlay.lost_changes import QUIET_SECONDS
+from pyconsul.docker_network.overlay.lost_changes import SAME_UP_SECONDS
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from tests.sim.overlay_cluster import Host, Runtime
 
@@ -104,20 +104,26 @@ async def test_a_restarted_engine_is_not_asked_who_has_removed_a_network():
     assert await host.start(host.named("db"), "service")
 
 
-async def test_an_undone_replacement_refuses_all_services_of_one_up_although_their_starts_come_one_after_another():
+@pytest.mark.parametrize(
+    ("starts", "refused"),
+    [
+        pytest.param(["a", "b", "c", "b", "a", "d"], 3, id="one-after-another"),
+        pytest.param(["a b c", "b c", "c", "a b c"], 3, id="concurrently"),
+        pytest.param(["a", "", "b"], 1, id="then-docker-run"),
+        pytest.param(["a", "later", "b"], 1, id="then-a-pause"),
+        pytest.param(["", "a"], 1, id="engine-without-locks"),
+    ],
+)
+async def test_an_undone_replacement_refuses_each_service_of_one_up_and_none_of_the_next(starts, refused):
+    """Each of the ``starts`` names the services that the engine is starting when a request for an address comes."""
     host = await host_with_network(labels={COMPOSE_PROJECT: "shop"})
     host.has_disconnected_services = True
     await host.remove(host.named("db"))
-
-    async def start(number):
-        await host.runtime.sleep(number * QUIET_SECONDS / 3)
-        await host.start(host.named("db"), f"service{number}")
-
-    for number in range(8):
-        host.runtime.start(start(number))
-    host.runtime.run(lambda: None)
-    assert (host.runtime.seen["Refused"], host.named("db").running()) == (8, [])
-    assert await host.start(host.named("db"), "next")
+    for number, starting in enumerate(starts):
+        host.starting_services = starting.split()
+        host.seconds += SAME_UP_SECONDS * (1.1 if starting == "later" else 0.9)
+        with pytest.raises(Refused) if number < refused else nullcontext():
+            await host.start(host.named("db"), f"container{number}")
 
 
 async def test_a_prune_after_an_undone_replacement_lets_the_next_container_start():
