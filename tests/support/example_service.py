@@ -13,7 +13,6 @@ from typing import NamedTuple
 import pyconsul
 from tests.kit.processes import (
     MANAGEMENT,
-    PYCONSUL,
     AddressBlock,
     acl_flags,
     agent_at,
@@ -187,19 +186,16 @@ class Nemesis:
         print(f"after {after}: a leader in {led - healed:.1f} s, all views in {time.monotonic() - healed:.1f} s")
 
 
-def shop_token(server, has_identity):
-    """Creates the example's token. With Consul's agents it needs a service identity, as the manual says.
-
-    A Consul agent that restarts in an outage can lose a policy until its next restart, but not a service identity.
-    """
+def shop_token(server):
+    """Creates the example's token."""
     call_api(server, "PUT", "/v1/acl/policy", {"Name": "shop", "Rules": RULES})
-    token = {"Policies": [{"Name": "shop"}], "ServiceIdentities": [{"ServiceName": "shop"}] if has_identity else []}
+    token = {"Policies": [{"Name": "shop"}]}
     return call_api(server, "PUT", "/v1/acl/token", token)["SecretID"]
 
 
 @contextmanager
-def three_copies(folder, program=PYCONSUL):
-    """``program``: of all agents. The first copy knows only its own agent, the others fail over to the servers."""
+def three_copies(folder):
+    """The first copy knows only its own agent, the others fail over to the servers."""
     with ExitStack() as stack:
         block = stack.enter_context(AddressBlock())
         flags = [*acl_flags(), "-hcl=performance { raft_multiplier = 2 }", "-retry-interval=1s"]
@@ -208,7 +204,7 @@ def three_copies(folder, program=PYCONSUL):
         def agent(number, *more):
             node_id = f"-node-id=00000000-0000-0000-0000-{number:012}"
             address = block.address(number)
-            return agent_at(f"n{number}", address, folder, node_id, *flags, *more, program=program, token=MANAGEMENT)
+            return agent_at(f"n{number}", address, folder, node_id, *flags, *more, token=MANAGEMENT)
 
         servers = [agent(number, "-server", "-bootstrap-expect=3") for number in (1, 2, 3)]
         clients = [agent(number) for number in (4, 5, 6)]
@@ -216,7 +212,7 @@ def three_copies(folder, program=PYCONSUL):
         for each in servers + clients:
             each.start(wait=False)
         wait_for("all are alive", lambda: len(servers[0].healthy_nodes()) == 6 and len(servers[0].voters()) == 3)
-        token = shop_token(servers[0], has_identity=program != PYCONSUL)
+        token = shop_token(servers[0])
         copies = [Copy(stack, each, servers if number else (), token) for number, each in enumerate(clients)]
         client = stack.enter_context(pyconsul.Client([each.http_url for each in servers], MANAGEMENT))
         yield Nemesis(servers, copies, client)
