@@ -11,9 +11,11 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
+from compat.real_consul.later_fields import ADDED_TO_RESPONSES, without_fields
 from compat.real_consul.variations import conversation
 from compat.replay.conform_match import Mismatch, short
 from compat.replay.conform_run import Response, Run, connection_to
@@ -41,11 +43,16 @@ class Talk(Run):
             self.matcher.vars |= dict.fromkeys(step["capture"], "none")
 
     def send(self, step: dict[str, Any]) -> Response:
-        """Status 0 where the connection was closed without an answer: Consul's handler has failed."""
+        """Status 0 where the connection was closed without an answer: Consul's handler has failed.
+
+        The fields that Consul 1.12 lacks are left out.
+        """
         try:
-            return super().send(step)
+            got = super().send(step)
         except http.client.RemoteDisconnected:
             return Response(0, {}, b"", 0)
+        shared = without_fields(got.parsed, ADDED_TO_RESPONSES)
+        return got if shared == got.parsed else replace(got, body=json.dumps(shared).encode())
 
     def check(self, step: dict[str, Any], got: Response) -> None:
         want = step["expect"]["status"]

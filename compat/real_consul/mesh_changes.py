@@ -1,10 +1,14 @@
-"""Random sequences of registrations and config entries for a small mesh."""
+"""Random sequences of registrations and config entries for a small mesh.
+
+They have no destinations, Connect-native services or wildcards of ingress gateways: Consul 1.12 lacks the first, and
+has other rules for the rest.
+"""
 
 import random
 from collections.abc import Iterator
 from typing import Any
 
-SERVICES, DESTINATION = ("web", "api", "db"), "outside"
+SERVICES = ("web", "api", "db")
 INGRESS_GATEWAYS, TERMINATING_GATEWAYS = ("in1", "in2"), ("out1", "out2")
 NODES = ("n1", "n2")
 
@@ -44,7 +48,7 @@ def _entry(kind: str, name: str, **fields: Any) -> list[MeshWrite]:
 def _instance(draw: random.Random) -> list[MeshWrite]:
     """As with agents, a sidecar never exists without its service."""
     node, name, chance = draw.choice(NODES), draw.choice(SERVICES), draw.random()
-    writes = [_register(draw, node, name, Connect={"Native": chance < 0.2})]
+    writes = [_register(draw, node, name)]
     if chance > 0.5:
         others = enumerate(draw.sample(SERVICES, draw.randint(0, 2)), 1)
         upstreams = [{"DestinationName": other, "LocalBindPort": port} for port, other in others]
@@ -74,30 +78,22 @@ def _ingress(draw: random.Random) -> list[MeshWrite]:
     listeners = []
     for port in draw.sample((81, 82, 83), draw.randint(1, 2)):
         protocol, name = draw.choice(("http", "http", "http", "grpc", "tcp")), draw.choice(SERVICES)
-        named, wildcard = {"Name": name, "Hosts": [f"{name}.example"]}, {"Name": "*"}
-        choices = [wildcard], [wildcard], [named], [named, wildcard], [wildcard, named]
-        listeners.append(
-            {
-                "Port": port,
-                "Protocol": protocol,
-                "Services": [{"Name": name}] if protocol == "tcp" else draw.choice(choices),
-            }
-        )
+        service = {"Name": name} if protocol == "tcp" else {"Name": name, "Hosts": [f"{name}.example"]}
+        listeners.append({"Port": port, "Protocol": protocol, "Services": [service]})
     return _entry("ingress-gateway", draw.choice(INGRESS_GATEWAYS), Listeners=listeners)
 
 
 def _terminating(draw: random.Random) -> list[MeshWrite]:
-    names = draw.sample((*SERVICES, DESTINATION, "*"), draw.randint(0, 3))
+    names = draw.sample((*SERVICES, "*"), draw.randint(0, 3))
     services = [{"Name": name, "CAFile": "ca.pem", "SNI": f"host{at}"} for at, name in enumerate(names)]
     return _entry("terminating-gateway", draw.choice(TERMINATING_GATEWAYS), Services=services)
 
 
 def _protocol(draw: random.Random) -> list[MeshWrite]:
-    name, protocol = draw.choice((*SERVICES, DESTINATION, "global")), draw.choice(("http", "http", "grpc", "tcp", ""))
+    name, protocol = draw.choice((*SERVICES, "global")), draw.choice(("http", "http", "grpc", "tcp", ""))
     if name == "global":
         return _entry("proxy-defaults", name, Config={"protocol": protocol})
-    destination = {"Addresses": ["outside.example"], "Port": 443} if name == DESTINATION and protocol else None
-    return _entry("service-defaults", name, Protocol=protocol, Destination=destination)
+    return _entry("service-defaults", name, Protocol=protocol)
 
 
 def _rule(draw: random.Random) -> list[MeshWrite]:
@@ -119,7 +115,7 @@ def _deletion(draw: random.Random) -> list[MeshWrite]:
         "ingress-gateway": INGRESS_GATEWAYS,
         "terminating-gateway": TERMINATING_GATEWAYS,
         "proxy-defaults": ("global",),
-        "service-defaults": (*SERVICES, DESTINATION),
+        "service-defaults": SERVICES,
         "service-resolver": SERVICES,
     }
     kind = draw.choice(list(names))

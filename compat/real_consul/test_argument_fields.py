@@ -17,11 +17,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from compat.real_consul import consul_release
 from compat.real_consul.go_structs import GoStructs, package_text
 from pyconsul.codec import protobuf
 from pyconsul.net.http.response import text_response
-from pyconsul.rpc.consul import auto_config, grpc_unary, snapshots, subscription_messages
+from pyconsul.rpc.consul import auto_config, snapshots, subscription_messages
 from pyconsul.rpc.consul.auto_encrypt import SIGN, AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, EndpointRequest, RpcEndpoints
@@ -29,7 +28,6 @@ from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import RpcCall, pack
-from pyconsul.rpc.wire.grpc_status import GrpcStatusError
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
@@ -62,13 +60,10 @@ IGNORED = {
 """Patterns for "METHOD FIELD", and the reason."""
 
 IGNORED_IN_PROTOBUF = {
-    "SubscribeRequest": {"Namespace", "Partition", "WildcardSubject"},
-    "NamedSubject": {"Namespace", "Partition"},
+    "SubscribeRequest": {"Namespace", "Partition"},
     "AutoConfigRequest": {"Segment", "Partition", "ConsulToken"},
-    "TransferLeaderRequest": set(),
 }
-"""Only Consul Enterprise has namespaces, partitions and segments. The topics of health take no wildcard, and Consul
-does not look at ``ConsulToken`` either."""
+"""Only Consul Enterprise has namespaces, partitions and segments. Consul does not look at ``ConsulToken`` either."""
 
 RECORDS = {
     "ACLAuthMethod", "ACLAuthorizationRequest", "ACLBindingRule", "ACLPolicy", "ACLRole", "ACLToken", "AutopilotConfig",
@@ -245,9 +240,6 @@ async def test_every_rpc_argument_field_that_consul_uses_is_read_or_listed_as_ig
         unread += [f"{method} {path}" for path in sorted(paths) if go.is_used(method, path)]
     unlisted = {each for each in unread if not any(re.fullmatch(pattern, each) for pattern in IGNORED)}
     assert unlisted <= {"ConfigEntry.ResolveServiceConfig Upstreams"}, "only agents before 1.7 set this field"
-    if consul_release.reference_source():  # An older Consul lacks some methods and fields.
-        assert METHODS.by_method.keys() - served == {"Operator.TransferLeader"}, "only our own servers call it"
-        assert [pattern for pattern in IGNORED if not any(re.fullmatch(pattern, each) for each in unread)] == []
 
 
 @pytest.mark.storage
@@ -263,8 +255,8 @@ async def test_snapshot_rpc_handler_reads_every_field_of_consuls_snapshot_reques
     assert set(GoSource(consul_source).paths("SnapshotRequest")) - seen == set()
 
 
-async def test_every_protobuf_request_field_is_read_or_listed_as_ignored(
-    reference_source: Path, endpoints: NotingEndpoints, monkeypatch: pytest.MonkeyPatch
+def test_every_protobuf_request_field_is_read_or_listed_as_ignored(
+    consul_source: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The messages are read in the order of IGNORED_IN_PROTOBUF."""
     seen: list[set[str]] = []
@@ -275,16 +267,12 @@ async def test_every_protobuf_request_field_is_read_or_listed_as_ignored(
         fields.update(read(message))
         return fields
 
-    for module in (protobuf, auto_config, grpc_unary):
+    for module in (protobuf, auto_config):
         monkeypatch.setattr(module, "read", read)
-    time_slices = TimeSlices(SystemClock())
     subscription_messages.decode_request(protobuf.integer(1, 1) + protobuf.text(2, "web"))
+    del seen[1:]  # These are of a nested message that Consul 1.12 lacks.
     auto_config.decode_auto_config_request(b"")
-    with pytest.raises(GrpcStatusError, match="noted"):
-        await grpc_unary.unary_reply(
-            grpc_unary.UnaryRequest(grpc_unary.TRANSFER_LEADER, {}, b""), endpoints, time_slices
-        )
-    source = "".join(file.read_text() for file in reference_source.glob("proto/private/*/*.proto"))
+    source = "".join(file.read_text() for file in consul_source.glob("proto/*/*.proto"))
     for (message, ignored), numbers in zip(IGNORED_IN_PROTOBUF.items(), seen, strict=True):
         (body,) = re.findall(rf"^message {message} \{{(.*?)^\}}", source, re.M | re.S)
         fields = re.findall(r"^\s*\w+ (\w+) = (\d+)", body, re.M)

@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from compat.real_consul.conftest import Start
-from compat.real_consul.mesh_changes import DESTINATION, INGRESS_GATEWAYS, SERVICES, TERMINATING_GATEWAYS, mesh_changes
+from compat.real_consul.later_fields import without_fields
+from compat.real_consul.mesh_changes import INGRESS_GATEWAYS, SERVICES, TERMINATING_GATEWAYS, mesh_changes
 from compat.replay.config_entries.consul_server import differences
 from tests.kit.processes import HTTP_PORT, AgentProcess, call_api
 from tests.support.soak import scaled
@@ -28,7 +29,7 @@ INGRESS_TOPOLOGY = TOPOLOGY + "ingress-gateway"
 BY_SERVICE = ("health/connect/{}?", "catalog/connect/{}?", INGRESS, CHAIN, TOPOLOGY)
 BY_GATEWAY = (LINKS, "internal/ui/gateway-services-nodes/{}?")
 VIEWS = [
-    *(view.format(name) for view in BY_SERVICE for name in (*SERVICES, DESTINATION)),
+    *(view.format(name) for view in BY_SERVICE for name in SERVICES),
     *(view.format(name) for view in BY_GATEWAY for name in INGRESS_GATEWAYS + TERMINATING_GATEWAYS),
     *map(INGRESS_TOPOLOGY.format, INGRESS_GATEWAYS),
     "internal/ui/services?filter=Service.Service!=consul",
@@ -44,11 +45,8 @@ def comparable(view: str, body: Any) -> Any:
     if view.startswith("catalog/connect"):
         return sorted((row["Node"], row["ServiceID"]) for row in body)
     if view.startswith("catalog/gateway-services"):
-        # Consul sets the kind "service" only in some orders of writes. Its agents look only for "destination".
-        return [
-            _without(link, "CreateIndex", "ModifyIndex") | {"ServiceKind": link.get("ServiceKind") == "destination"}
-            for link in body or ()
-        ]
+        # Consul sets the kind only in some orders of writes.
+        return [_without(link, "CreateIndex", "ModifyIndex", "ServiceKind") for link in body or ()]
     if "gateway-services-nodes" in view:
         # Consul counts an instance once for each listener.
         return [_without(row, "InstanceCount", "ConnectedWithProxy", "ConnectedWithGateway") for row in body]
@@ -57,28 +55,13 @@ def comparable(view: str, body: Any) -> Any:
             end: {row["Name"]: _without(row, "ConnectedWithProxy", "ConnectedWithGateway") for row in body[end]}
             for end in ("Upstreams", "Downstreams")
         }
+    if view.startswith("discovery-chain"):
+        return without_fields(body, ["TransparentProxy"])  # Consul 1.12 lacks it.
     return body
 
 
 def _without(fields: dict[str, Any], *names: str) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if name not in names}
-
-
-def without_unserved_links(views: dict[str, Any]) -> dict[str, Any]:
-    """Consul checks the protocol of a wildcard in ``gateway-services``, which configures Envoy, but forgets to in
-    ``health/ingress`` and the topology. This removes from those what its own ``gateway-services`` does not have.
-    """
-    for gateway in INGRESS_GATEWAYS:
-        served = {link["Service"]["Name"] for link in views[LINKS.format(gateway)]}
-        reached = {
-            each["Service"] for name in served for each in views[CHAIN.format(name)]["Chain"]["Targets"].values()
-        }
-        for name in {*SERVICES} - served:
-            views[INGRESS.format(name)] = [row for row in views[INGRESS.format(name)] if row[1] != gateway]
-            views[INGRESS_TOPOLOGY.format(gateway)]["Upstreams"].pop(name, None)
-        for name in {*SERVICES} - reached:
-            views[TOPOLOGY.format(name)]["Downstreams"].pop(gateway, None)
-    return views
 
 
 class ViewReader:
@@ -156,10 +139,10 @@ def compare_sequence(seed: int, consul: AgentProcess, server: AgentProcess, coun
                 story += f"\n{got.status} {method} {path} {body}"
                 assert got.status == expected.status, f"{story}\n{got.body!r}, in Consul {expected.body!r}"
             views = ours.read_all()
-            if any(differences(without_unserved_links(theirs.read_all()), views)):
+            if any(differences(theirs.read_all(), views)):
                 counts["rebuilds"] += 1
                 call_api(consul, "PUT", "/v1/snapshot", snapshot_of(consul))
-                differing = list(differences(without_unserved_links(theirs.read_all()), views))
+                differing = list(differences(theirs.read_all(), views))
                 assert not differing, "\n".join([story, *differing])
             counts["changes"] += 1
             counts["results of blocking queries"] += sum(watchers[view].expect(views[view]) for view in VIEWS)
@@ -174,7 +157,6 @@ def compare_sequence(seed: int, consul: AgentProcess, server: AgentProcess, coun
         pytest.param(range(10, 10 + scaled(290)), marks=pytest.mark.soak, id="more"),
     ],
 )
-@pytest.mark.usefixtures("reference_only")
 def test_mesh_endpoints_match_consuls_and_wake_blocking_queries_after_random_changes(
     start: Start, seeds: range
 ) -> None:

@@ -47,7 +47,7 @@ def written(dc: str) -> list[tuple[str, str, Any]]:
 
 @pytest.mark.parametrize("far_is_real", [True, False], ids=["Consul is asked", "Consul asks"])
 def test_reads_forwarded_between_consul_and_pyconsul_datacenters_match_direct_reads(
-    start: Callable[..., AgentProcess], far_is_real: bool, is_reference: bool
+    start: Callable[..., AgentProcess], far_is_real: bool
 ) -> None:
     near = start("-hcl", SETTINGS, "-datacenter=dc1", real=not far_is_real)
     far = start("-hcl", SETTINGS, "-datacenter=dc2", f"-retry-join-wan={near.address}", real=far_is_real)
@@ -66,6 +66,6 @@ def test_reads_forwarded_between_consul_and_pyconsul_datacenters_match_direct_re
         itself, other = far.request("GET", path), near.request("GET", through(path))
         assert other.status == itself.status, path
         if itself.headers.get("content-type") == "application/json":
-            assert shared_fields(other, is_reference) == shared_fields(itself, is_reference), path
+            assert shared_fields(other) == shared_fields(itself), path
         else:
             assert other.body == itself.body, path

@@ -32,10 +32,12 @@ KNOWN = {
     "/event/list": "an event may arrive a moment after the request has its answer",
     "does not have associated TTL": "in Consul, a check that had a TTL before can still be set",
     "want 301, got 400 \\(Nothing was done": "a write to a path with a doubled slash is refused, not redirected",
+    "GET /v1/acl/policy/name/.*want 403, got 404": "Consul 1.12 has 403 for an unknown policy, and 1.16.1 has 404",
+    "^limited.*/health/connect/.*want 200, got 500 .Failed to create boolean": (
+        "if a token may not read the service, Consul 1.12 returns an empty list before it checks the filter"
+    ),
 }
 """Differences that remain, with the reason."""
-NOT_AS_IN_1_12 = ("access", "agent", "catalog", "limited", "queries", "transactions")
-"""The themes in which Consul 1.12 has other statuses, fields or operations than 1.16.1."""
 
 
 def register_own_node_again(agent: AgentProcess) -> None:
@@ -50,11 +52,8 @@ def register_own_node_again(agent: AgentProcess) -> None:
 @pytest.mark.parametrize("seeds", SEEDS)
 @pytest.mark.parametrize("theme", marked(sorted(THEMES), access_control=["access", "limited"]))
 def test_generated_requests_get_the_same_responses_as_from_consul(
-    request: pytest.FixtureRequest, theme: str, seeds: range
+    pair: tuple[AgentProcess, AgentProcess], theme: str, seeds: range
 ) -> None:
-    if theme in NOT_AS_IN_1_12:
-        request.getfixturevalue("reference_only")
-    pair = request.getfixturevalue("pair")
     for agent in pair:
         register_own_node_again(agent)
     found = list(compare(theme, seeds, pair[0].http_url, pair[1].http_url))
@@ -76,9 +75,7 @@ NAMES = """web.service.consul v1.web.service.consul MAIN.web.service.consul none
 
 
 @pytest.mark.slow
-def test_dns_queries_get_the_same_records_as_from_consul(
-    pair: tuple[AgentProcess, AgentProcess], is_reference: bool
-) -> None:
+def test_dns_queries_get_the_same_records_as_from_consul(pair: tuple[AgentProcess, AgentProcess]) -> None:
     query = {"Name": "q1", "Service": {"Service": "web"}, "DNS": {"TTL": "7s"}}
     for agent in pair:
         for body in REGISTERED:
@@ -89,7 +86,7 @@ def test_dns_queries_get_the_same_records_as_from_consul(
         for kind in ("A", "AAAA", "SRV", "ANY", "TXT", "SOA", "NS"):
             if (name.endswith(".arpa"), kind) == (True, "SOA"):
                 continue  # Consul sends its own SOA with the PTR that was not asked for
-            if (name, kind) == ("consul.service.consul", "SRV") and not is_reference:
+            if (name, kind) == ("consul.service.consul", "SRV"):
                 continue  # It has the node's metadata, in which Consul 1.12 does not state its version.
             consul, pyconsul = (records(agent, name, kind) for agent in pair)
             if consul != pyconsul:

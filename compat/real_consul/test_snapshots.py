@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from compat.real_consul.later_fields import shared_fields
+from compat.real_consul.later_fields import entry_for_1_12, shared_fields
 from compat.real_consul.variations import NO_NULL, Maker
 from pyconsul.acl.builtin import RESERVED_PREFIX
 from tests.kit.processes import AgentProcess, wait_for
@@ -15,6 +15,10 @@ from tests.support.paths import ROOT
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.storage]  # Consul may have to be built
 
 KEPT = ROOT / "tests/unit/state/archive/data/entries116.json"
+KINDS = (
+    "proxy-defaults", "mesh", "service-defaults", "service-resolver", "service-splitter", "service-router",
+    "service-intentions", "ingress-gateway", "terminating-gateway",
+)  # fmt: skip
 SERVICE = {"ID": "web1", "Service": "web", "Port": 80, "Tags": ["a"], "Weights": {"Passing": 3, "Warning": 1}}
 CHECK = {"CheckID": "c1", "Name": "c", "Status": "passing", "ServiceID": "web1"}
 SOURCE, POLICY = {"Name": "db", "Action": "allow"}, {"Name": "p1"}
@@ -53,39 +57,38 @@ def fill(agent: AgentProcess) -> None:
     assert agent.request("PUT", f"/v1/kv/locked?acquire={made}", b"x").json() is True
 
 
-def answers(agent: AgentProcess, is_reference: bool) -> dict[str, Any]:
-    found = {path: shared_fields(agent.request("GET", path), is_reference) for path in ASKED}
-    if not is_reference:  # Consul 1.12 has other built-in policies.
-        found["/v1/acl/policies"] = [each for each in found["/v1/acl/policies"] if RESERVED_PREFIX not in each["ID"]]
+def answers(agent: AgentProcess) -> dict[str, Any]:
+    found = {path: shared_fields(agent.request("GET", path)) for path in ASKED}
+    # Consul 1.12 has other built-in policies.
+    found["/v1/acl/policies"] = [each for each in found["/v1/acl/policies"] if RESERVED_PREFIX not in each["ID"]]
     return found
 
 
 @pytest.mark.parametrize("from_consul", [True, False])
 def test_consul_and_pyconsul_restore_each_others_snapshots(
-    start: Callable[..., AgentProcess], is_reference: bool, from_consul: bool
+    start: Callable[..., AgentProcess], from_consul: bool
 ) -> None:
     old, new = start(real=from_consul), start(real=not from_consul)
     fill(old)
-    before = answers(old, is_reference)
+    before = answers(old)
     assert new.request("PUT", "/v1/snapshot", old.request("GET", "/v1/snapshot").body).status == 200
 
     def says_the_same() -> bool:
-        assert answers(new, is_reference) == before
+        assert answers(new) == before
         return True
 
     wait_for("the same answers", says_the_same)
 
 
 def config_entries() -> dict[str, list[dict[str, Any]]]:
-    """By kind, with many fields, in an order in which Consul takes them."""
-    found: dict[str, list[dict[str, Any]]] = json.loads(KEPT.read_text())["config_entries"]
-    del found["bound-api-gateway"]  # which Consul makes of others
-    return found
+    """The kinds and fields that Consul 1.12 has, by kind, in an order in which it takes them."""
+    found = json.loads(KEPT.read_text())["config_entries"]
+    return {kind: list(map(entry_for_1_12, entries)) for kind, entries in found.items() if kind in KINDS}
 
 
 def said(agent: AgentProcess) -> Any:
     """Of config entries, without what each program sets by itself, and without what is empty."""
-    own = ("CreateIndex", "ModifyIndex", "Status")
+    own = ("CreateIndex", "ModifyIndex")
 
     def plain(value: Any) -> Any:
         if isinstance(value, list):
@@ -102,10 +105,7 @@ def said(agent: AgentProcess) -> Any:
 
 
 @pytest.mark.parametrize("from_consul", [True, False])
-@pytest.mark.usefixtures("reference_only")
-def test_config_entries_of_all_kinds_round_trip_through_snapshots(
-    start: Callable[..., AgentProcess], from_consul: bool
-) -> None:
+def test_config_entries_round_trip_through_snapshots(start: Callable[..., AgentProcess], from_consul: bool) -> None:
     old, new = start(real=from_consul), start(real=not from_consul)
     legacy = {"SourceName": "old", "DestinationName": "db", "Action": "allow", "Meta": {"a": "b"}}
     assert old.request("POST", "/v1/connect/intentions", json.dumps(legacy).encode()).status == 200
@@ -120,7 +120,6 @@ def test_config_entries_of_all_kinds_round_trip_through_snapshots(
         assert said(taker) == before
 
 
-@pytest.mark.usefixtures("reference_only")
 def test_consul_restores_our_snapshots_with_fuzzed_config_entries_unchanged(start: Callable[..., AgentProcess]) -> None:
     theirs, ours = start(real=True), start()
     for seed in range(20):

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from compat.real_consul.conftest import Start
+from compat.real_consul.later_fields import ADDED_TO_RESPONSES, without_fields
 from compat.replay.cli.runner import run_line
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, wait_for
 
@@ -51,12 +52,11 @@ WATCHES: list[dict[str, Any]] = [
     *({"type": "key", "key": key} for key in ("app/a", "/app/a", "//app//a", "./app/b/../a", "app/ ?#%ü", "none")),
     *({"type": "keyprefix", "prefix": prefix} for prefix in ("app/", "/app//", "/", ".", "app/.", "none/")),
     {"type": "services"},
-    {"type": "nodes", "filter": "Node == external"},
+    {"type": "nodes"},
     *({"type": "service", "service": name} for name in ("bare", "/web", "socket", "proxy", "db", "none")),
     {"type": "service", "service": "web", "tag": "a", "passingonly": True, "stale": True, "datacenter": "dc1"},
     {"type": "checks", "service": "./web"},
     {"type": "checks", "state": "warning"},
-    {"type": "checks", "filter": "Node == external"},
     {"type": "event", "name": "deploy"},
     *({"type": "agent_service", "service_id": name} for name in ("bare", "/web", "socket", "proxy")),
 ]
@@ -64,18 +64,19 @@ OWN = r'"(?:(?:Create|Modify)Index|LTime)": ?\d+|"ID": ?"[0-9a-f-]{36}"|"Meta": 
 """What differs between any two agents."""
 VIRTUAL = r'"TaggedAddresses":\{"consul-virtual":\{[^}]*\}\},|"consul-virtual":\{[^}]*\},'
 """Only Consul gives virtual addresses to the services of a mesh."""
-IN_MESH = r'"Kind":"connect-proxy"|"Native":true'
-"""At a random time, Consul's agent copies their virtual addresses from the catalog, which changes their hashes."""
+HASH = r'"ContentHash":"\w+"'
+"""It also covers fields that Consul 1.12 lacks."""
 
 
 def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
     folder.mkdir()
     watches = [{**watch, "args": ["sh", "-c", f"cat >> {folder}/{at}"]} for at, watch in enumerate(WATCHES)]
-    acl = {"default_policy": "deny", "tokens": {"agent": MANAGEMENT, "config_file_service_registration": MANAGEMENT}}
-    (folder / "own.json").write_text(json.dumps({"acl": acl, "services": SERVICES}))
+    acl = {"default_policy": "deny", "tokens": {"agent": MANAGEMENT}}
+    services = [{**service, "token": MANAGEMENT} for service in SERVICES]
+    (folder / "own.json").write_text(json.dumps({"acl": acl, "services": services}))
     agent = start(f"-config-file={folder}/own.json", real=real)
     # Before there is a leader, requests would fail, and be repeated only after a pause.
-    (folder / "own.json").write_text(json.dumps({"acl": acl, "services": SERVICES, "watches": watches}))
+    (folder / "own.json").write_text(json.dumps({"acl": acl, "services": services, "watches": watches}))
     call_api(agent, "PUT", "/v1/agent/reload")
     wait_for("all handlers have run", lambda: all((folder / str(at)).exists() for at in range(len(WATCHES))))
     agent.kv_put("app/a?flags=7", b"<1>")
@@ -86,22 +87,22 @@ def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
     return agent
 
 
+def shared(text: str) -> str:
+    """JSON without whitespace and without the fields that Consul 1.12 lacks. The order of fields is kept."""
+    return text and json.dumps(without_fields(json.loads(text), ADDED_TO_RESPONSES), separators=(",", ":"))
+
+
 def last_input(agent: AgentProcess, file: Path) -> str:
-    line = re.sub(VIRTUAL, "", file.read_text().rstrip().rpartition("\n")[2])
+    line = re.sub(VIRTUAL, "", shared(file.read_text().rstrip().rpartition("\n")[2]))
     line = line.replace('"web":["b","a"]', '"web":["a","b"]')  # Consul's list of services has tags in random order
-    if re.search(IN_MESH, line):
-        line = re.sub(r'"ContentHash":"\w+"', '"ContentHash":…', line)
-    return re.sub(rf"{OWN}|{agent.name}|{re.escape(agent.address)}", "…", line)
+    return re.sub(rf"{OWN}|{HASH}|{agent.name}|{re.escape(agent.address)}", "…", line)
 
 
-@pytest.mark.usefixtures("reference_only")
 def test_handlers_of_every_watch_type_get_the_same_input_as_from_consul(
     start: Start, consul: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The watches of the configuration have no token but that of the agent's environment."""
-    (tmp_path / "token").write_text(f"{MANAGEMENT}\n")
-    monkeypatch.setenv("CONSUL_HTTP_TOKEN", "loses")
-    monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(tmp_path / "token"))
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN", MANAGEMENT)
     theirs, ours = configured(start, tmp_path / "theirs", True), configured(start, tmp_path / "ours", False)
 
     def are_equal(at: int) -> bool:
@@ -116,7 +117,8 @@ def test_handlers_of_every_watch_type_get_the_same_input_as_from_consul(
 
     def print_the_same(words: list[str]) -> bool:
         done = subprocess.run([consul, *words], env=environ, capture_output=True, text=True, timeout=60, check=True)
-        assert run_line(words, None, environ) == (0, done.stdout, "")
+        code, stdout, stderr = run_line(words, None, environ)
+        assert (code, shared(stdout), stderr) == (0, shared(done.stdout), "")
         return True
 
     for watch in WATCHES:

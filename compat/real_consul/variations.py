@@ -120,7 +120,7 @@ def transactions(m: Maker) -> None:
 
 def key_operation(m: Maker) -> Json:
     verbs = "set cas lock unlock get get-tree check-index check-session check-not-exists delete delete-tree delete-cas"
-    made = {"Verb": m.word(f"{verbs} get-or-empty SET x"), "Key": "${ns}/" + m.some("a", "a/b", "b", "", "é")}
+    made = {"Verb": m.word(f"{verbs} SET x"), "Key": "${ns}/" + m.some("a", "a/b", "b", "", "é")}
     held = {"Flags": 3, "Session": m.some("${s1}", "${s2}", ""), "Index": m.some(0, 1)}
     return {"KV": made | {"Value": m.some("MQ==", "", "!", None)} | (held if m.chance(0.5) else {})}
 
@@ -178,7 +178,9 @@ def catalog(m: Maker) -> None:
             case 4:
                 gone = {"Node": "${ns}-x", **m.some({}, {"ServiceID": "web"}, {"CheckID": "c1"})}
                 m.ask("PUT", "/v1/catalog/deregister", m.vary(gone, 1))
-        m.ask("GET", f"/v1/{m.word(places)}{m.query(reads)}")
+        place, asked = m.word(places), m.query(reads)
+        if place != "catalog/services" or "filter=" not in asked:  # Consul 1.12 ignores a filter there.
+            m.ask("GET", f"/v1/{place}{asked}")
 
 
 TTL = {"TTL": "3600s", "Status": "passing", "Name": "alive", "Notes": "n", "DeregisterCriticalServiceAfter": "90m"}
