@@ -30,26 +30,13 @@ else ours. Further arguments are the agent's."""
 
 @pytest.fixture(scope="session")
 def consul() -> Iterator[str]:
-    """The program: 1.12.9, or the one that CONSUL names.
+    """The program of Consul 1.12.9.
 
     Child processes inherit the setting that keeps it from asking its makers for updates.
     """
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CHECKPOINT_DISABLE", "1")
         yield consul_release.program()
-
-
-@pytest.fixture(scope="session")
-def is_reference() -> bool:
-    """Whether the fixture ``consul`` is 1.16.1, the version that pyconsul speaks."""
-    return consul_release.version() == consul_release.REFERENCE
-
-
-@pytest.fixture(scope="session")
-def reference_only(is_reference: bool) -> None:
-    """Skips a test that needs the features or the exact responses of 1.16.1, if the fixture ``consul`` is older."""
-    if not is_reference:
-        pytest.skip(f"needs Consul {consul_release.REFERENCE} itself: name its program in CONSUL")
 
 
 @pytest.fixture(scope="session", params=OLD_VERSIONS)
@@ -62,16 +49,8 @@ def old_consul(request: pytest.FixtureRequest) -> Iterator[Old]:
 
 @pytest.fixture(scope="session")
 def consul_source() -> Path:
-    """The folder with Consul's source: that of 1.12.9, or the one that CONSUL_SOURCE names."""
+    """The folder with the source of Consul 1.12.9."""
     return consul_release.source()
-
-
-@pytest.fixture(scope="session")
-def reference_source() -> Path:
-    """The folder with the source of 1.16.1. Skips the test unless CONSUL_SOURCE names it."""
-    return consul_release.reference_source() or pytest.skip(
-        f"needs Consul {consul_release.REFERENCE} itself: name the folder with its source in CONSUL_SOURCE"
-    )
 
 
 @pytest.fixture

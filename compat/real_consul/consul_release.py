@@ -1,7 +1,7 @@
 """The versions of Consul that the tests run or read. Run as a module, it builds 1.12.9.
 
 pyconsul speaks the protocols of 1.16.1, but nothing here builds that version: it needs two Go modules whose present
-licence is not a free one. So the live tests run beside 1.12.9, unless the variable CONSUL names a program of 1.16.1.
+licence is not a free one. So the live tests run beside 1.12.9.
 """
 
 import argparse
@@ -16,8 +16,6 @@ from compat.fetching import QUICK_BUILD, conda_package, debian_packages, downloa
 
 HERE = Path(__file__).parent
 MODULE = "github.com/hashicorp/consul"
-REFERENCE = "1.16.1"
-"""The version that pyconsul speaks."""
 BUILT = "1.12.9"
 """The version in ``go.mod``."""
 OLD: dict[str, Callable[[], Path]] = {
@@ -58,24 +56,9 @@ def version_of(program: str) -> str | None:
     return found[1] if found and "pyconsul" not in said else None
 
 
-def version() -> str:
-    """The version of ``program()``, which is not built for this. Raises ValueError if CONSUL names another one."""
-    if not (named := os.environ.get("CONSUL")):
-        return BUILT
-    found = version_of(named)
-    if found not in (REFERENCE, BUILT):
-        raise ValueError(f"CONSUL={named} is not Consul {REFERENCE} or {BUILT}")
-    return found
-
-
 def program() -> str:
-    """The Consul of the live tests: the one that CONSUL names, or else 1.12.9, which is built once."""
-    version()  # It refuses any other program.
-    return os.environ.get("CONSUL") or str(_built())
-
-
-def _built() -> Path:
-    return go_program("consul", HERE, "build", *QUICK_BUILD, MODULE)
+    """The Consul of the live tests: 1.12.9, which is built once."""
+    return str(go_program("consul", HERE, "build", *QUICK_BUILD, MODULE))
 
 
 def for_benchmarks() -> str:
@@ -93,22 +76,12 @@ def require_inlining(program: str) -> None:
         )
 
 
-def reference_source() -> Path | None:
-    """The folder with the source of 1.16.1 that the variable CONSUL_SOURCE names, if it is set."""
-    named = os.environ.get("CONSUL_SOURCE")
-    if named and not Path(named, "agent/structs").is_dir():
-        raise ValueError(f"CONSUL_SOURCE={named} is not a folder with the source of Consul {REFERENCE}")
-    return Path(named) if named else None
-
-
 def source(module: str = "") -> Path:
-    """Consul's source, for tests that read it: the folder in CONSUL_SOURCE, or else the one that is built here.
+    """The source of Consul 1.12.9, for tests that read it.
 
     ``module`` names one of the further Go modules in Consul's repository, such as ``api``.
     """
-    if named := reference_source():
-        return named / module
-    _built()
+    program()  # The build downloads the source.
     return Path(download(HERE, tool("go"), "list", "-m", "-f={{.Dir}}", f"{MODULE}/{module}".rstrip("/")).strip())
 
 

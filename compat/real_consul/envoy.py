@@ -13,7 +13,6 @@ from typing import Any
 from unittest import SkipTest
 
 from compat import downloads
-from compat.real_consul import consul_release
 from tests.kit.processes import AgentProcess, call_api, json_or_none, new_token, running, wait_for
 from tests.support.web_server import WebServer
 
@@ -89,8 +88,6 @@ class MeshHost:
             f"-http-addr={self.agent.http_url}", f"-grpc-addr={self.address}:{GRPC_PORT}", f"-token={token}",
             f"-admin-bind={self.address}:{new_port()}",
         ]  # fmt: skip
-        if consul_release.version() == consul_release.REFERENCE:  # Consul 1.12 has no such flag.
-            command.append("-ignore-envoy-compatibility")
         bootstrap = self._folder / f"{name}.json"
         bootstrap.write_bytes(subprocess.check_output(command))
         envoy = [

@@ -300,13 +300,6 @@ TLS = {
     "HTTP to HTTPS": Case({"HTTP": URL}, CRITICAL, tls={}),
     "closed in the handshake": Case({"HTTP": SECURE}, CRITICAL, {"": b""}, reads=False, cause="handshake"),
     "a body until TLS ends abruptly": Case({"HTTP": SECURE}, replies={"": HEAD + b"\r\n" + b"x" * 500_000}, tls={}),
-    "HTTP/2 alone": secured(**H2),
-    "HTTP/2 preferred": secured(alpn=["h2", "http/1.1"], check={"Header": {"Host": ["a.test"], **SECRETS}}),
-    "HTTP/1.1 preferred": secured(alpn=["http/1.1", "h2"]),
-    "HTTP/2 with a large body": secured(check={"Method": "POST", "Body": "x" * 100_000}, **H2),
-    "HTTP/2 with a redirect": Case({"HTTP": f"{SECURE}old"}, replies={"/old": moved("/new")}, tls=H2),
-    "HTTP/2 with 503": Case({"HTTP": SECURE}, CRITICAL, {"": b"HTTP/2 503\r\n\r\nno"}, tls=H2),
-    "HTTP/2 that goes away": secured(check={"HTTP": f"{SECURE}last"}, **H2),
 }  # fmt: skip
 
 GRPC_TLS = {"GRPC": "127.0.0.1:PORT/db", "GRPCUseTLS": True}
@@ -320,8 +313,6 @@ OTHER_KINDS = {
     "TCP with an unknown name of a port": Case({"TCP": "127.0.0.1:nothing"}, CRITICAL, cause="unknown port"),
     "TCP with a bad host": Case({"TCP": "a..b:PORT"}, CRITICAL, cause="no such host"),
     "TCP with a port by name": Case({"TCP": "AGENT:HTTPS"}, CRITICAL, cause="refused"),
-    "UDP with a port by name": Case({"UDP": "AGENT:domain"}, CRITICAL, cause="refused"),
-    "UDP with a port of TCP": Case({"UDP": "AGENT:gopher"}, CRITICAL, cause="unknown port"),
     "gRPC": Case({"GRPC": "127.0.0.1:PORT", "TLSServerName": "web.test"}, speaks_h2=True),
     "gRPC with TLS": Case(GRPC_TLS, tls=H2),
     "gRPC with a server name": Case({**GRPC_TLS, "TLSServerName": "web.test"}, tls=H2),
@@ -339,7 +330,6 @@ PROXIED = {
     "by proxy with a given host": asks("http://web.test:PORT/", Header={"Host": ["a.test:PORT"]}),
     "by proxy to an international name": asks("http://gr\u00fcn.test:PORT/"),
     "by proxy with TLS": Case({"HTTP": "https://web.test:PORT/", "TLSServerName": "localhost"}, tls={}),
-    "by proxy with HTTP/2": Case({"HTTP": "https://web.test:PORT/", "TLSServerName": "web.test"}, tls=H2),
     "not by proxy": asks("http://0.0.0.0:PORT/"),
 }
 

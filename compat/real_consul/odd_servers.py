@@ -25,7 +25,6 @@ from pyconsul.system.pem import use_pem
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi"
 SERVING = b"\x00\x00\x00\x00\x02\x08\x01"
-GOAWAY_AFTER_FIRST = b"\x00\x00\x08\x07\x00\x00\x00\x00\x00" + b"\x00\x00\x00\x01" + bytes(4)
 LOCAL_NAMES = ("127.0.0.1", "localhost", "web.test")
 
 Reply = bytes | Callable[[socket.socket], object]
@@ -170,26 +169,16 @@ class CaseServer:
                     body += event.data
                     h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
                 elif isinstance(event, StreamEnded):
-                    if fields[":path"] == "/last":
-                        connection.sendall(h2.data_to_send() + GOAWAY_AFTER_FIRST)
                     self._respond_h2(h2, event.stream_id, fields, body)
             connection.sendall(h2.data_to_send())
 
     def _respond_h2(self, h2: H2Connection, stream: int, fields: dict[str, str], body: bytes) -> None:
-        is_grpc = fields.get("content-type") == "application/grpc"
-        own = ("user-agent", "grpc-timeout", "grpc-accept-encoding") if is_grpc else ()
+        """Responds to a gRPC health check."""
+        own = ("user-agent", "grpc-timeout", "grpc-accept-encoding")
         self.note(["HTTP/2", *(f"{name}: {value}" for name, value in fields.items() if name not in own)], body)
-        if is_grpc:
-            h2.send_headers(stream, [(":status", "200"), ("content-type", "application/grpc")])
-            h2.send_data(stream, SERVING)
-            h2.send_headers(stream, [("grpc-status", "0")], end_stream=True)
-            return
-        reply = self._reply(f"{fields[':path']} ")
-        assert isinstance(reply, bytes)
-        head, _, content = reply.partition(b"\r\n\r\n")
-        status, *headers = self.filled(head.decode()).split("\r\n")
-        h2.send_headers(stream, [(":status", status.split()[1]), *(each.partition(": ")[::2] for each in headers)])
-        h2.send_data(stream, content, end_stream=True)
+        h2.send_headers(stream, [(":status", "200"), ("content-type", "application/grpc")])
+        h2.send_data(stream, SERVING)
+        h2.send_headers(stream, [("grpc-status", "0")], end_stream=True)
 
 
 def read_exactly(connection: socket.socket, count: int) -> bytes:

@@ -22,11 +22,9 @@ FILTERED = {
     "/v1/health/service/web": "CheckServiceNode",
     "/v1/health/state/any": "HealthCheck",
     "/v1/connect/intentions": "Intention",
-    "/v1/config/service-defaults": "ServiceConfigEntry",
     "/v1/internal/ui/nodes": "NodeInfo",
     "/v1/agent/services": "api.AgentService",
     "/v1/agent/checks": "HealthCheck",
-    "/v1/agent/members": "api.AgentMember",
 }
 COMPARISONS = ('{} == ""', '{} == "0"', "{} is empty")
 """For strings, for numbers and booleans, and for lists and maps."""
@@ -146,7 +144,7 @@ def send(agent, method, path, body=None):
     return response.status, response.body
 
 
-def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pair, is_reference):
+def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pair):
     theirs, ours = pair
     for agent, (path, body) in product(pair, RECORDS.items()):
         wait_for(path, lambda agent=agent, path=path, body=body: send(agent, "PUT", path, body)[0] == 200)
@@ -154,8 +152,6 @@ def test_every_consul_filter_selector_is_accepted_and_matches_as_many_results(pa
         wait_for("the agent's check", lambda agent=agent: agent.request("GET", "/v1/health/checks/db").json())
     wrong, valid = [], 0
     for endpoint, struct in FILTERED.items():
-        if endpoint.startswith(("/v1/config/", "/v1/agent/members")) and not is_reference:  # 1.12 ignores the filter.
-            continue
         for selector in sorted({".".join(filter(None, path)) for path, _ in declared(struct)}):
             for comparison in COMPARISONS:
                 target = f"{endpoint}?filter={quote(comparison.format(selector))}"
@@ -196,14 +192,11 @@ def test_unusually_formed_http_requests_get_200_from_both_consul_and_pyconsul(pa
             assert response.readline().endswith(b" 200 OK\r\n"), (agent.name, request)
 
 
-def test_byte_array_values_rare_check_types_and_ipv4_mapped_addresses_are_stored_as_in_consul(pair, is_reference):
-    kinds = ("UDP", "OSService") if is_reference else ()  # Consul 1.12 has neither.
-
+def test_byte_array_values_and_ipv4_mapped_addresses_are_stored_as_in_consul(pair):
     def stored(agent):
-        checks = [{"Name": kind, "Definition": {kind: "a:1", "Interval": "1s"}} for kind in kinds]
         for path, body in (
             ("/v1/txn", [{"KV": {"Verb": "set", "Key": "a", "Value": [0, 104, 255] * 10_000}}]),
-            ("/v1/catalog/register", {"Node": "host", "Address": "10.0.0.1", "Checks": checks}),
+            ("/v1/catalog/register", {"Node": "host", "Address": "10.0.0.1", "Check": {"Name": "c"}}),
             ("/v1/agent/service/register", {"Name": "web", "Address": "::ffff:10.0.0.9"}),
         ):
             assert send(agent, "PUT", path, body)[0] == 200, path

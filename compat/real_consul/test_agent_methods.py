@@ -1,11 +1,9 @@
-"""``consul_calls/methods.txt`` has each method that a client agent of Consul 1.16.1 calls."""
+"""``consul_calls/methods.txt`` has each method that a client agent of Consul 1.12.9 calls."""
 
 import re
 from pathlib import Path
 
 import pytest
-
-from compat.real_consul import consul_release
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -33,4 +31,3 @@ def test_methods_txt_lists_the_rpc_methods_that_a_client_agent_calls_in_consuls_
     called = {method for file in files for method in METHOD.findall(file.read_text())}
     listed = set((HERE.parent / "replay/consul_calls/methods.txt").read_text().split())
     assert called and called <= listed
-    assert called == listed or not consul_release.reference_source()  # An older Consul lacks some.

@@ -28,11 +28,6 @@ def has_ipv6() -> bool:
     return False
 
 
-def gets_http2(case: Case) -> bool:
-    """Whether the case is an HTTP check of a server that offers HTTP/2."""
-    return "HTTP" in case.check and "h2" in (case.tls or {}).get("alpn", ())
-
-
 def differences(theirs: tuple[AgentProcess, Servers], ours: tuple[AgentProcess, Servers]) -> Iterator[str]:
     results = [agent.request("GET", "/v1/agent/checks").json() for agent, _ in (theirs, ours)]
     for name, their_site in theirs[1].sites.items():
@@ -106,17 +101,12 @@ def compare(
         pytest.fail("\n".join(differences(*sides)), pytrace=False)
 
 
-def test_health_checks_of_unusual_servers_and_urls_behave_as_in_consul(
-    consul: str, is_reference: bool, tmp_path: Path
-) -> None:
+def test_health_checks_of_unusual_servers_and_urls_behave_as_in_consul(consul: str, tmp_path: Path) -> None:
     def environment(servers: Servers) -> list[str]:
         proxy = f"name:p%40ss@127.0.0.1:{servers.http_proxy}"
         return [f"HTTP_PROXY=http://{proxy}", f"https_proxy={proxy}", "no_proxy=.example, 0.0.0.0/8"]
 
-    cases = WITH_SYSTEM_CAS | (IPV6 if has_ipv6() else {})
-    if not is_reference:  # Consul 1.12 has no UDP checks, and its HTTP checks never ask for HTTP/2.
-        cases = {name: case for name, case in cases.items() if "UDP" not in case.check and not gets_http2(case)}
-    compare(consul, tmp_path, cases, environment)
+    compare(consul, tmp_path, WITH_SYSTEM_CAS | (IPV6 if has_ipv6() else {}), environment)
 
 
 def test_checks_use_the_agents_certificates_as_consul_does(consul: str, tmp_path: Path) -> None:

@@ -102,7 +102,7 @@ def connected(consul: str, agent: AgentProcess) -> Iterator[str]:
 
 
 def test_sidecars_of_a_consul_agent_follow_intentions_and_get_routes_from_our_servers(
-    agent: AgentProcess, connected: str, is_reference: bool
+    agent: AgentProcess, connected: str
 ) -> None:
     wait_for("web reaches db", lambda: is_reached(connected))
     rule = "/v1/connect/intentions/exact?source=web&destination=db"
@@ -127,6 +127,4 @@ def test_sidecars_of_a_consul_agent_follow_intentions_and_get_routes_from_our_se
 
     found = wait_for("its routes have come", routes)
     assert found[ENDPOINTS] and set(found[ENDPOINTS]) < set(found[CLUSTERS])
-    # Consul 1.12 lists the instances for a failover among the endpoints of the first target's cluster.
-    assert any(name.startswith("failover-target~1~") for name in found[CLUSTERS]) == is_reference
     assert any(name.startswith("db:") for name in found[LISTENERS])

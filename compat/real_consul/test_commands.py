@@ -62,15 +62,14 @@ def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
 
 
 def test_consuls_cli_prints_the_same_output_against_pyconsul_as_against_consul(
-    pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str, is_reference: bool
+    pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str
 ) -> None:
     for agent in pair:  # rtt needs a coordinate, which an agent sends by itself only after 15 to 30 s
         own = call_api(agent, "GET", "/v1/agent/self")["Coord"]
         call_api(agent, "PUT", "/v1/coordinate/update", {"Node": agent.name, "Coord": own})
         wait_for(f"{agent.name} has a coordinate", partial(call_api, agent, "GET", "/v1/coordinate/nodes"))
     wanted, got = (run_all(agent, tmp_path / f"of-{agent.name}", consul) for agent in pair)
-    if not is_reference:
-        wanted = {command: said for command, said in wanted.items() if not command.endswith(NOT_AS_IN_1_12)}
+    wanted = {command: said for command, said in wanted.items() if not command.endswith(NOT_AS_IN_1_12)}
     different = [
         f"{each}\n    want {wanted[each]}\n    got  {got[each]}" for each in wanted if wanted[each] != got[each]
     ]

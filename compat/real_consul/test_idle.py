@@ -24,12 +24,12 @@ WATCHES = [
 ]
 CACHED = [
     "catalog/services", "catalog/service/web", "health/service/web", "health/connect/db", "health/ingress/db",
-    "discovery-chain/db", "peerings",
+    "discovery-chain/db",
 ]  # fmt: skip
 FOLLOWED = [
-    "acl/token/self", "acl/tokens", "peerings", "session/list", "connect/intentions", "connect/ca/roots",
+    "acl/token/self", "acl/tokens", "session/list", "connect/intentions", "connect/ca/roots",
     "config/service-defaults", "query", "catalog/gateway-services/ingress-gateway",
-    "agent/connect/ca/leaf/web", "health/service/none", "health/service/web?peer=other",
+    "agent/connect/ca/leaf/web", "health/service/none",
 ]  # fmt: skip
 """By blocking queries, one after the other."""
 
@@ -44,7 +44,7 @@ def follow(agent: AgentProcess, path: str, started: threading.Semaphore) -> None
             index = agent.request("GET", target, timeout_s=1200).headers.get("x-consul-index", index)
 
 
-def idle_agent(stack: ExitStack, consul: str, server: AgentProcess, folder: Path, has_peerings: bool) -> AgentProcess:
+def idle_agent(stack: ExitStack, consul: str, server: AgentProcess, folder: Path) -> AgentProcess:
     """With two sidecars, a gateway of each kind, watches, cached reads and blocking queries."""
     acl = {"enabled": True, "token_ttl": "1h", "policy_ttl": "1h", "tokens": {"default": server.token}}
     agent = client_agent(
@@ -63,11 +63,10 @@ def idle_agent(stack: ExitStack, consul: str, server: AgentProcess, folder: Path
     register(agent, "db", server.token)
     for kind in ("mesh-gateway", "ingress-gateway", "terminating-gateway"):
         call_api(agent, "PUT", "/v1/agent/service/register", {"Name": kind, "Kind": kind, "Port": 8443})
-    cached, followed = ([path for path in paths if has_peerings or "peer" not in path] for paths in (CACHED, FOLLOWED))
-    for path in cached:
+    for path in CACHED:
         call_api(agent, "GET", f"/v1/{path}?cached")
     started = threading.Semaphore(0)
-    for path in followed:
+    for path in FOLLOWED:
         threading.Thread(target=follow, args=(agent, path, started), daemon=True).start()
         assert started.acquire(timeout=60), f"{path} has no index"
     return agent
@@ -83,11 +82,11 @@ def calls_of(agent: AgentProcess) -> int:
 
 
 def test_idle_consul_agent_makes_no_more_rpcs_to_our_server_than_to_a_consul_server(
-    consul: str, is_reference: bool, start: Callable[..., AgentProcess], tmp_path: Path
+    consul: str, start: Callable[..., AgentProcess], tmp_path: Path
 ) -> None:
     with ExitStack() as stack:
         servers = [start("-hcl=disable_coordinates = true", real=real) for real in (True, False)]
-        agents = [idle_agent(stack, consul, server, tmp_path, has_peerings=is_reference) for server in servers]
+        agents = [idle_agent(stack, consul, server, tmp_path) for server in servers]
 
         def is_as_quiet() -> bool:
             """Anti-entropy makes a few calls each minute, at a moment of its own: another window is tried then."""

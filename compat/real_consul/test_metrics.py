@@ -22,7 +22,7 @@ def underscored(name: str) -> str:
 
 
 def test_each_metric_of_consul_has_the_same_kind_and_labels_or_is_listed_as_absent(
-    start: Callable[..., AgentProcess], is_reference: bool
+    start: Callable[..., AgentProcess],
 ) -> None:
     consul = start(TELEMETRY, real=True)
     consul.kv_put("a", b"1")
@@ -45,4 +45,4 @@ def test_each_metric_of_consul_has_the_same_kind_and_labels_or_is_listed_as_abse
                 assert set(re.findall(r'(\w+)="', labels)) - {"quantile"} in (set(), set(ours[name].labels)), name
         elif not any(fnmatchcase(name, each) for each in absent):
             unlisted.append(name)
-    assert unlisted == ([] if is_reference else GONE_SINCE_1_12)
+    assert unlisted == GONE_SINCE_1_12

@@ -40,7 +40,7 @@ NOT_AS_IN_1_12 = (
     "team-web.connect",
     "/v1/query/open-failover/execute",
 )
-"""Requests that only Consul 1.16.1 can judge. 1.12.9 lacks the first two, and has other rules for the rest."""
+"""Requests that Consul 1.12.9 cannot judge. It lacks the first two, and has other rules for the rest."""
 
 
 def verdict(cell: Cell, ours: Answer, consuls: Answer) -> str:
@@ -99,9 +99,9 @@ def compare(ours: dict[Cell, Answer], reference: dict[Cell, Answer]) -> None:
 
 @pytest.mark.parametrize("routes_max", SIZES)
 def test_no_token_gets_more_access_than_in_consul_through_any_agent_or_datacenter(
-    start: Callable[..., AgentProcess], consul: str, is_reference: bool, tmp_path: Path, routes_max: int
+    start: Callable[..., AgentProcess], consul: str, tmp_path: Path, routes_max: int
 ) -> None:
-    matrix = [cell for cell in cells(routes_max) if is_reference or cell.request.path not in NOT_AS_IN_1_12]
+    matrix = [cell for cell in cells(routes_max) if cell.request.path not in NOT_AS_IN_1_12]
     with ExitStack() as our_agents, ExitStack() as consuls_agents:
         ours = Federation(our_agents, start, consul, tmp_path / "ours", real=False)
         our_ids = seed(ours)

@@ -22,15 +22,14 @@ RESTRICTS = re.compile('"(Deny|DENY|Read|READ)"')
 @pytest.mark.parametrize("generated", [pytest.param(80, marks=pytest.mark.gate), 400])
 @pytest.mark.parametrize("default", ["deny", "allow"])
 def test_acl_policies_are_validated_like_in_consul_and_never_grant_more(
-    start: Callable[..., AgentProcess], is_reference: bool, default: str, generated: int
+    start: Callable[..., AgentProcess], default: str, generated: int
 ) -> None:
     more = f'-hcl=acl {{ default_policy = "{default}" }}'
     both = [start(more, real=real).http_url for real in (True, False)]
     random = Random(default)
-    texts, questions = [*WRITTEN, *(some(random) for _ in range(generated))], QUESTIONS
-    if not is_reference:  # Consul 1.12 has no peerings.
-        texts = [text for text in texts if "peering" not in text.lower()]
-        questions = [question for question in questions if question[0] != "peering"]
+    # Consul 1.12 has no peerings.
+    texts = [text for text in (*WRITTEN, *(some(random) for _ in range(generated))) if "peering" not in text.lower()]
+    questions = [question for question in QUESTIONS if question[0] != "peering"]
     with closing(PolicyClient(both[0], questions)) as theirs, closing(PolicyClient(both[1], questions)) as ours:
         different = list(differences(theirs, ours, texts))
     assert not different, "\n\n".join(different)

@@ -1,11 +1,10 @@
-"""Every route below ``/v1/agent/`` at a client agent during an outage, beside Consul's.
+"""Every route below ``/v1/agent/`` at a client agent during an outage, compared with Consul 1.16.1.
 
 The result must be the table in without_servers.md, beside this file. Each cell that differs is explained there.
 """
 
 import json
 import re
-from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
@@ -19,7 +18,7 @@ from pyconsul.api.routes import ROUTES
 from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess, call_api, new_token, wait_for
 from tests.support.permissions_table import TABLE, TOKENS, Asked
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
 
 PAGE = Path(__file__).with_name("without_servers.md")
 NAMES = [
@@ -39,12 +38,12 @@ Statuses = dict[str, int]
 class Datacenter:
     """Two servers, and a client agent for each of two down policies. The service db may connect to web; others not."""
 
-    def __init__(self, stack: ExitStack, program: Sequence[str], folder: Path) -> None:
+    def __init__(self, stack: ExitStack, folder: Path) -> None:
         folder.mkdir()
         self._pool = stack.enter_context(ThreadPoolExecutor(2 * len(NAMES)))
         block = stack.enter_context(AddressBlock())
         addresses = [block.address(1), block.address(2)]
-        self.servers = [self._server(stack, program, folder, address, addresses) for address in addresses]
+        self.servers = [self._server(stack, folder, address, addresses) for address in addresses]
         for server in self.servers:
             server.wait_until_serving()
         leader = wait_for("a leader", self.servers[0].leader_address).partition(":")[0]
@@ -57,14 +56,14 @@ class Datacenter:
         self.allow("db")
         self.usual, self.denying = (
             client_agent(
-                stack, program, folder, policy, self.writing, retry_join=addresses, performance=PERFORMANCE,
+                stack, PYCONSUL, folder, policy, self.writing, retry_join=addresses, performance=PERFORMANCE,
                 acl={**ACL, "down_policy": policy, "tokens": {"agent": MANAGEMENT}},
             )
             for policy in ("extend-cache", "deny")
         )  # fmt: skip
 
     @staticmethod
-    def _server(stack: ExitStack, program: Sequence[str], folder: Path, address: str, join: list[str]) -> AgentProcess:
+    def _server(stack: ExitStack, folder: Path, address: str, join: list[str]) -> AgentProcess:
         name = f"server{join.index(address)}"
         config = {
             "server": True, "bootstrap_expect": 2, "node_name": name, "data_dir": str(folder / name),
@@ -73,7 +72,7 @@ class Datacenter:
             "acl": {**ACL, "tokens": {"initial_management": MANAGEMENT, "agent": MANAGEMENT}},
         }  # fmt: skip
         (folder / f"{name}.json").write_text(json.dumps(config))
-        server = AgentProcess(name, address, folder, [f"-config-file={folder / name}.json"], program=program)
+        server = AgentProcess(name, address, folder, [f"-config-file={folder / name}.json"])
         server.token = MANAGEMENT
         stack.callback(server.close)
         server.start(wait=False)
@@ -131,10 +130,10 @@ class Datacenter:
         agent.request("PUT", "/v1/agent/service/register", json.dumps(service).encode())
 
 
-def observe(program: Sequence[str], folder: Path) -> list[Statuses]:
+def observe(folder: Path) -> list[Statuses]:
     """One result for each of COLUMNS."""
     with ExitStack() as stack:
-        site = Datacenter(stack, program, folder)
+        site = Datacenter(stack, folder)
         usual, denying = site.usual, site.denying
         for agent in (usual, denying):
             site.register(agent)
@@ -189,11 +188,7 @@ def documented_for_consul() -> list[Statuses]:
     return found
 
 
-def test_agent_endpoint_statuses_in_an_outage_match_the_documented_comparison_with_consul(
-    consul: str, is_reference: bool, tmp_path: Path
-) -> None:
-    """Without Consul 1.16.1, only pyconsul's statuses are checked: those of 1.12 vary from run to run."""
-    with ThreadPoolExecutor() as pool:
-        consuls = pool.submit(observe, (consul,), tmp_path / "consul") if is_reference else None
-        found = table(observe(PYCONSUL, tmp_path / "ours"), consuls.result() if consuls else documented_for_consul())
+def test_agent_endpoint_statuses_in_an_outage_match_the_documented_comparison_with_consul(tmp_path: Path) -> None:
+    """Only pyconsul runs. The page has the statuses of Consul 1.16.1, since those of 1.12 vary from run to run."""
+    found = table(observe(tmp_path / "agents"), documented_for_consul())
     assert found in PAGE.read_text(), f"{PAGE} should have:\n{found}"

@@ -10,12 +10,12 @@ import pytest
 
 from compat.platforms.kubernetes.api_server import ADMIN_TOKEN, PORT, ApiServer
 from compat.real_consul.auto_join import both_agents
-from compat.real_consul.conftest import consul, is_reference
+from compat.real_consul.conftest import consul
 from pyconsul.agent.auto_join import k8s, kubeconfig
 from pyconsul.agent.auto_join.errors import DiscoveryError
 from tests.support.clouds import cloud
 
-__all__ = ["cloud", "consul", "is_reference"]
+__all__ = ["cloud", "consul"]
 
 pytestmark = pytest.mark.slow
 yaml = pytest.importorskip("yaml")
@@ -138,16 +138,13 @@ def test_pod_discovery_rejects_an_api_server_with_a_wrong_hostname_or_untrusted_
         find(str(path))
 
 
-def test_auto_join_discovers_the_same_pods_as_consul(
-    consul: str, is_reference: bool, files: dict[str, str], tmp_path: Path
-) -> None:
-    with_plugin = "plugin-token" if is_reference else "embedded"  # Consul 1.12 cannot read the plugin's credentials.
+def test_auto_join_discovers_the_same_pods_as_consul(consul: str, files: dict[str, str], tmp_path: Path) -> None:
     entries = [
         f"provider=k8s namespace={NAMESPACE} kubeconfig={files[kind]} {more}"
         for kind, more in (
             ("embedded", ""),
             ("paths", 'label_selector = "app in (consul, db)" host_network=T'),
-            (with_plugin, 'field_selector="metadata.name=p12"'),
+            ("embedded", 'field_selector="metadata.name=p12"'),
         )
     ]
     theirs, ours = both_agents(consul, tmp_path, entries)
