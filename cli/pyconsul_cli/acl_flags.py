@@ -2,11 +2,14 @@
 
 lazy from typing import Any
 
-from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
+from pyconsul.codec.go_flags import BOOL, PAIRS, STRING, STRINGS, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CommandError, Context, failing, to_bytes
 from pyconsul_cli.output import to_json
 lazy from pyconsul.acl.builtin import RESERVED_PREFIX
 lazy from pyconsul.client.http.client import Client
+lazy from pyconsul.codec.hcl import parse_hcl
+lazy from pyconsul.codec.json_text import parse_json, require_object
+lazy from pyconsul_cli.inputs import read_text
 
 LISTS = {"policy": "/v1/acl/policies", "role": "/v1/acl/roles"}
 
@@ -36,6 +39,38 @@ IDENTITY_FLAGS = (
         "Node identity to attach: a policy for one agent; may be repeated.",
         value_name="name:dc",
     ),
+)
+VARIABLE_FLAG = Flag(
+    "var", PAIRS, "Variable of the named templated policy, such as name:web.", separator=":", value_name="name:value"
+)
+TEMPLATE_FLAGS = (
+    Flag(
+        "templated-policy",
+        STRING,
+        "Templated policy to attach, such as builtin/dns; see 'acl templated-policy list'.",
+        value_name="name",
+    ),
+    Flag(
+        "templated-policy-file",
+        STRING,
+        'HCL or JSON file with templated policies to attach, each as a block: TemplatedPolicy "builtin/node" '
+        '{ Name = "db1" }.',
+        value_name="path",
+    ),
+    VARIABLE_FLAG,
+)
+TEMPLATE_UPDATE_FLAGS = (
+    *(
+        Flag(
+            f"{verb}-{flag.name}",
+            STRING,
+            f"Like -{flag.name} of the command create, {what}.",
+            value_name=flag.value_name,
+        )
+        for verb, what in (("append", "and keeps the present ones"), ("replace", "but replaces the present ones"))
+        for flag in TEMPLATE_FLAGS[:2]
+    ),
+    VARIABLE_FLAG,
 )
 
 
@@ -75,6 +110,52 @@ def node_identities(context: Context, flag: str = "node-identity") -> list[dict[
             raise CommandError(f'Malformed -{flag} argument: "{text}"')
         found.append({"NodeName": name, "Datacenter": datacenter[0]})
     return found
+
+
+def templated_policies(
+    context: Context, name_flag: str = "templated-policy", file_flag: str = "templated-policy-file"
+) -> list[dict[str, Any]]:
+    """Returns the templated policy that one flag names, with the variables of -var, or those in another flag's file."""
+    name, path, variables = context.flags.string(name_flag), context.flags.string(file_flag), context.flags.pairs("var")
+    if name and path:
+        raise CommandError(f"-{name_flag} and -{file_flag} cannot be combined: add the first to the file")
+    if variables and not name:
+        raise CommandError(f"-var needs -{name_flag}")
+    given = _templates_in_file(context, path) if path else [(name, variables)] * bool(name)
+    return [
+        {"TemplateName": template, **({"TemplateVariables": its_variables} if its_variables else {})}
+        for template, its_variables in given
+    ]
+
+
+def updated_templated_policies(context: Context, present: list[Any] | None) -> list[Any]:
+    """Returns the templated policies of a token or role after the flags of an update."""
+    verbs = {name.partition("-")[0] for name in context.flags.given if "-templated-policy" in name}
+    if len(verbs) > 1:
+        raise CommandError("Either append templated policies, or replace them")
+    verb = min(verbs, default="append")
+    given = templated_policies(context, f"{verb}-templated-policy", f"{verb}-templated-policy-file")
+    if verbs and not given:
+        raise CommandError(f"-{verb}-templated-policy is empty, so nothing was changed")
+    return added(present if verb == "append" else [], given)
+
+
+def _templates_in_file(context: Context, path: str) -> list[tuple[str, Any]]:
+    """Returns the name and the variables of each block ``TemplatedPolicy "NAME" { … }`` in an HCL or JSON file."""
+    text = read_text(context, f"@{path}", "Error loading the templated policies")
+    with failing(f"Error in {path}"):
+        blocks = require_object(parse_json(text)) if text.lstrip().startswith("{") else parse_hcl(text)
+    found = []
+    for key, groups in blocks.items():
+        for group in _as_list(groups):
+            if key.replace("_", "").lower() != "templatedpolicy" or not isinstance(group, dict):
+                raise CommandError(f'Error in {path}: it has {key}, and may only have TemplatedPolicy "NAME" {{ … }}')
+            found += [(name, variables) for name, each in group.items() for variables in _as_list(each) or [{}]]
+    return found
+
+
+def _as_list(value: object) -> list[Any]:
+    return value if isinstance(value, list) else [value]
 
 
 def added(old: list[Any] | None, new: list[Any]) -> list[Any]:

@@ -1,7 +1,7 @@
 """Checks for ``doctor`` whether the ACL token that an agent uses for DNS allows too little or too much.
 
-DNS queries have the permissions of an HTTP request without a token: those of the agent's default token, or else of the
-anonymous token.
+DNS queries have the permissions of the agent's token for DNS. Without one, they have those of an HTTP request without a
+token: those of the agent's default token, or else of the anonymous token.
 """
 
 from collections.abc import Callable, Sequence
@@ -18,9 +18,10 @@ from pyconsul_cli.hint_tools import lookup_client, start_of
 SERVICES, NODES = "/v1/catalog/services", "/v1/catalog/nodes"
 KINDS = ("node", "service", "query", "intention")
 """The ACL resources that a DNS token may read without a finding. Reading a service implies reading its intentions."""
+DNS_TOKEN = "/v1/internal/acl/dns-token"
 REMEDY = (
-    "At each agent that answers DNS, run pyconsul acl set-agent-token default TOKEN, with a token that has "
-    "service:read and node:read, and keep it in acl.tokens.default. If nobody uses DNS, set ports { dns = -1 }."
+    "Create a token by pyconsul acl token create -templated-policy builtin/dns. At each agent that answers DNS, put it "
+    "into acl.tokens.dns, and run pyconsul reload. If nobody uses DNS, set ports { dns = -1 }."
 )
 
 
@@ -29,7 +30,7 @@ def examine(
 ) -> tuple[list[Finding], list[str]]:
     """Returns findings and notes about agents whose DNS cannot see any service.
 
-    A default token that no longer exists is a finding. Services that ACLs hide are only a note, because DNS is on by
+    A token that no longer exists is a finding. Services that ACLs hide are only a note, because DNS is on by
     default and may not be in use.
 
     ``settings_of`` returns the settings for connecting to an agent. It is called only for agents whose configuration
@@ -39,11 +40,11 @@ def examine(
     try:
         if not serving or not _sees_services(client):
             return [], []
-        results = {agent.name: _resolves(settings_of(agent)) for agent in serving}
+        results = {agent.name: _resolves(client, settings_of(agent)) for agent in serving}
     except ClientError as error:
         return [], [f"Whether DNS can read services could not be checked: {error}"]
     refused, blind = (", ".join(name for name in results if results[name] is kind) for kind in (None, False))
-    finding = Finding(f"DNS at {refused} finds none of the registered services: its default token is gone.", REMEDY)
+    finding = Finding(f"DNS at {refused} finds none of the registered services: its token is gone.", REMEDY)
     note = f"DNS at {blind} finds none of the registered services, except by prepared queries that have a token"
     return [finding] if refused else [], [f"{note}: ACLs hide them. {REMEDY}"] if blind else []
 
@@ -57,13 +58,19 @@ def wider_access(client: Client, without_token: Client) -> list[str]:
     own = without_token.request("GET", "/v1/acl/token/self")
     # 403 means that the agent has no default token.
     accessor = ANONYMOUS_ID if own.status == 403 else own.expect_ok().json_object()["AccessorID"]
+    granted, _ = _permissions(client, accessor)
+    return [f"{kind}:{level}" for kind, level in granted if kind not in KINDS or level != "read"]
+
+
+def _permissions(client: Client, accessor: str) -> tuple[set[tuple[str, str]], bool]:
+    """Returns the kinds and levels of access that a token's rules grant, and whether the default policy allows all."""
     with lookup_client(client) as lookup:
         token = lookup.get(f"/v1/acl/token/{accessor}", [("expanded", "true")]).json_object()
     rules = [rule for policy in token["ExpandedPolicies"] or () for rule in readable_rules(policy["Rules"])]
     granted = {(rule.kind, rule.level) for rule in rules if rule.level != "deny"}
     for holder in (token, *(token["ExpandedRoles"] or ())):
         granted |= {(kind, "write") for kind in ("service", "node") if holder.get(f"{kind.title()}Identities")}
-    return [f"{kind}:{level}" for kind, level in granted if kind not in KINDS or level != "read"]
+    return granted, token.get("AgentACLDefaultPolicy") == "allow"
 
 
 def _sees_services(client: Client) -> bool:
@@ -72,7 +79,20 @@ def _sees_services(client: Client) -> bool:
         return bool(lookup.get(SERVICES).json_object().keys() - {"consul"})
 
 
-def _resolves(settings: Settings) -> bool | None:
+def _resolves(client: Client, settings: Settings) -> bool | None:
+    """Returns whether an agent's DNS may read a service and a node, or None if its token does not exist."""
+    with Client(settings) as agent:
+        response = agent.request("GET", DNS_TOKEN)
+    own = None if response.status == 404 else response.expect_ok().json()  # Consul's agents lack the endpoint.
+    if own is None:
+        return _resolves_without_token(settings)
+    if not own["AccessorID"]:
+        return None
+    granted, allows_all = _permissions(client, own["AccessorID"])
+    return allows_all or {"service", "node"} <= {kind for kind, _ in granted}
+
+
+def _resolves_without_token(settings: Settings) -> bool | None:
     """Returns whether requests without a token see a service and a node.
 
     Returns None if the agent responds with 403, which means that its default token does not exist in the cluster.

@@ -27,6 +27,9 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "acl role read": ("acl_role", "Show an ACL role"),
     "acl role update": ("acl_role", "Update an ACL role"),
     "acl set-agent-token": ("acl_bootstrap", "Set one of the agent's own ACL tokens"),
+    "acl templated-policy list": ("acl_templated_policy", "List the templates of ACL policies"),
+    "acl templated-policy preview": ("acl_templated_policy", "Show the policy that a template gives"),
+    "acl templated-policy read": ("acl_templated_policy", "Show a template of ACL policies with its rules"),
     "acl token clone": ("acl_token", "Create a copy of an ACL token with new IDs"),
     "acl token create": ("acl_token", "Create an ACL token"),
     "acl token delete": ("acl_token", "Delete an ACL token, which revokes it"),
@@ -142,7 +145,7 @@ GROUPS: dict[str, tuple[str, str]] = {
     ),
     "acl binding-rule": (
         "Manage ACL binding rules",
-        "A binding rule attaches a role or an identity to the ACL tokens that logins with an auth method create.",
+        "A binding rule attaches a role, a policy or an identity to the ACL tokens of logins with an auth method.",
     ),
     "acl policy": (
         "Manage ACL policies",
@@ -151,6 +154,10 @@ GROUPS: dict[str, tuple[str, str]] = {
     "acl role": (
         "Manage ACL roles",
         "An ACL role is a named set of policies and identities. It is attached to tokens.",
+    ),
+    "acl templated-policy": (
+        "Show the templates of ACL policies",
+        "A templated policy is a built-in policy for a common job, such as DNS, with a name filled in if it needs one.",
     ),
     "acl token": (
         "Manage ACL tokens",

@@ -10,6 +10,7 @@ HTTPS_PORT = 8501
 CONFIG_FOLDER = "etc/pyconsul.d"
 SETTINGS = f"{CONFIG_FOLDER}/secured.hcl"
 GOSSIP_KEY = f"{CONFIG_FOLDER}/gossip-key.hcl"
+DNS_TOKEN = f"{CONFIG_FOLDER}/dns-token.hcl"
 CERTIFICATE = f"{CONFIG_FOLDER}/tls/agent.pem"
 CA_FILE = f"{CONFIG_FOLDER}/tls/ca.pem"
 DROP_IN = "etc/systemd/system/pyconsul.service.d/secured.conf"
@@ -102,6 +103,11 @@ _GOSSIP_KEY = """\
 encrypt = "{key}"
 """
 
+_DNS_TOKEN = """\
+# With this token, the agent answers DNS queries. It may read all nodes and services, and no HTTP request gets it.
+acl {{ tokens {{ dns = "{token}" }} }}
+"""
+
 _DROP_IN = """\
 # Made by "pyconsul secure". The agent does not run as root, so its files are given to the user that it runs as.
 [Service]
@@ -176,3 +182,7 @@ def _listed(addresses: Sequence[str]) -> str:
 
 def gossip_key_file(key: str) -> str:
     return _GOSSIP_KEY.format(key=key)
+
+
+def dns_token_file(token: str) -> str:
+    return _DNS_TOKEN.format(token=token)

@@ -43,7 +43,7 @@ class MeteredResponder:
             self._responder.respond(message, over_tcp, send, client, size_max)
 
     def _respond_metered(self, message: bytes, over_tcp: bool, send: Send, client: str, size_max: int) -> None:
-        meter, label = self._meter, RequestLabel(DNS, client, "", self._api.tokens.default, *self._subject(message))
+        meter, label = self._meter, RequestLabel(DNS, client, "", self._api.tokens.now.for_dns, *self._subject(message))
 
         def count(answer: bytes) -> None:
             meter.load_of(label).bytes_out += len(answer)

@@ -36,7 +36,8 @@ def register(agent: AgentProcess) -> None:
 
 
 @pytest.mark.gate
-def test_doctor_reports_services_hidden_from_dns_until_the_default_token_can_read_them(tmp_path: Path) -> None:
+@pytest.mark.parametrize("kind", ["dns", "default"])
+def test_doctor_reports_services_hidden_from_dns_until_its_token_can_read_them(tmp_path: Path, kind: str) -> None:
     with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
         (server,) = cluster.agents
         assert "DNS" not in doctor(server)[1]
@@ -48,9 +49,10 @@ def test_doctor_reports_services_hidden_from_dns_until_the_default_token_can_rea
             (new_token(server, "services", SERVICES), False, False),
             (new_token(server, "both", f"{SERVICES} {NODES}"), True, False),
         ):
-            call_api(server, "PUT", "/v1/agent/token/default", {"Token": token})
+            call_api(server, "PUT", f"/v1/agent/token/{kind}", {"Token": token})
             code, said = doctor(server)
             assert (resolves(server), BLIND not in said, code == 2) == (works, works, is_problem)
+        assert ("web" in call_api(server, "GET", "/v1/catalog/services", token="")) == (kind == "default")
 
 
 def test_hidden_services_are_not_reported_if_dns_is_off(tmp_path: Path) -> None:

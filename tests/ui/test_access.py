@@ -246,6 +246,25 @@ def test_created_role_is_listed_with_its_policy(site: BrowserTab, guarded: Agent
     expect(page.get_by_role("table", name="roles")).to_contain_text("readers")
 
 
+@pytest.mark.parametrize(("kind", "id_field"), [("token", "AccessorID"), ("role", "ID")])
+def test_a_form_keeps_the_name_and_the_templated_policies_and_can_change_those(
+    site: BrowserTab, guarded: AgentProcess, kind: str, id_field: str
+) -> None:
+    kept = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "Web.v2"}, "Datacenters": ["dc2"]}
+    record = {"Name": "templated", "TemplatedPolicies": [kept, {"TemplateName": "builtin/dns"}]}
+    id_ = ask(guarded, "PUT", f"/v1/acl/{kind}", record)[id_field]
+    use(site, MANAGEMENT)
+    page = site.open(f"dc1/acls/{kind}s/{id_}")
+    expect(page.get_by_role("button", name="builtin/service:Web.v2, only in dc2")).to_be_visible()
+    page.get_by_role("button", name="builtin/dns").click()
+    page.get_by_label("Built-in templates", exact=True).press_sequentially("builtin/node:db:1")
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("Saved", exact=True)).to_be_visible()
+    saved = ask(guarded, "GET", f"/v1/acl/{kind}/{id_}")
+    added = {"TemplateName": "builtin/node", "TemplateVariables": {"Name": "db:1"}}
+    assert (saved["Name"], saved["TemplatedPolicies"]) == ("templated", [kept, added])
+
+
 def test_leaving_a_form_with_unsaved_changes_asks_for_confirmation(site: BrowserTab) -> None:
     use(site, MANAGEMENT)
     page = site.open("dc1/acls/roles/create")

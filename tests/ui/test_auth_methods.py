@@ -26,6 +26,8 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
         write(agent, "acl/auth-method", {"Name": "pods", "Type": "kubernetes", "Config": config})
         rule = {"AuthMethod": "pods", "BindType": "service", "BindName": "${serviceaccount.name}"}
         write(agent, "acl/binding-rule", {**rule, "Selector": 'serviceaccount.namespace == "shop"'})
+        rule = {"AuthMethod": "pods", "BindType": "templated-policy", "BindName": "builtin/node"}
+        write(agent, "acl/binding-rule", {**rule, "BindVars": {"Name": "${serviceaccount.name}"}})
         keys = {"JWTValidationPubKeys": [issuer.public], "ClaimMappings": {"sub": "job"}}
         method = {"Name": "ci", "Type": "jwt", "Description": "<b>Builds</b>", "Config": keys}
         write(agent, "acl/auth-method", {**method, "MaxTokenTTL": "90m", "TokenLocality": "global"})
@@ -42,6 +44,7 @@ def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(tab
     assert violations(page) == []
     page.get_by_role("link", name="pods").click()
     expect(page.get_by_role("table", name="Binding rules")).to_contain_text('serviceaccount.namespace == "shop"')
+    expect(page.get_by_role("table", name="Binding rules")).to_contain_text("builtin/node:${serviceaccount.name}")
     expect(page.locator("main")).to_contain_text("ServiceAccountJWT")
     assert SECRET not in page.content()
     page.get_by_text("PEM").click()

@@ -14,6 +14,11 @@ export interface AclChange {
 
 const read = async <T>(path: string) => (await call<T>("GET", `acl/${path}`)).data;
 
+/** The templates whose policy has a rule for ACLs. */
+const TEMPLATE_LEVELS: Record<string, string> = { "builtin/nomad-server": "write" };
+
+const appliesHere = ({ Datacenters }: { Datacenters?: string[] | null }) => !Datacenters?.length || Datacenters.includes(datacenter);
+
 /** A link that was just added in a form has only a name. */
 const linked = <T extends Link>(all: T[], links: Link[] = []) =>
   all.filter((each) => links.some(({ ID, Name }) => (ID ? ID === each.ID : Name.toLowerCase() === each.Name.toLowerCase())));
@@ -29,10 +34,10 @@ export async function checkAdministratorRemains({ kind, id, after }: AclChange):
   // The list of policies lacks their rules.
   const levels = new Map<Policy, string>();
   const isAdministrator = async (token: Token, allRoles: Role[], allPolicies: Policy[]) => {
-    const links = [token, ...linked(allRoles, token.Roles)].flatMap(({ Policies }) => Policies ?? []);
-    const given: (string | undefined)[] = [];
-    for (const policy of linked(allPolicies, links)) {
-      if (policy.Datacenters?.length && !policy.Datacenters.includes(datacenter)) continue;
+    const holders = [token, ...linked(allRoles, token.Roles)];
+    const links = holders.flatMap(({ Policies }) => Policies ?? []);
+    const given: (string | undefined)[] = holders.flatMap(({ TemplatedPolicies }) => TemplatedPolicies ?? []).filter(appliesHere).map(({ TemplateName }) => TEMPLATE_LEVELS[TemplateName]);
+    for (const policy of linked(allPolicies, links).filter(appliesHere)) {
       if (!levels.has(policy)) levels.set(policy, aclLevel(policy.Rules ?? (await readAgain<Policy>("policies", policy.ID)).Rules ?? ""));
       given.push(levels.get(policy));
     }

@@ -2,7 +2,7 @@
 
 lazy from typing import Any
 
-from pyconsul.codec.go_flags import STRING, Flag
+from pyconsul.codec.go_flags import PAIRS, STRING, Flag
 from pyconsul_cli.acl_flags import NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, full_id, id_flag, json_body
 from pyconsul_cli.acl_text import BINDING_RULES
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
@@ -40,6 +40,8 @@ def update(context: Context) -> int:
     base = {name: old[name] for name in ("ID", "AuthMethod")} if context.flags.boolean("no-merge") else old
     if "selector" in context.flags.given and not context.flags.string("selector") and base.get("Selector"):
         raise CommandError(EMPTY_SELECTOR)
+    if context.flags.string("bind-type") not in ("", "templated-policy"):
+        base.pop("BindVars", None)
     with failing(f'Error updating binding rule "{id_}"'):
         body = json_body({**base, **_fields_from_flags(context)})
         BINDING_RULES.show(context, client.put(f"{PATH}/{id_}", (), body).json_object())
@@ -77,9 +79,10 @@ def _existing(client: Client, id_: str) -> dict[str, Any]:
         return response.expect_ok().json_object()
 
 
-def _fields_from_flags(context: Context) -> dict[str, str]:
+def _fields_from_flags(context: Context) -> dict[str, Any]:
     fields = {"Description": "description", "Selector": "selector", "BindType": "bind-type", "BindName": "bind-name"}
-    return {field: context.flags.string(flag) for field, flag in fields.items() if context.flags.string(flag)}
+    given = {field: context.flags.string(flag) for field, flag in fields.items()}
+    return {field: value for field, value in {**given, "BindVars": context.flags.pairs("bind-vars")}.items() if value}
 
 
 _CONTENT = (
@@ -88,16 +91,22 @@ _CONTENT = (
         "bind-type",
         STRING,
         "What the rule attaches to the token of a login: service (a service identity, the default for a new rule), "
-        "node (a node identity) or role.",
+        "node (a node identity), role, policy or templated-policy.",
         value_name="type",
     ),
     Flag(
         "bind-name",
         STRING,
-        "Name of the service, node or role to attach; required for a new rule. It may contain attributes of the "
-        "login, such as ${value.team}, which the auth method takes from the bearer token, for example from the claims "
-        "of a JWT.",
+        "Name of the service, node, role, policy or template to attach; required for a new rule. Except for a "
+        "template, it may contain attributes of the login, such as ${value.team}, which the auth method takes from the "
+        "bearer token, for example from the claims of a JWT.",
         value_name="name",
+    ),
+    Flag(
+        "bind-vars",
+        PAIRS,
+        "Variable of a templated policy, which may contain attributes of the login: name=${value.team}.",
+        value_name="name=value",
     ),
     Flag(
         "selector",
@@ -114,8 +123,8 @@ COMMANDS = {
         create,
         sets="CSN",
         flags=(_METHOD, *_CONTENT, *OUTPUT_FLAGS),
-        about="Creates a binding rule for the auth method that -method names. The rule attaches a role, a service "
-        "identity or a node identity to the ACL token of each login that matches its selector. An identity is a "
+        about="Creates a binding rule for the auth method that -method names. The rule attaches a role, a policy, "
+        "a templated policy or an identity to the ACL token of each login that matches its selector. An identity is a "
         "ready-made policy for one service, or for one node's agent.",
         examples=("acl binding-rule create -method ci -bind-name '${value.team}-web'",),
     ),

@@ -8,6 +8,8 @@ from pyconsul_cli.acl_flags import (
     OUTPUT_FLAGS,
     POLICY_FLAGS,
     ROLE_FLAGS,
+    TEMPLATE_FLAGS,
+    TEMPLATE_UPDATE_FLAGS,
     added,
     description_flag,
     full_id,
@@ -15,6 +17,8 @@ from pyconsul_cli.acl_flags import (
     links,
     node_identities,
     service_identities,
+    templated_policies,
+    updated_templated_policies,
 )
 from pyconsul_cli.acl_text import TOKENS
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
@@ -30,6 +34,8 @@ USE_ACCESSOR = "Use the -accessor-id parameter to specify token by Accessor ID"
 def create(context: Context) -> int:
     client, flags = context.client(), context.flags
     grants = _grants(context, client)
+    if templated := templated_policies(context):  # Older servers refuse even an empty list.
+        grants["TemplatedPolicies"] = templated
     if not any(grants.values()):
         raise CommandError(
             "Cannot create a token without specifying -policy-name, -policy-id, -role-name, -role-id, "
@@ -83,6 +89,8 @@ def update(context: Context) -> int:
             token[field] = new
     for field, new in more.items():
         token[field] = added(token.get(field), new)
+    if templated := updated_templated_policies(context, token.get("TemplatedPolicies")):
+        token["TemplatedPolicies"] = templated
     with failing(f"Failed to update token {accessor}"):
         TOKENS.show(context, client.put(f"{PATH}/{accessor}", (), json_body(token)).json_object())
     return 0
@@ -213,6 +221,7 @@ COMMANDS = {
         flags=(
             description_flag("token"),
             *_GRANTS,
+            *TEMPLATE_FLAGS,
             Flag("accessor", STRING, "Accessor ID of the new token, a UUID; random by default.", value_name="uuid"),
             Flag("secret", STRING, "Secret ID of the new token, a UUID; random by default.", value_name="uuid"),
             Flag("local", BOOL, "Create a local token, which is valid only in this datacenter."),
@@ -224,12 +233,16 @@ COMMANDS = {
             ),
             *OUTPUT_FLAGS,
         ),
-        about="Creates an ACL token and prints it. The token needs at least one policy, role or identity.\n\n"
+        about="Creates an ACL token and prints it. The token needs at least one policy, templated policy, role or "
+        "identity.\n\n"
         "A token has two IDs. Requests that carry the secret ID get the token's permissions. The accessor ID only "
         "names the token, for example in 'acl token delete', and grants nothing.\n\n"
         "An identity is a ready-made policy. A service identity may write its service and that service's sidecar "
         "proxy, and read all services and nodes. A node identity may write its node, and read all services.",
-        examples=("acl token create -description app -policy-name app",),
+        examples=(
+            "acl token create -description app -policy-name app",
+            "acl token create -templated-policy builtin/node -var name:db1",
+        ),
     ),
     "acl token read": CliCommand(
         read,
@@ -256,6 +269,7 @@ COMMANDS = {
             description_flag("token"),
             *_GRANTS,
             *_appending(_GRANTS),
+            *TEMPLATE_UPDATE_FLAGS,
             *(
                 Flag(f"merge-{what}", BOOL, f"Deprecated: add the given {what.replace('-', ' ')} to the present ones.")
                 for what in _MERGE_FLAGS.values()

@@ -5,6 +5,7 @@ lazy import asyncio
 from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CLIENT_FLAGS, CliCommand, CommandError, Context, failing
+from pyconsul_cli.commands.snapshot import DROP_FLAG
 lazy from pyconsul.client.http.client import Client
 lazy from pyconsul.client.http.environment import resolve
 lazy from pyconsul.client.http.errors import ClientError
@@ -131,6 +132,7 @@ COMMANDS = {
                 "Dry run: exit with 0 if the migration would work, with 2 if it might lose something, and with 1 if "
                 "it would be refused.",
             ),
+            DROP_FLAG,
             Flag("print-config", BOOL, "Only print a configuration for new servers, based on the source's."),
             Flag(
                 "agent-ca-file",

@@ -10,6 +10,7 @@ lazy from typing import Any
 
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag, ParsedFlags
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
+lazy from pyconsul.acl.identities import DNS_TEMPLATE
 lazy from pyconsul.client.http.client import Client
 lazy from pyconsul.client.http.environment import resolve
 lazy from pyconsul.client.http.errors import ClientError
@@ -22,6 +23,7 @@ lazy from pyconsul_cli.secured import CERTIFICATE_DAYS, TOKEN, SecuredDatacenter
 lazy from pyconsul_cli.secured_files import (
     CERTIFICATE,
     CONFIG_FOLDER,
+    DNS_TOKEN,
     DROP_IN,
     GOSSIP_KEY,
     REQUIRE_WRITE,
@@ -47,6 +49,10 @@ def run(context: Context) -> int:
     flags = context.flags
     hosts, clients = _hosts(flags, "host"), _hosts(flags, "client")
     folder = SecuredFolder.open(path)
+    if flags.boolean("dns"):
+        if others := sorted(flags.given - {"dns"}):
+            raise CommandError(f"-dns cannot be combined with -{others[0]}. Run it by itself, while the cluster runs")
+        return _give_dns_token(context, _existing(folder, path))
     for name in dict.fromkeys(flags.strings("remove")):
         if flags.boolean("renew") or flags.boolean("rotate"):
             raise CommandError("-remove cannot be combined with -renew or -rotate. Run it first, by itself")
@@ -204,6 +210,20 @@ def _renew(context: Context, folder: SecuredFolder) -> int:
     return 0
 
 
+def _give_dns_token(context: Context, folder: SecuredFolder) -> int:
+    """Creates a token for DNS, unless the cluster still has the folder's, and writes it into each host's files."""
+    secret = folder.cluster.dns_token
+    with _agent(context, folder) as client, failing("Cannot make a token for DNS"):
+        if not secret or all(each["SecretID"] != secret for each in client.get("/v1/acl/tokens").json_objects()):
+            token = {"Description": "DNS of all agents", "TemplatedPolicies": [{"TemplateName": DNS_TEMPLATE}]}
+            secret = client.put("/v1/acl/token", (), json_body(token)).json_object()["SecretID"]
+    folder.set_dns_token(secret)
+    context.out("With this token, whoever can ask an agent's DNS finds all nodes and services. Copy it to the hosts:\n")
+    context.out(_copies(folder, folder.cluster.all, DNS_TOKEN))
+    context.out("\nThen reload the agent there:  systemctl reload pyconsul\nor, without systemd, send it SIGHUP.")
+    return 0
+
+
 def _rotate(context: Context, folder: SecuredFolder) -> int:
     """Rotates the gossip key in all datacenters, unless an agent is down and would be locked out by the new key."""
     key = new_key()
@@ -271,6 +291,7 @@ def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
     context.out(f"\n{token_text(folder)}\n")
     context.out(f"To use the cluster from here:  . {quote(f'{folder.path}/use.sh')}")
     context.out(f"Its web page:  {folder.url(next(iter(hosts)))}/ui/")
+    context.out(f"To let DNS find its services, once it runs:  pyconsul secure {quote(str(folder.path))} -dns")
 
 
 def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str]) -> None:
@@ -346,6 +367,12 @@ COMMANDS = {
                 "can reuse its name or address. Its agent is not stopped, and its certificate stays valid.",
                 value_name="name",
             ),
+            Flag(
+                "dns",
+                BOOL,
+                "Give all agents of the running cluster a token with which DNS finds all nodes and services. Hosts "
+                "that you add later get it too. To replace it, delete the token and run this again.",
+            ),
             Flag("renew", BOOL, "Issue new TLS certificates for all hosts in DIR."),
             Flag(
                 "rotate",
@@ -362,12 +389,13 @@ COMMANDS = {
         "To add a host later, run the command again with the same DIR; the existing hosts' files stay unchanged. "
         "Three to five servers are enough, so add further hosts with -client. With a new -datacenter, the hosts form "
         "a secondary datacenter, in which the same tokens and policies are valid. The cluster has to be running only "
-        "for -client, -rotate and secondary datacenters.",
+        "for -client, -dns, -rotate and secondary datacenters.",
         examples=(
             "secure secured -host docker1=10.0.0.1 -host docker2=10.0.0.2 -host docker3=10.0.0.3",
             "secure secured -client docker4=10.0.0.4",
             "secure secured -datacenter dc2 -host rome1=10.1.0.1 -host rome2=10.1.0.2 -host rome3=10.1.0.3",
             "secure secured -remove docker3",
+            "secure secured -dns",
             "secure secured -renew",
             "secure secured -rotate",
         ),

@@ -12,12 +12,12 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
-from pyconsul_cli.commands.snapshot import download, upload
+from pyconsul_cli.commands.snapshot import DROP_FLAG, download, upload
 from pyconsul_cli.migration.cluster import inspect_cluster, require_permissions
 from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.diff import difference
 from pyconsul_cli.migration.settings_check import compare_key_history, compare_settings
-from pyconsul_cli.migration.state_check import check_state, is_newest
+from pyconsul_cli.migration.state_check import CANNOT_BE_RESTORED, check_state, is_newest
 from pyconsul_cli.migration.verdict import Verdict
 from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.temporary_file import temporary_file
@@ -29,7 +29,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
     With -check, it only reports what the move would lose. Raises CommandError if the checks or the user refuse the
     move, and ClientError if a request fails.
     """
-    verdict = _check(source, target)
+    verdict = _check(source, target, context.flags.boolean(DROP_FLAG.name))
     verdict.report(context)
     if context.flags.boolean("check"):
         return verdict.end_check(context)
@@ -72,16 +72,16 @@ async def _data_of(target: ClusterClient) -> list[str]:
     return [f"{count:,} {what}" for what, count in counts.items() if count]
 
 
-def _check(source: Settings, target: Settings) -> Verdict:
+def _check(source: Settings, target: Settings, drops_unknown_fields: bool) -> Verdict:
     """Checks what a migration by snapshot would lose, and whether it is possible.
 
-    The old servers keep running, so the only blocker is a state that an older Consul may be unable to restore. All
+    The old servers keep running, so the only blocker is a state that the target may be unable to restore. All
     other problems are reported as losses.
     """
     with Client(source) as old_client, Client(target) as new_client:
         try:
             old, new = inspect_cluster(old_client), inspect_cluster(new_client)
-            verdict = check_state(old_client, old.itself, new.itself)
+            verdict = check_state(old_client, old.itself, new.itself, drops_unknown_fields)
         except StatusError as error:
             if error.code != 403 and not error_texts.PERMISSION_DENIED.matches(error):
                 raise
@@ -90,7 +90,9 @@ def _check(source: Settings, target: Settings) -> Verdict:
             line = f"both sides cannot be compared without management tokens: {error}"
             return Verdict(losses=[line]) if is_newest(new_client) else Verdict([line])
     if new.itself.is_ours:
-        verdict = Verdict([], verdict.blockers + verdict.losses, verdict.notes)
+        refusals = [each for each in verdict.blockers if each.startswith(CANNOT_BE_RESTORED)]
+        losses = [each for each in verdict.blockers + verdict.losses if each not in refusals]
+        verdict = Verdict(refusals, losses, verdict.notes)
     if all(each.is_server and each.debug_config for each in (old, new)):
         settings = compare_settings(old.settings, new.settings, new.name)
         verdict.losses += settings.blockers + settings.losses
@@ -111,5 +113,5 @@ async def _transfer_in_thread(context: Context, old: Client, new: Client, printe
 def _transfer(context: Context, old: Client, new: Client, printed: Container[str]) -> None:
     with temporary_file() as file, ProgressLine(context.io.stderr) as progress, old, new:
         download(old, file, progress)
-        response = upload(new, file, progress)
+        response = upload(new, file, progress, drops_unknown_fields=context.flags.boolean(DROP_FLAG.name))
     context.warn(response, printed)

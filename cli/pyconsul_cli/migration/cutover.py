@@ -24,7 +24,7 @@ from pyconsul.client.http.settings import Settings
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.command import CommandError, Context
-from pyconsul_cli.commands.snapshot import download, upload
+from pyconsul_cli.commands.snapshot import DROP_FLAG, download, upload
 from pyconsul_cli.migration.agent_probe import AgentFiles, RpcProbe
 from pyconsul_cli.migration.arrival import await_calls, join_members, mark_nodes
 from pyconsul_cli.migration.cluster import (
@@ -85,7 +85,7 @@ def cut_over(context: Context, source: Settings, target: Settings) -> int:
             context.out(f"{word}: {each.url}, {len(each.servers):,} servers, {len(each.agents):,} client agents")
         files = AgentFiles(*(flags.string(f"agent-{name}") for name in ("ca-file", "cert", "key")))
         probe = RpcProbe(old_cluster, new_cluster, files, [source.ca_file, target.ca_file])
-        verdict = compare_clusters(old, new, old_cluster, new_cluster)
+        verdict = compare_clusters(old, new, old_cluster, new_cluster, context.flags.boolean(DROP_FLAG.name))
         verdict.add(probe.run(target.token))
         verdict.report(context)
         if flags.boolean("check"):
@@ -370,7 +370,7 @@ class _Cutover:
 
     def _upload(self, file: BinaryIO) -> None:
         with ProgressLine(self._context.io.stderr) as progress:
-            response = upload(self._new, file, progress)
+            response = upload(self._new, file, progress, 0, self._context.flags.boolean(DROP_FLAG.name))
         self._warnings.update(self._context.warn(response, self._warnings).warnings)
         self._new.settings.token = self._old.settings.token  # the target has the source's tokens now
         mark_nodes(self._new, self._cluster.agents)

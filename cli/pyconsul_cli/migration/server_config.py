@@ -24,6 +24,7 @@ from pyconsul_cli.migration.settings import (
 from pyconsul_cli.terminal import one_line
 
 SECRET = "SECRET, hidden by the old server"
+DNS_TOKEN_SINCE = (1, 17)
 _HTTPS_VERSION = "tls.https.tls_min_version"
 _ALWAYS_PRINTED = ("datacenter", "connect.enabled")  # The default of connect.enabled differs between versions.
 _NOT_IN_OLD_CONSUL = (
@@ -131,7 +132,7 @@ def _lines(old: ClusterView, keys: GossipKeys | None) -> dict[str, Line]:
         lines[f"{AUTO_CONFIG}enabled"] = Line(None, "true, once the secret is filled in")
     if values.get("acl.enabled"):
         lines["acl.tokens.initial_management"] = Line(None, f"{SECRET}: a management token of the old cluster")
-        for name in ("agent", "default"):
+        for name in ("agent", "default", *(["dns"] if old.itself.release >= DNS_TOKEN_SINCE else [])):
             lines[f"acl.tokens.{name}"] = Line(None, f"{SECRET}: the same, if it has one")
     return lines
 

@@ -9,7 +9,7 @@ from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import watch_tables
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows
-from pyconsul.api.endpoint import BlockingRead, Endpoint, PrimaryEndpoint, PrimaryWrite, Write
+from pyconsul.api.endpoint import AgentEndpoint, BlockingRead, Endpoint, PrimaryEndpoint, PrimaryWrite, Write
 from pyconsul.api.errors import error_response
 from pyconsul.api.state_query import FAILED_READ, read_info
 from pyconsul.codec import json
@@ -38,6 +38,10 @@ class _OnlyWithAcls(Endpoint):
 
 
 class AclRead(_OnlyWithAcls, BlockingRead):
+    pass
+
+
+class AgentAclRead(_OnlyWithAcls, AgentEndpoint):
     pass
 
 
@@ -92,8 +96,8 @@ class AclStatus(_OnlyWithAcls, Endpoint):
     PARAMETERS = "dc"
 
 
-def body(kind: str, fields: Iterable[Field]) -> Body:
-    return Body(Reader(fields), error_prefix=f"{kind} decoding failed: ")
+def body(kind: str, fields: Iterable[Field], optional: bool = False) -> Body:
+    return Body(Reader(fields), error_prefix=f"{kind} decoding failed: ", optional=optional)
 
 
 class AclQuery:

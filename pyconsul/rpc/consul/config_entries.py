@@ -6,8 +6,10 @@ fields.
 
 from typing import Any
 
+from pyconsul.codec.later_names import later_note
+from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError
-from pyconsul.model.config_fields import check_kind, from_record, to_record
+from pyconsul.model.config_fields import check_kind, from_consul, to_record
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_wire_string, pack, unpack_all
 
@@ -52,10 +54,16 @@ def entry_in(argument: Argument) -> Argument:
 
 
 def body_of(argument: Argument) -> dict[str, Any]:
-    """Converts the config entry that a call writes to the JSON body of the equivalent HTTP request."""
+    """Converts the config entry that a call writes to the JSON body of the equivalent HTTP request.
+
+    Raises DecodeError for a field of a later Consul, as that request would.
+    """
     kind, entry = argument.text("Kind"), entry_in(argument)
     fields = {name: item for name, item in entry.fields.items() if name not in ("CreateIndex", "ModifyIndex")}
-    return {**from_record(kind, fields), "Kind": kind, "Name": entry.text("Name")}
+    known, dropped = from_consul(kind, fields)
+    if dropped:
+        raise DecodeError(f"invalid config key {quote(dropped[0])}{later_note(dropped[0])}")
+    return {**known, "Kind": kind, "Name": entry.text("Name")}
 
 
 def argument_of(value: Any) -> Argument:

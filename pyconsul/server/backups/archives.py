@@ -187,14 +187,15 @@ class Archives:
                     if size >= PIECE_BYTES:
                         yield rows
                         rows, size = [], 0
-        index = outer.end().index
-        async for row in in_steps(inner.end()):
+        meta = outer.end()
+        async for row in in_steps(inner.end(drops_unknown_fields=meta.drop_unknown_fields is True)):
             rows.append(row)
             if len(rows) >= ROWS_MAX:
                 yield rows
                 rows = []
         yield rows
-        summary.index, summary.key_index, summary.warnings = max(index, inner.index), inner.key_index, inner.warnings
+        summary.index, summary.key_index = max(meta.index, inner.index), inner.key_index
+        summary.warnings = inner.warnings
 
 
 @asynccontextmanager

@@ -46,6 +46,8 @@ class Meta(msgspec.Struct, rename="pascal"):
     configuration: dict[str, Any] = {}
     configuration_index: int = 0
     size: int = 0
+    drop_unknown_fields: bool | msgspec.UnsetType = msgspec.UNSET
+    """Whether a restore may drop fields that could restrict access. Unlike a parameter, this passes any agent."""
 
 
 # Writing

@@ -77,16 +77,16 @@ def enable_acls(cluster: ConfiguredCluster, page: Procedure, bystander: Bystande
     bystander.token = new_token(client, "web", RULES)
     bystander.register()
     bystander.step(6)
-    page.run("policy create", client)
     page.placeholders["5e0a9b14-…"] = secret_in(page.run("token create", client))
     for agent in cluster.everyone:
-        cluster.configure(agent, page.span("tokens { default"), "dns.hcl")
+        cluster.configure(agent, page.span("tokens { dns"), "dns.hcl")
         page.run("reload", agent)
     bystander.step(7)
     for agent in cluster.everyone:
         cluster.configure(agent, allowing.replace('default_policy = "allow"', page.span("default_policy")))
     cluster.rolling_restart(bystander)
     assert [agent.request("PUT", "/v1/kv/a", token="").status for agent in cluster.everyone] == [403] * 4
+    assert [call_api(agent, "GET", "/v1/catalog/services", token="") for agent in cluster.everyone] == [{}] * 4
     return agent_token
 
 

@@ -33,7 +33,7 @@ class Site:
         self.agents: list[AgentProcess] = []
         *self.servers, self.client = (self.new_host(f"docker{n}", block.address(n)) for n in (1, 2, 3, 4))
         self.addresses = {f"192.168.10.{80 + n}": agent.address for n, agent in enumerate(self.agents)}
-        self.program_token = self.dns_settings = ""
+        self.program_token = ""
 
     def new_host(self, name: str, address: str) -> AgentProcess:
         agent = AgentProcess(name, address, self.folder / f"host{len(self.agents)}", [])
@@ -88,8 +88,6 @@ class Site:
                 shutil.copytree(path, host.folder / target / path.name, dirs_exist_ok=True)
             else:
                 shutil.copy(path, host.folder / target)
-            if path.name == "pyconsul.d":
-                (settings_of(host) / "zz-own.hcl").write_text(self.dns_settings)
 
     def wait_for_voters(self) -> None:
         def vote(at: AgentProcess) -> bool:
@@ -256,14 +254,10 @@ def connect(site: Site) -> None:
         assert site.client.name in page.run("members")
         page.run("policy create")
         [site.program_token] = re.findall(r"SecretID: +(\S+)", page.run("token create"))
-        page.says("give it a default token")
-    acls = Procedure("reference/access-control.md", "Enabling ACLs", site.folder, {"5e0a9b14-…": "…"})
-    acls.environment |= site.environ(site.client)
-    acls.run("policy create -name dns")
-    [acls.placeholders["5e0a9b14-…"]] = re.findall(r"SecretID: +(\S+)", acls.run("token create -policy-name dns"))
-    site.dns_settings = acls.span("tokens { default")
+    with site.page("Let DNS find services") as page:
+        page.environment |= site.environ(site.client)
+        site.copy(page.run("-dns"))
     for agent in (*site.servers, site.client):
-        (settings_of(agent) / "zz-own.hcl").write_text(site.dns_settings)
         site.pyconsul("reload", agent)
 
 

@@ -1,6 +1,6 @@
 // Auth methods and their binding rules, to look at: commands change them.
 import type { ComponentChildren, JSX } from "preact";
-import type { AuthMethod, BindingRule } from "../acl";
+import { type AuthMethod, type BindingRule, templateText } from "../acl";
 import { coverageOf } from "../coverage";
 import { formatDuration, formatNanos } from "../format";
 import { useLive } from "../live";
@@ -29,8 +29,8 @@ export const authMethodColumns = (dc: string): Column<AuthMethod>[] => [
 
 const RULE_COLUMNS: Column<BindingRule>[] = [
   { id: "selector", title: "Selector", width: "minmax(0, 2fr)", render: ({ Selector }) => (Selector ? <code>{Selector}</code> : <span class="hint">every login</span>) },
-  { id: "type", title: "Binds to", width: "6rem", render: ({ BindType }) => BindType },
-  { id: "name", title: "Name", width: "minmax(0, 1.5fr)", render: ({ BindName }) => <code>{BindName}</code> },
+  { id: "type", title: "Binds to", width: "9rem", render: ({ BindType }) => BindType },
+  { id: "name", title: "Name", width: "minmax(0, 1.5fr)", render: ({ BindName, BindVars }) => <code>{templateText({ TemplateName: BindName, TemplateVariables: BindVars })}</code> },
   { id: "description", title: "Description", render: ({ Description }) => Description },
 ];
 

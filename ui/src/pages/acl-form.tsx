@@ -122,7 +122,7 @@ function DeleteDialog<T extends object>({ subject, dc, kind, id, fields }: Pick<
 
 function Theirs({ field, value }: { field: string; value: unknown }): JSX.Element {
   const text = typeof value === "string" ? value : linkNames({ [field]: value });
-  return <p>{field.replace("Identities", " identities")}: <code class="lines">{text || "none"}</code></p>;
+  return <p>{field.replace(/\B[A-Z]/, (letter) => ` ${letter.toLowerCase()}`)}: <code class="lines">{text || "none"}</code></p>;
 }
 
 export function TextField({ label, value, onChange, hint }: { label: string; value: string; onChange: (value: string) => void; hint?: string }): JSX.Element {

@@ -10,6 +10,7 @@ interface PickerProps<T> {
   entryOf: (name: string) => T;
   /** What can be chosen; nothing: any name. */
   known?: string[];
+  placeholder?: string;
   /** The datacenters to which an entry is limited. */
   limitOf?: (entry: T) => string;
   onChange: (entries: T[]) => void;
@@ -18,7 +19,7 @@ interface PickerProps<T> {
 /** Entries that still stand in their field. They are saved like the others, but the next key press replaces them. */
 const unfinished = new WeakSet<object>();
 
-export function Picker<T extends object>({ label, chosen = [], nameOf, entryOf, known, limitOf, onChange }: PickerProps<T>): JSX.Element {
+export function Picker<T extends object>({ label, chosen = [], nameOf, entryOf, known, placeholder = "Name", limitOf, onChange }: PickerProps<T>): JSX.Element {
   const id = useId();
   // A closed list changes with every key press, on the way to the name that is meant. An open one changes only by a choice.
   const isOpen = useRef(false);
@@ -60,7 +61,7 @@ export function Picker<T extends object>({ label, chosen = [], nameOf, entryOf, 
             {known.filter((name) => !isAdded(name)).map((name) => <option key={name} value={name}>{shown(entryOf(name))}</option>)}
           </select>
         ) : (
-          <input id={id} value={text} spellcheck={false} autocomplete="off" autocapitalize="off" placeholder="Name" onKeyDown={pressed} onInput={(event) => enter(event.currentTarget.value.trim())} />
+          <input id={id} value={text} spellcheck={false} autocomplete="off" autocapitalize="off" placeholder={placeholder} onKeyDown={pressed} onInput={(event) => enter(event.currentTarget.value.trim())} />
         )}
         <Button onClick={() => add(text)} disabled={text === ""}>Add<span class="sr-only"> to {label}</span></Button>
       </div>
