@@ -49,7 +49,7 @@ _NOT_TAKEN_OVER = re.compile(
     # shown as the settings of each protocol
     | tls\.defaults\..*
     # secrets for which the printed configuration has lines of its own
-    | encrypt | tls\..*\.key_file | acl\.tokens\.(initial_management|agent|default)
+    | encrypt | tls\..*\.key_file | acl\.tokens\.(initial_management|agent|default|dns)
     """,
     re.VERBOSE,
 )

@@ -90,6 +90,12 @@ def test_consul_agents_get_only_a_note_but_an_outdated_pyconsul_agent_is_a_findi
     assert finding.remedy.startswith("The release of o is too old") and "Stop all agents" in finding.remedy
 
 
+@pytest.mark.parametrize(("version", "findings"), [("1.18.2", 0), ("1.19.0", 1), ("2.1.0dev", 1)])
+def test_consul_agents_from_1_19_on_are_a_finding(version: str, findings: int) -> None:
+    consul = agent("c", version="", member={"Tags": {"build": f"{version}:e0ab4d29"}})
+    assert ["unhealthy instances" in each.what for each in find([agent("a"), consul], [], [], NOW)] == [True] * findings
+
+
 def test_doctor_advises_a_rolling_upgrade_for_an_agent_of_the_last_release() -> None:
     last = agent("o", version="0.9.0", member={"Tags": {"build": "1.16.1:pyconsul", "format": "8", "use_tls": "1"}})
     (finding,) = find([agent("a"), last], [], [], NOW)

@@ -78,7 +78,7 @@ class CannedCluster(CannedAgent):
 @pytest.fixture(autouse=True)
 def without_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     """These clusters have only an HTTP port, and no real snapshots."""
-    monkeypatch.setattr(state_check, "restore_warnings", lambda _: [])
+    monkeypatch.setattr(state_check, "restore_warnings", lambda *_: [])
     monkeypatch.setattr(preflight, "silent_members", lambda *_: [])
     monkeypatch.setattr(RpcProbe, "run", lambda *_, **__: Verdict())
 
@@ -230,7 +230,7 @@ def test_migrate_check_prints_restore_warnings_without_restoring(
 ) -> None:
     old, new = two
     warnings = [f"{SKIPPED}1 ChunkingState"]
-    monkeypatch.setattr(state_check, "restore_warnings", lambda _: warnings)
+    monkeypatch.setattr(state_check, "restore_warnings", lambda *_: warnings)
     words = "migrate", f"-from=http://{old.address}", "-snapshot", "-check"
     verdict = "The move is possible. Nothing was changed.\n"
     assert run(*words, environ=new.environ) == (0, f"Note: {warnings[0]}\n{verdict}", "")
@@ -238,6 +238,15 @@ def test_migrate_check_prints_restore_warnings_without_restoring(
     code, out, _ = run(*words, environ=new.environ)
     assert code == 2 and "afterwards:\n  an intention is left out\n" in out
     assert all(request.startswith("GET") for request in new.requests)
+
+
+def test_migrate_agents_refuses_consul_1_19_and_names_the_way_that_works(
+    two: tuple[CannedCluster, CannedCluster], run: Run
+) -> None:
+    old, new = two
+    old.says("GET /v1/agent/members", [*old.members, old.member("web9", role="node", build="1.19.0:abc")])
+    code, _, err = run("migrate", f"-from=http://{old.address}", "-agents", "-check", environ=new.environ)
+    assert code == 1 and "move with -snapshot, and start pyconsul in the place of web9" in err
 
 
 def test_an_incomplete_keyring_query_is_repeated(

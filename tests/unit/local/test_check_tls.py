@@ -8,6 +8,7 @@ import pytest
 
 from pyconsul.errors import ConfigError
 from pyconsul.local.check_http import run_http
+from pyconsul.local.check_sockets import run_tcp
 from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.system.pem import use_pem
@@ -66,3 +67,17 @@ async def test_https_check_presents_the_agents_current_certificate_after_reload_
         assert "certificate verify failed" in await output()
         tls.trust_roots(connect_ca.certificate_pem.decode())
         assert (await output()).endswith("Output: issued")
+
+
+async def test_a_tcp_check_with_tls_passes_only_after_a_handshake_with_a_trusted_certificate() -> None:
+    async def status(port: int, **more: bool) -> str:
+        return (await run_tcp(CheckDefinition(tcp=f"127.0.0.1:{port}", tcp_use_tls=True, **more), 60))[0]
+
+    async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"220 ready for mail\r\n")
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    use_pem(context, issue(create_ca(1, "consul", "", "", []), "db"))
+    async with listening(greet, context) as with_tls, listening(greet) as plain:
+        assert await status(with_tls, tls_skip_verify=True) == "passing"
+        assert await status(with_tls) == await status(plain, tls_skip_verify=True) == "critical"

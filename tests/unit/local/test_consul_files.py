@@ -110,3 +110,18 @@ def test_damaged_service_file_does_not_fall_back_to_consuls_older_file(folder: P
     for _ in range(2):
         assert [each.id for each in files.load()[0]] == ["s1-sidecar-proxy"] and files.has_lost_service("s1")
         files.set_aside()
+
+
+def test_the_files_of_a_later_consul_keep_tls_and_the_default_port_and_name_what_is_dropped(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    ports = [{"Name": "http", "Port": 8080, "Default": True}]
+    keep(tmp_path / "services", "s1", of_service("s1", "shop", Port=0, Ports=ports, AI=None))
+    tcp = {"TCP": "db:1", "TCPUseTLS": True, "Interval": 10**9, "Later": 1}
+    keep(tmp_path / "checks", "t", of_check("t", "s1", tcp, Type="tcp"))
+    (service,), (check,) = LocalFiles(tmp_path).load()
+    assert (service.service.port, check.definition.tcp_use_tls) == (8080, True)
+    assert [each.message.partition(" is unknown")[0] for each in caplog.records if "unknown" in each.message] == [
+        "the field Ports of the stored service 's1'",
+        "the field Later of the stored check 't'",
+    ]
