@@ -17,7 +17,7 @@ import pytest
 from compat.real_consul.fleet import KEY, XDS, client_agent, connect, is_reached
 from compat.real_consul.proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configuration
 from pyconsul.rpc.wire.grpc_server import STREAMS_MAX
-from tests.kit.processes import AgentProcess, wait_for, wait_for_log
+from tests.kit.processes import AgentProcess, call_api, wait_for, wait_for_log
 
 pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -77,6 +77,27 @@ def test_consul_client_agent_can_use_catalog_kv_snapshots_and_acls_of_our_server
     assert agent.request("GET", "/v1/acl/token/self").status == 200
     agent.token = server.token
     assert set(agent.members()) == set(server.members()) == {"host1", server.name}
+
+
+def test_templated_policies_hold_at_a_consul_agent_that_lacks_them_and_survive_its_updates(
+    start: Callable[..., AgentProcess], consul: str, tmp_path: Path
+) -> None:
+    server, name = start('-hcl=acl { default_policy = "deny" }'), 'Web "1".é'
+    acl = {"enabled": True, "default_policy": "deny", "tokens": {"agent": server.token}}
+    templated = {"TemplatedPolicies": [{"TemplateName": "builtin/service", "TemplateVariables": {"Name": name}}]}
+    role = call_api(server, "PUT", "/v1/acl/role", {"Name": "r", **templated})
+    with ExitStack() as stack:
+        agent = client_agent(stack, [consul], tmp_path, "host1", server.token, retry_join=[server.address], acl=acl)
+        wait_for("host1 is registered", lambda: "host1" in server.healthy_nodes())
+        for grants in (templated, {"Roles": [{"ID": role["ID"]}]}):
+            token = call_api(server, "PUT", "/v1/acl/token", grants)
+            path = f"/v1/acl/token/{token['AccessorID']}"
+            call_api(agent, "PUT", path, {**call_api(agent, "GET", path), "Description": "changed"})
+            for service, status in ((name, 200), ("Web", 403)):
+                body = json.dumps({"Name": service}).encode()
+                assert (
+                    agent.request("PUT", "/v1/agent/service/register", body, token=token["SecretID"]).status == status
+                )
 
 
 def test_consul_agent_gets_updates_with_more_subscriptions_than_the_grpc_stream_limit(

@@ -77,7 +77,9 @@ async def test_a_templated_policy_for_another_datacenter_grants_nothing_here(age
     assert await rights_of(agent, await put(agent, "token", grant("dns", Datacenters=["dc2"]))) == set()
 
 
-@given(st.sampled_from(sorted(TEMPLATES)), st.text(st.characters(codec="utf-8"), min_size=1) | st.just('"}${a}\\{{.Name}}'))
+@given(
+    st.sampled_from(sorted(TEMPLATES)), st.text(st.characters(codec="utf-8"), min_size=1) | st.just('"}${a}\\{{.Name}}')
+)
 def test_the_text_of_a_templated_policy_has_exactly_its_rules_whatever_the_name(template: str, name: str) -> None:
     policy = render(TemplatedPolicy(template, {"Name": name}))
     assert parse_rules(policy.text) == policy.rules

@@ -13,6 +13,7 @@ from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS
 from pyconsul.docker_network.services.core import records
+from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.commands import docker_network_status
 
@@ -146,3 +147,10 @@ def test_the_containers_of_all_hosts_are_listed_on_request_with_their_addresses_
         "web-1       docker2  back     10.77.2.2          web, www",
         "web-1       docker2  front    10.77.1.2 fd00::2  web, www",
     ]
+
+
+def test_a_cluster_of_two_servers_gets_a_note(status, monkeypatch):
+    assert "only two servers" not in str(status([]))
+    monkeypatch.setattr(LocalConsensus, "peers", lambda _: ["192.0.2.1:8300", "192.0.2.2:8300"])
+    code, (*_, note, _) = status([])
+    assert code == 0 and note.startswith("Note: The cluster has only two servers.")

@@ -381,6 +381,19 @@ def test_unknown_keys_are_refused_at_any_depth() -> None:
     )
 
 
+@pytest.mark.parametrize("text", ['default_intention_policy = "deny"', 'service { name = "a" ports = [{ port = 1 }] }'])
+def test_a_refused_key_of_a_later_consul_says_so(text: str) -> None:
+    assert "is from a Consul later than 1.16.1" in refused("-hcl", text)
+
+
+def test_verify_server_hostname_in_the_tls_defaults_holds_for_rpc_unless_that_has_its_own() -> None:
+    def verifies(more: str) -> bool:
+        text = f'tls {{ defaults {{ ca_file = "ca.pem" verify_server_hostname = true }} {more} }}'
+        return agent("-hcl", text).tls.verify_server_hostname
+
+    assert verifies("") and not verifies("internal_rpc { verify_server_hostname = false }")
+
+
 def test_whole_numbers_in_free_form_values_are_integers() -> None:
     text = '{"snapshot_agent": {"port": 9191, "share": 0.5, "large": 1e300}}'
     for parse in (parse_hcl, parse_json_object):

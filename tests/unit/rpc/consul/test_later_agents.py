@@ -21,7 +21,9 @@ async def agent() -> MemoryAgent:
     return agent
 
 
-@pytest.mark.parametrize(("later", "expected"), [({}, STATUSES), ({"Later": 0}, STATUSES), ({"Later": 1}, STATUSES[1:])])
+@pytest.mark.parametrize(
+    ("later", "expected"), [({}, STATUSES), ({"Later": 0}, STATUSES), ({"Later": 1}, STATUSES[1:])]
+)
 async def test_an_unknown_field_with_a_value_leaves_out_critical_instances(
     agent: MemoryAgent, later: dict[str, Any], expected: list[str]
 ) -> None:
@@ -51,7 +53,9 @@ async def test_a_check_with_a_session_name_is_refused(agent: MemoryAgent) -> Non
     assert "register it at an agent" in await agent.ask("PUT", "/v1/catalog/register", body, 400)
 
 
-@pytest.mark.parametrize("path", ["catalog/service/web", "catalog/node/n", "catalog/node-services/n", "health/service/web"])
+@pytest.mark.parametrize(
+    "path", ["catalog/service/web", "catalog/node/n", "catalog/node-services/n", "health/service/web"]
+)
 async def test_a_query_for_a_peer_returns_no_local_instance(agent: MemoryAgent, path: str) -> None:
     assert "web" in str(await agent.ask("GET", f"/v1/{path}"))
     assert "web" not in str(await agent.ask("GET", f"/v1/{path}?peer=partner"))

@@ -135,7 +135,10 @@ def test_templated_policies_and_names_are_restored_and_named_as_a_loss_for_an_ol
     )
     acl = restored(data).acl
     found = acl.tokens.get("secret-a")
-    assert (found.name, [(each.template, each.name) for each in found.templated]) == ("agent", [("builtin/node", "DB.1")])
+    assert (found.name, [(each.template, each.name) for each in found.templated]) == (
+        "agent",
+        [("builtin/node", "DB.1")],
+    )
     assert acl.binding_rules.get("rule").variables == {"Name": "${value.team}"}
     assert restore_warnings(io.BytesIO(data)) == problems_in_consul(io.BytesIO(data), (1, 17, 0)) == []
     assert len(problems_in_consul(io.BytesIO(data), (1, 16, 1))) == 2
