@@ -47,14 +47,13 @@ TEMPLATE_FLAGS = (
     Flag(
         "templated-policy",
         STRING,
-        "Templated policy to attach, such as builtin/dns; see 'acl templated-policy list'.",
+        "Templated policy to attach, such as builtin/dns.",
         value_name="name",
     ),
     Flag(
         "templated-policy-file",
         STRING,
-        'HCL or JSON file with templated policies to attach, each as a block: TemplatedPolicy "builtin/node" '
-        '{ Name = "db1" }.',
+        'File with blocks like TemplatedPolicy "builtin/node" {Name = "db1"}.',
         value_name="path",
     ),
     VARIABLE_FLAG,
@@ -64,10 +63,10 @@ TEMPLATE_UPDATE_FLAGS = (
         Flag(
             f"{verb}-{flag.name}",
             STRING,
-            f"Like -{flag.name} of the command create, {what}.",
+            f"Like create's -{flag.name}, {what}.",
             value_name=flag.value_name,
         )
-        for verb, what in (("append", "and keeps the present ones"), ("replace", "but replaces the present ones"))
+        for verb, what in (("append", "beside the present ones"), ("replace", "instead of the present ones"))
         for flag in TEMPLATE_FLAGS[:2]
     ),
     VARIABLE_FLAG,

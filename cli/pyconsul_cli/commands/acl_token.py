@@ -233,16 +233,12 @@ COMMANDS = {
             ),
             *OUTPUT_FLAGS,
         ),
-        about="Creates an ACL token and prints it. The token needs at least one policy, templated policy, role or "
-        "identity.\n\n"
+        about="Creates an ACL token and prints it. The token needs at least one policy, role or identity.\n\n"
         "A token has two IDs. Requests that carry the secret ID get the token's permissions. The accessor ID only "
         "names the token, for example in 'acl token delete', and grants nothing.\n\n"
-        "An identity is a ready-made policy. A service identity may write its service and that service's sidecar "
-        "proxy, and read all services and nodes. A node identity may write its node, and read all services.",
-        examples=(
-            "acl token create -description app -policy-name app",
-            "acl token create -templated-policy builtin/node -var name:db1",
-        ),
+        "An identity is a ready-made policy. A service identity may write its service and its sidecar proxy, and read "
+        "all services and nodes. A node identity may write its node, and read all services.",
+        examples=("acl token create -description app -policy-name app",),
     ),
     "acl token read": CliCommand(
         read,

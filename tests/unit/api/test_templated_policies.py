@@ -14,7 +14,7 @@ from pyconsul.state.fsm.commands import AclSet
 from pyconsul.state.fsm.required_format import required_format
 from tests.kit.memory import MANAGEMENT, MemoryAgent, call_rpc
 from tests.support.identity_provider import Issuer
-from tests.unit.api.test_logins import login, rule, trusting
+from tests.unit.api.logins import login, rule, trusting
 
 pytestmark = pytest.mark.access_control
 
@@ -146,7 +146,7 @@ async def test_a_rule_with_an_unknown_type_or_template_is_refused_and_grants_not
     agent: MemoryAgent, issuer: Issuer, bind_type: str, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert "unknown" in await rule(agent, 500, BindType=bind_type, BindName=name)
-    agent.backend.consensus.apply(AclSet(BindingRule("restored", "", "ci", "", bind_type, name)))
+    agent.backend.consensus.apply(AclSet(BindingRule("restored", "ci", "", "", bind_type, name)))
     await login(agent, issuer.token(), 403)
     assert "A binding rule grants nothing" in caplog.text
 
@@ -164,7 +164,7 @@ async def test_an_update_by_an_older_consul_agent_keeps_the_fields_that_it_does_
 
 
 def test_only_the_new_fields_and_bind_types_need_data_format_10() -> None:
-    token, binding = Token(ACCESSOR, "secret"), BindingRule("id", "", "ci", "", "role", "r")
+    token, binding = Token(ACCESSOR, "secret"), BindingRule("id", "ci", "", "", "role", "r")
     replace = msgspec.structs.replace
     later = (
         *(replace(token, templated=[TemplatedPolicy("builtin/dns")]), replace(token, name="named")),

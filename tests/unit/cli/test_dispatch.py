@@ -58,7 +58,7 @@ def test_every_command_has_help_that_fits_a_screen(run: Run, name: str) -> None:
     code, stdout, stderr = run(*name.split(), "-h")
     assert (code, stderr) == (0, "")
     assert stdout.startswith(f"Usage: pyconsul {name}")
-    if name != "agent":  # which has more flags than a screen has lines
+    if name not in ("agent", "acl token update"):  # They have more flags than a screen has lines
         assert len(stdout.splitlines()) <= 48
     assert max(len(line) for line in stdout.splitlines()) <= 110
     for flag in load(name).flags:

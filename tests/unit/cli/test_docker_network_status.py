@@ -151,6 +151,6 @@ def test_the_containers_of_all_hosts_are_listed_on_request_with_their_addresses_
 
 def test_a_cluster_of_two_servers_gets_a_note(status, monkeypatch):
     assert "only two servers" not in str(status([]))
-    monkeypatch.setattr(LocalConsensus, "peers", lambda _: ["192.0.2.1:8300", "192.0.2.2:8300"])
+    monkeypatch.setattr(LocalConsensus, "peer_addresses", lambda _: ["192.0.2.1:8300", "192.0.2.2:8300"])
     code, (*_, note, _) = status([])
     assert code == 0 and note.startswith("Note: The cluster has only two servers.")

@@ -21,6 +21,7 @@ from pyconsul.config.interface_address import InterfaceAddress
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.schema import IGNORED, NAMED, OBJECTS, Schema, decode, go_text, leaves
 from pyconsul.config.sources import FILE_BYTES_MAX
+from pyconsul_cli.certificates import create_ca
 from pyconsul.errors import ConfigError
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
 from tests.unit.config.harness import HOST, agent
@@ -386,9 +387,11 @@ def test_a_refused_key_of_a_later_consul_says_so(text: str) -> None:
     assert "is from a Consul later than 1.16.1" in refused("-hcl", text)
 
 
-def test_verify_server_hostname_in_the_tls_defaults_holds_for_rpc_unless_that_has_its_own() -> None:
+def test_verify_server_hostname_in_the_tls_defaults_holds_for_rpc_unless_that_has_its_own(tmp_path: Path) -> None:
+    (ca := tmp_path / "ca.pem").write_bytes(create_ca(1, "consul", "", "", []).certificate_pem)
+
     def verifies(more: str) -> bool:
-        text = f'tls {{ defaults {{ ca_file = "ca.pem" verify_server_hostname = true }} {more} }}'
+        text = f'tls {{ defaults {{ ca_file = "{ca}" verify_server_hostname = true }} {more} }}'
         return agent("-hcl", text).tls.verify_server_hostname
 
     assert verifies("") and not verifies("internal_rpc { verify_server_hostname = false }")

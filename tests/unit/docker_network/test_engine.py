@@ -241,7 +241,7 @@ async def test_a_removal_by_up_is_recognised_by_the_engines_files_and_any_doubt_
     removal = {
         "Type": "network",
         "Action": "destroy",
-        "timeNano": time.time_ns(),
+        "timeNano": 1_800_000_000 * 10**9,
         "Actor": {"Attributes": {"name": "prod"}},
     }
     created = datetime.fromtimestamp(removal["timeNano"] / 1e9, UTC).isoformat()

@@ -120,7 +120,7 @@ def test_the_files_of_a_later_consul_keep_tls_and_the_default_port_and_name_what
     tcp = {"TCP": "db:1", "TCPUseTLS": True, "Interval": 10**9, "Later": 1}
     keep(tmp_path / "checks", "t", of_check("t", "s1", tcp, Type="tcp"))
     (service,), (check,) = LocalFiles(tmp_path).load()
-    assert (service.service.port, check.definition.tcp_use_tls) == (8080, True)
+    assert (service.port, check.definition.tcp_use_tls) == (8080, True)
     assert [each.message.partition(" is unknown")[0] for each in caplog.records if "unknown" in each.message] == [
         "the field Ports of the stored service 's1'",
         "the field Later of the stored check 't'",

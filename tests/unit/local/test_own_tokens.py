@@ -48,11 +48,11 @@ async def test_several_tokens_can_be_set_concurrently(tmp_path: Path) -> None:
         assert again.now == AgentTokens(default=secret, agent=secret, replication=secret)
 
 
-def test_unknown_token_type_in_the_token_file_is_ignored(tmp_path: Path) -> None:
-    (tmp_path / FILE).write_text('{"default": "a", "dns": "b"}')
+def test_unknown_token_type_in_the_token_file_is_named_and_ignored(tmp_path: Path) -> None:
+    (tmp_path / FILE).write_text('{"default": "a", "dns": "b", "later": "c"}')
     tokens = AgentTokenStore(tmp_path)
-    tokens.load()
-    assert tokens.now == AgentTokens(default="a")
+    assert tokens.load() == [f"The token later in {FILE} is unknown to pyconsul, and is not used"]
+    assert tokens.now == AgentTokens(default="a", dns="b")
 
 
 def test_malformed_token_file_raises_an_error_with_its_name_but_no_secret(tmp_path: Path) -> None:

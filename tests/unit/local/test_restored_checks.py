@@ -87,7 +87,7 @@ class Host:
 @pytest.fixture
 async def host(tmp_path, monkeypatch):
     made = Host(tmp_path)
-    monkeypatch.setitem(check_runner.PROBES, "tcp", Probe(made.probe))
+    monkeypatch.setattr(check_runner, "run_tcp", lambda *arguments, tls: made.probe(*arguments))
     monkeypatch.setattr(last_run, "boot_id", lambda: f"boot {made.boots}")
     yield made
     await made.agent.stop()

@@ -15,8 +15,7 @@ from pyconsul.state.archive import kinds
 from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
 from pyconsul.testing.local_thread import running_in_thread
 from pyconsul_cli.main import main
-from tests.unit.state.archive.harness import DATA
-from tests.unit.state.archive.test_legacy_records import Record, archive, restored, warnings
+from tests.unit.state.archive.harness import DATA, Record, archive, restored, warnings
 
 pytestmark = pytest.mark.storage
 

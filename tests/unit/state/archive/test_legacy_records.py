@@ -26,28 +26,9 @@ from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
 from pyconsul.state.archive.state_reader import SKIPPED
 from pyconsul.state.store import CONFIG_ENTRIES, FOREIGN, TOKENS, Contents, Store
 from tests.unit.state.archive import consul_format
-from tests.unit.state.archive.harness import DATA, archive_of, contents_of
+from tests.unit.state.archive.harness import DATA, LAST_INDEX, Record, archive, archive_of, contents_of, restored, warnings
 
-Record = tuple[int, Any]
-LAST_INDEX = 90
 RULES = 'key "" { policy = "deny" } key "app/" { policy = "write" }'
-
-
-def archive(*records: Record) -> bytes:
-    pack = msgpack.Packer(use_bin_type=False).pack
-    state = pack({"LastIndex": LAST_INDEX}) + b"".join(bytes((kind,)) + pack(value) for kind, value in records)
-    writer = ArchiveWriter(0)
-    return writer.begin(Meta(index=LAST_INDEX, size=len(state))) + writer.write(state) + writer.end()
-
-
-def restored(data: bytes) -> Store:
-    store = Store()
-    store.replace(contents_of(data))
-    return store
-
-
-def warnings(*records: Record) -> list[str]:
-    return restore_warnings(io.BytesIO(archive(*records)))
 
 
 def saved(rows: dict[int, list[Any]]) -> bytes:
