@@ -46,6 +46,8 @@ HIDDEN_QUERIES = {
     )
 }  # fmt: skip
 """By file: the scenarios in which an HTTP check's output has a URL with a query. pyconsul hides the query."""
+EMPTY_PEERS = {"peers": ("a_peer_that_is_not_there",)}
+"""By file: the scenarios in which Consul's catalog ignores ``?peer``. pyconsul returns no local instance for it."""
 
 Results = dict[tuple[str, str], str]
 """What differs, by file and scenario; "" when it holds."""
@@ -65,6 +67,9 @@ def scenarios_of(name: str, tags: set[str], nodes: int = 1) -> list[dict[str, An
             _expect_refused_writes(scenario)
         if scenario["name"] in HIDDEN_QUERIES.get(name, ()):
             _expect_hidden_queries(scenario)
+        if scenario["name"] in EMPTY_PEERS.get(name, ()):
+            [step] = [each for each in scenario["steps"] if each["path"].startswith("/v1/catalog/service/")]
+            step["expect"]["body"] = {"n": []}
     return [one for one in found if one.get("cluster", 1) <= nodes and set(one.get("needs", [])) <= tags]
 
 

@@ -117,8 +117,8 @@ COMMANDS = {
             Flag(
                 "snapshot",
                 BOOL,
-                "Replace the target's whole state, asking first if it has its own keys, services or tokens. Copied "
-                "sessions and locks end within about three minutes, unless their agent has joined the target.",
+                "Replace the target's whole state, asking first if it has any. Copied sessions and locks end within "
+                "three minutes, unless their agent joins it.",
             ),
             Flag(
                 "agents",
@@ -163,7 +163,6 @@ COMMANDS = {
         "move the whole state. To replace Consul's servers, start a new cluster with the output of -print-config, "
         "then use -agents: see docs/tutorial/replace-consul.md.",
         examples=(
-            "migrate -from=http://old:8500",
             "migrate -from=http://old:8500 -agents -check",
             "migrate -to=http://old:8500 -remote-token-file=old.token",
         ),

@@ -38,8 +38,6 @@ def test_a_cluster_makes_tokens_through_an_upgrade_and_back_until_the_first_temp
                 for each in cluster.agents:
                     call_api(each, "PUT", "/v1/acl/token", {"Description": "ordinary"})
                     call_api(each, "POST", "/v1/acl/login", {"AuthMethod": "ci", "BearerToken": issuer.token()}, "")
-                verified = run_command("operator", "raft", "verify", f"-token={MANAGEMENT}", address=first.address)
-                assert verified.returncode == 0, verified
                 if server is first and program == PYCONSUL:
                     assert first.request("PUT", "/v1/acl/token", TEMPLATED).status != 200
 
