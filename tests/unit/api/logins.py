@@ -29,5 +29,3 @@ async def rule(agent: MemoryAgent, status: int = 200, **fields: str) -> Any:
 
 async def login(agent: MemoryAgent, bearer: str, status: int = 200) -> Any:
     return await agent.ask("POST", "/v1/acl/login", {"AuthMethod": "ci", "BearerToken": bearer}, status)
-
-

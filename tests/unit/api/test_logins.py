@@ -20,7 +20,6 @@ from pyconsul_cli.certificates import create_ca, create_certificate
 from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.identity_provider import Issuer, Provider
 from tests.support.login_forms import LOGINS, NOT_DECODED, SELECTOR, USUAL
-
 from tests.unit.api.logins import login, rule, trusting
 
 pytestmark = pytest.mark.access_control

@@ -21,9 +21,9 @@ from pyconsul.config.interface_address import InterfaceAddress
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.schema import IGNORED, NAMED, OBJECTS, Schema, decode, go_text, leaves
 from pyconsul.config.sources import FILE_BYTES_MAX
-from pyconsul_cli.certificates import create_ca
 from pyconsul.errors import ConfigError
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
+from pyconsul_cli.certificates import create_ca
 from tests.unit.config.harness import HOST, agent
 
 DATA = Path(__file__).parent / "data"

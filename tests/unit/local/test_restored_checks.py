@@ -9,7 +9,7 @@ import pytest
 from pyconsul.codec.duration import SECOND
 from pyconsul.formats import FORMAT
 from pyconsul.local import check_runner, last_run
-from pyconsul.local.check_runner import EARLY_RUNS_MAX, Probe
+from pyconsul.local.check_runner import EARLY_RUNS_MAX
 from pyconsul.local.cluster import DirectCatalog
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.last_run import BRIEF_SECONDS, LastRun

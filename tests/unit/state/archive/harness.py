@@ -7,8 +7,8 @@ from typing import Any
 
 import msgpack
 
-from pyconsul.state.archive.preview import restore_warnings
 from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta
+from pyconsul.state.archive.preview import restore_warnings
 from pyconsul.state.archive.state_reader import StateReader
 from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.store import INDEX_TABLE, Contents, Store
@@ -61,5 +61,3 @@ def restored(data: bytes) -> Store:
 
 def warnings(*records: Record) -> list[str]:
     return restore_warnings(io.BytesIO(archive(*records)))
-
-

@@ -19,14 +19,22 @@ from pyconsul.errors import DecodeError
 from pyconsul.model.acl import POLICY, TOKEN, NodeIdentity, Token
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.state.archive import kinds
-from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.state.archive.legacy_intentions import read_intention, with_intentions
 from pyconsul.state.archive.legacy_tokens import policy_with
-from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
+from pyconsul.state.archive.preview import problems_in_consul
 from pyconsul.state.archive.state_reader import SKIPPED
 from pyconsul.state.store import CONFIG_ENTRIES, FOREIGN, TOKENS, Contents, Store
 from tests.unit.state.archive import consul_format
-from tests.unit.state.archive.harness import DATA, LAST_INDEX, Record, archive, archive_of, contents_of, restored, warnings
+from tests.unit.state.archive.harness import (
+    DATA,
+    LAST_INDEX,
+    Record,
+    archive,
+    archive_of,
+    contents_of,
+    restored,
+    warnings,
+)
 
 RULES = 'key "" { policy = "deny" } key "app/" { policy = "write" }'
 
