@@ -68,8 +68,7 @@ def scenarios_of(name: str, tags: set[str], nodes: int = 1) -> list[dict[str, An
         if scenario["name"] in HIDDEN_QUERIES.get(name, ()):
             _expect_hidden_queries(scenario)
         if scenario["name"] in EMPTY_PEERS.get(name, ()):
-            [step] = [each for each in scenario["steps"] if each["path"].startswith("/v1/catalog/service/")]
-            step["expect"]["body"] = {"n": []}
+            _expect_empty_peers(scenario)
     return [one for one in found if one.get("cluster", 1) <= nodes and set(one.get("needs", [])) <= tags]
 
 
@@ -88,6 +87,14 @@ def _expect_hidden_queries(scenario: dict[str, Any]) -> None:
         body = step.get("expect", {}).get("body")
         if isinstance(body, dict) and "o" in body:
             body["o"] = re.sub(r'\?[^\s:"]+', "?***", body["o"], count=1)
+
+
+def _expect_empty_peers(scenario: dict[str, Any]) -> None:
+    """Makes each read of a peer's service or node in the catalog expect nothing."""
+    for step in scenario["steps"]:
+        if step["method"] == "GET" and step["path"].startswith("/v1/catalog/"):
+            del step["view"]
+            step["expect"]["body"] = [] if "/service/" in step["path"] else None
 
 
 def play(nodes: Sequence[str], scenario: dict[str, Any], attempts: int = 3) -> str:

@@ -117,8 +117,8 @@ COMMANDS = {
             Flag(
                 "snapshot",
                 BOOL,
-                "Replace the target's whole state, asking first if it has any. Copied sessions and locks end within "
-                "three minutes, unless their agent joins it.",
+                "Replace the target's whole state, asking first if it has its own keys, services or tokens. Copied "
+                "sessions and locks end within about three minutes, unless their agent has joined the target.",
             ),
             Flag(
                 "agents",
