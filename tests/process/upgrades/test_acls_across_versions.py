@@ -18,9 +18,9 @@ TEMPLATED = json.dumps({"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]})
 
 def test_a_cluster_makes_tokens_through_an_upgrade_and_back_until_the_first_templated_policy(tmp_path: Path) -> None:
     old, issuer = BEFORE_TEMPLATES.program(tmp_path / "release"), Issuer()
-    with Cluster(tmp_path, 3, extra=acl_flags(), failover=True) as cluster:
+    with Cluster(tmp_path, 3, acl_flags(), token=MANAGEMENT, failover=True) as cluster:
         for server in cluster.agents:
-            server.command, server.token = [*old, "agent"], MANAGEMENT
+            server.command = [*old, "agent"]
         cluster.start()
         first = cluster.agents[0]
         config = {"JWTValidationPubKeys": [issuer.public], "BoundAudiences": ["consul"]}

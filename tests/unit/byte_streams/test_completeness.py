@@ -54,6 +54,8 @@ EXEMPT = {
         api/catalog/health_stream:StreamQuery._pieces
         api/shared_results:SharedResults._chunks_of rpc/consul/endpoints:chunks_of
         rpc/consul/endpoints:joined_body server/replication/snapshotter:_grouped""",
+    "takes whole lines from the HTTP client": """
+        docker_network/compose_removals:was_removed_by_up""",
     "reads no bytes": """
         gossip/merger:Merger._check_versions net/listener:InboundProtocol.data_received
         rpc/consul/connection:Multiplexer.feed""",
