@@ -46,13 +46,13 @@ VARIABLE_FLAG = Flag(
 TEMPLATE_FLAGS = (
     Flag(
         "templated-policy",
-        STRING,
+        STRINGS,
         "Templated policy to attach, such as builtin/dns.",
         value_name="name",
     ),
     Flag(
         "templated-policy-file",
-        STRING,
+        STRINGS,
         'File with blocks like TemplatedPolicy "builtin/node" {Name = "db1"}.',
         value_name="path",
     ),
@@ -62,7 +62,7 @@ TEMPLATE_UPDATE_FLAGS = (
     *(
         Flag(
             f"{verb}-{flag.name}",
-            STRING,
+            STRINGS,
             f"Like create's -{flag.name}, {what}.",
             value_name=flag.value_name,
         )
@@ -114,13 +114,14 @@ def node_identities(context: Context, flag: str = "node-identity") -> list[dict[
 def templated_policies(
     context: Context, name_flag: str = "templated-policy", file_flag: str = "templated-policy-file"
 ) -> list[dict[str, Any]]:
-    """Returns the templated policy that one flag names, with the variables of -var, or those in another flag's file."""
-    name, path, variables = context.flags.string(name_flag), context.flags.string(file_flag), context.flags.pairs("var")
-    if name and path:
-        raise CommandError(f"-{name_flag} and -{file_flag} cannot be combined: add the first to the file")
-    if variables and not name:
-        raise CommandError(f"-var needs -{name_flag}")
-    given = _templates_in_file(context, path) if path else [(name, variables)] * bool(name)
+    """Returns the templated policies that one flag names, with -var's variables, and those in another flag's files."""
+    names, variables = context.flags.strings(name_flag), context.flags.pairs("var")
+    if variables and len(names) != 1:
+        raise CommandError(f"-var needs exactly one -{name_flag}. For several with variables, use -{file_flag}")
+    if unknown := [name for name in variables if name.lower() != "name"]:
+        raise CommandError(f"There is no variable {unknown[0]}. Write -var name:VALUE")
+    given = [(name, variables) for name in names if name]
+    given += [each for path in context.flags.strings(file_flag) for each in _templates_in_file(context, path)]
     return [
         {"TemplateName": template, **({"TemplateVariables": its_variables} if its_variables else {})}
         for template, its_variables in given
@@ -150,6 +151,8 @@ def _templates_in_file(context: Context, path: str) -> list[tuple[str, Any]]:
             if key.replace("_", "").lower() != "templatedpolicy" or not isinstance(group, dict):
                 raise CommandError(f'Error in {path}: it has {key}, and may only have TemplatedPolicy "NAME" {{ … }}')
             found += [(name, variables) for name, each in group.items() for variables in _as_list(each) or [{}]]
+    if not found:
+        raise CommandError(f'Error in {path}: it has no TemplatedPolicy "NAME" {{ … }}')
     return found
 
 

@@ -20,8 +20,8 @@ KINDS = ("node", "service", "query", "intention")
 """The ACL resources that a DNS token may read without a finding. Reading a service implies reading its intentions."""
 DNS_TOKEN = "/v1/internal/acl/dns-token"
 REMEDY = (
-    "Create a token by pyconsul acl token create -templated-policy builtin/dns. At each agent that answers DNS, put it "
-    "into acl.tokens.dns, and run pyconsul reload. If nobody uses DNS, set ports { dns = -1 }."
+    "At each agent that answers DNS, run pyconsul acl set-agent-token dns TOKEN, with a token that has service:read "
+    "and node:read, and keep it in acl.tokens.dns. If nobody uses DNS, set ports { dns = -1 }."
 )
 
 
@@ -83,6 +83,8 @@ def _resolves(client: Client, settings: Settings) -> bool | None:
     """Returns whether an agent's DNS may read a service and a node, or None if its token does not exist."""
     with Client(settings) as agent:
         response = agent.request("GET", DNS_TOKEN)
+    if response.status == 403 and _resolves_without_token(settings):
+        return True
     own = None if response.status == 404 else response.expect_ok().json()  # Consul's agents lack the endpoint.
     if own is None:
         return _resolves_without_token(settings)

@@ -79,11 +79,11 @@ def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[s
 
 
 def settings_of(settings: Settings, agent: AgentProbe, local_info: Mapping[str, Any]) -> Settings:
-    """Returns the client settings for reaching a probed agent. Other agents get no credentials."""
+    """Returns the client settings for reaching a probed agent. Others get a token only as ``_token_for_others`` says."""
     if agent.name == local_info["Member"]["Name"]:
         return settings
     other = settings.at(join_host_port(agent.member["Addr"], settings.connect_port))
-    other.token, other.auth = "", ""
+    other.token, other.auth = _token_for_others(settings), ""
     return other
 
 

@@ -2,7 +2,7 @@
 
 lazy from typing import Any
 
-from pyconsul.codec.go_flags import STRING, Flag
+from pyconsul.codec.go_flags import STRING, STRINGS, Flag
 from pyconsul_cli.acl_flags import VARIABLE_FLAG, json_body, templated_policies
 from pyconsul_cli.acl_text import POLICIES
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
@@ -67,9 +67,9 @@ COMMANDS = {
         preview,
         sets="CSN",
         flags=(
-            _NAME,
+            _NAME._replace(kind=STRINGS),
             VARIABLE_FLAG,
-            Flag("file", STRING, "File with one templated policy, as for 'acl token create'.", value_name="path"),
+            Flag("file", STRINGS, "File with one templated policy, as for 'acl token create'.", value_name="path"),
             FORMAT_FLAG,
         ),
         about="Shows the policy that a template gives with these variables. It stores nothing.",

@@ -10,7 +10,7 @@ lazy from typing import Any
 
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag, ParsedFlags
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
-lazy from pyconsul.acl.identities import DNS_TEMPLATE
+lazy from pyconsul.acl.identities import DNS_TEMPLATE, TEMPLATES
 lazy from pyconsul.client.http.client import Client
 lazy from pyconsul.client.http.environment import resolve
 lazy from pyconsul.client.http.errors import ClientError
@@ -32,6 +32,7 @@ lazy from pyconsul_cli.secured_files import (
 )
 
 NAME_MAX = 63
+DNS_POLICY = "agents-dns"
 REPLICATION = "replication"
 REPLICATION_RULES = """\
 acl      = "write"
@@ -149,9 +150,7 @@ def _tokens(context: Context, folder: SecuredFolder, names: Iterable[str]) -> di
         return {}
     with _agent(context, folder) as client, failing("Cannot make tokens for the agents"):
         if any("Policies" in each for each in given.values()):
-            known = {policy["Name"] for policy in client.get("/v1/acl/policies").json_objects()}
-            if REPLICATION not in known:
-                client.put("/v1/acl/policy", (), json_body({"Name": REPLICATION, "Rules": REPLICATION_RULES}))
+            _ensure_policy(client, REPLICATION, REPLICATION_RULES)
         return {
             name: str(client.put("/v1/acl/token", (), json_body(each)).json_object()["SecretID"])
             for name, each in given.items()
@@ -210,12 +209,19 @@ def _renew(context: Context, folder: SecuredFolder) -> int:
     return 0
 
 
+def _ensure_policy(client: Client, name: str, rules: str) -> None:
+    if all(policy["Name"] != name for policy in client.get("/v1/acl/policies").json_objects()):
+        client.put("/v1/acl/policy", (), json_body({"Name": name, "Rules": rules}))
+
+
 def _give_dns_token(context: Context, folder: SecuredFolder) -> int:
     """Creates a token for DNS, unless the cluster still has the folder's, and writes it into each host's files."""
     secret = folder.cluster.dns_token
     with _agent(context, folder) as client, failing("Cannot make a token for DNS"):
         if not secret or all(each["SecretID"] != secret for each in client.get("/v1/acl/tokens").json_objects()):
-            token = {"Description": "DNS of all agents", "TemplatedPolicies": [{"TemplateName": DNS_TEMPLATE}]}
+            # A templated policy would close the way back to 0.10.0, and older servers would refuse it.
+            _ensure_policy(client, DNS_POLICY, TEMPLATES[DNS_TEMPLATE].text)
+            token = {"Description": "DNS of all agents", "Policies": [{"Name": DNS_POLICY}]}
             secret = client.put("/v1/acl/token", (), json_body(token)).json_object()["SecretID"]
     folder.set_dns_token(secret)
     context.out("With this token, whoever can ask an agent's DNS finds all nodes and services. Copy it to the hosts:\n")

@@ -113,7 +113,7 @@ class Remedy(NamedTuple):
 @pytest.mark.parametrize(
     "remedy",
     [
-        Remedy(hide_services, "finds none of the registered services", ("acl set-agent-token default TOKEN",)),
+        Remedy(hide_services, "finds none of the registered services", ("acl set-agent-token dns TOKEN",)),
         Remedy(spoil_agent_token, "cannot sync", ("acl set-agent-token agent TOKEN",)),
         Remedy(miss_a_new_key, "Not all agents have the same keys", ("keyring -list", "keyring -install=KEY")),
     ],

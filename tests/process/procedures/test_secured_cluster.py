@@ -119,7 +119,7 @@ def test_a_cluster_is_secured_and_maintained_with_only_the_documented_interrupti
             bystander.step(7)
             page.says("Register each service again with a token")
             bystander.register()
-        site.doctor(0, "No problems found.")
+        assert "DNS" not in site.doctor(0, "No problems found.")
         with site.watched(page := site.page("Renew the certificates")):
             renew(site, page)
         with site.watched(page := site.page("Replace the gossip key")):

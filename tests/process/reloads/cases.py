@@ -138,6 +138,7 @@ GENERAL = {
     "acl.tokens.agent_recovery": Case("first", "second", part("http.api.tokens.now.agent_recovery")),
     "acl.tokens.config_file_service_registration": token("config_file_service_registration"),
     "acl.tokens.default": token("default"),
+    "acl.tokens.dns": token("dns"),
     "acl.tokens.replication": token("replication"),
     "cache.entry_fetch_max_burst": Case(3, 4, fetch_limit),
     "cache.entry_fetch_rate": Case(5, 6, fetch_limit),

@@ -54,8 +54,13 @@ async def test_a_check_with_a_session_name_is_refused(agent: MemoryAgent) -> Non
 
 
 @pytest.mark.parametrize(
-    "path", ["catalog/service/web", "catalog/node/n", "catalog/node-services/n", "health/service/web"]
+    "path",
+    [
+        *(f"catalog/{each}" for each in ("service/web", "node/n", "node-services/n", "services", "nodes")),
+        *(f"health/{each}" for each in ("service/web", "node/n", "checks/web", "state/any")),
+    ],
 )
 async def test_a_query_for_a_peer_returns_no_local_instance(agent: MemoryAgent, path: str) -> None:
-    assert "web" in str(await agent.ask("GET", f"/v1/{path}"))
-    assert "web" not in str(await agent.ask("GET", f"/v1/{path}?peer=partner"))
+    local = "192.0.2.1" if path == "catalog/nodes" else "web"
+    assert local in str(await agent.ask("GET", f"/v1/{path}"))
+    assert local not in str(await agent.ask("GET", f"/v1/{path}?peer=partner"))
