@@ -79,7 +79,7 @@ def probe_agent(client: Client, member: Mapping[str, Any], local_info: Mapping[s
 
 
 def settings_of(settings: Settings, agent: AgentProbe, local_info: Mapping[str, Any]) -> Settings:
-    """Returns the client settings for reaching a probed agent. Others get a token only as ``_token_for_others`` says."""
+    """Returns the client settings for reaching a probed agent. Another one gets a token only over verified TLS."""
     if agent.name == local_info["Member"]["Name"]:
         return settings
     other = settings.at(join_host_port(agent.member["Addr"], settings.connect_port))

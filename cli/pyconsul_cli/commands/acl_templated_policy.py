@@ -67,7 +67,7 @@ COMMANDS = {
         preview,
         sets="CSN",
         flags=(
-            _NAME._replace(kind=STRINGS),
+            Flag("name", STRINGS, _NAME.help),
             VARIABLE_FLAG,
             Flag("file", STRINGS, "File with one templated policy, as for 'acl token create'.", value_name="path"),
             FORMAT_FLAG,
