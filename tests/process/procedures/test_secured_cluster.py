@@ -206,7 +206,7 @@ def create_folder(site: Site, datacenter: str = "") -> str:
         create.leave_out("pyconsul agent", because="the hosts' /etc are folders")
         create.leave_out("ssh", because="there is no systemd")
         if datacenter:
-            create.placeholders["secure secured"] = f"secure secured -datacenter {datacenter}"
+            create.placeholders["secured -host docker1"] = f"secured -datacenter {datacenter} -host docker1"
         copies = create.run("pyconsul secure secured")
         for path in ("etc/pyconsul.d root", "pyconsul.service.d", "pyconsul.sh"):
             assert create.command(path) in copies
