@@ -9,7 +9,7 @@ from typing import Any
 
 from pyconsul.acl.binding import BIND_TYPES, bound_template
 from pyconsul.acl.identities import TEMPLATES
-from pyconsul.codec.fields import Field, as_json, is_empty, list_of, nested
+from pyconsul.codec.fields import Field, a_list, an_object, as_json, is_empty, list_of, nested
 from pyconsul.model import acl, catalog
 from pyconsul.model.autopilot import AUTOPILOT
 from pyconsul.model.kv import KV_ENTRY
@@ -33,7 +33,8 @@ def _finder(fields: Iterable[Field], unused: str = "") -> Finder:
                 continue
             if (name := as_json(key)) in inner:
                 find_within, shape = inner[name]
-                parts = value if shape == "objects" else value.values() if shape == "named" else (value,)
+                is_map = shape == "named" and isinstance(value, dict)
+                parts = value if isinstance(value, list) else value.values() if is_map else (value,)
                 found += [f"{name}.{path}" for part in parts for path in find_within(part)]
             elif not is_empty(value):
                 found.append(name)
@@ -86,9 +87,12 @@ def unknown_grants(record: object) -> list[str]:
 
 
 def with_default_port(service: Any) -> Any:
-    """Returns a service's record with the default one of its named ports as ``Port``, if it has only named ones."""
+    """Returns a service's record with the default one of its named ports as ``Port``, if it has only named ones.
+
+    Raises DecodeError if those are not a list of objects.
+    """
     ports = service and (service.get("Ports") or service.get(b"Ports"))
     if not ports or service.get("Port") or service.get(b"Port"):
         return service
-    default = max(as_json(ports), key=lambda each: bool(each.get("Default")))
+    default = max(map(an_object, a_list(as_json(ports))), key=lambda each: bool(each.get("Default")))
     return {**service, ("Port" if "Ports" in service else b"Port"): default.get("Port")}
