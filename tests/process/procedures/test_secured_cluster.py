@@ -254,6 +254,10 @@ def connect(site: Site) -> None:
         assert site.client.name in page.run("members")
         page.run("policy create")
         [site.program_token] = re.findall(r"SecretID: +(\S+)", page.run("token create"))
+    give_dns_a_token(site)
+
+
+def give_dns_a_token(site: Site) -> None:
     with site.page("Let DNS find services") as page:
         page.environment |= site.environ(site.client)
         site.copy(page.run("-dns"))
@@ -307,6 +311,7 @@ def replace_everything(site: Site, page: Procedure, bystander: Bystander) -> Non
     old = json.loads(site.pyconsul("acl token read -self -format=json"))["AccessorID"]
     shutil.rmtree(site.secured)
     install_new_folder(site, bystander, "paris")
+    give_dns_a_token(site)
     rotate(site, page)
     page.run("use.sh")
     delete_token(page, old)
