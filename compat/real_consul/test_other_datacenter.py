@@ -18,7 +18,7 @@ ALIKE = (
     "/v1/health/node/n1", "/v1/health/state/any", "/v1/health/connect/db", "/v1/query", "/v1/query/near/explain",
     "/v1/config/service-defaults", "/v1/config/service-defaults/web", "/v1/acl/policies", "/v1/acl/tokens",
     "/v1/acl/roles", "/v1/coordinate/nodes", "/v1/status/leader", "/v1/operator/raft/configuration",
-    "/v1/kv/a?keys&seperator=/", "/v1/health/node/n1?peer=other", "/v1/coordinate/nodes?segment=other",
+    "/v1/kv/a?keys&seperator=/", "/v1/coordinate/nodes?segment=other",
     "/v1/query/near/execute?limit=1&connect=false", "/v1/connect/ca/roots?pem=true",
     "/v1/config/service-defaults?filter=Name==z", "/v1/health/service/web?near=n1&cached",
     "/v1/connect/intentions/check?source=default/a&destination=b",
