@@ -3,7 +3,7 @@
 from tests.sim.overlay_machine import Machine
 from tests.sim.overlay_maintenance import ON_CONTAINERS, OUTAGES, SUBNETS, Maintenance
 
-KINDS = (*ON_CONTAINERS * 3, *OUTAGES, "crash and outage", "plugin", "plugin", "prune", "prune", "clone", "wait")
+KINDS = (*ON_CONTAINERS * 3, *OUTAGES, *("crash and outage",) * 4, *("plugin", "prune") * 2, "clone", "wait")
 
 
 class Churn(Maintenance):
@@ -60,6 +60,7 @@ class Churn(Maintenance):
                     self.random.choice((host.crash_container, host.crash_container, host.start_container))(container)
                 )
             host.begin(self.lose_agent(host))
+            self.runtime.run(self.check_safety, self.random.randrange(300))  # This host's next action ends the outage.
         elif kind == "power cut":
             host.cut_power()
         elif kind == "clone":
