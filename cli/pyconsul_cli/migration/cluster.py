@@ -1,7 +1,6 @@
 """Reads a cluster's settings, members and gossip keys over HTTP, for the checks and the cutover of a migration."""
 
 import json
-import re
 import time
 from collections.abc import Iterable
 from copy import copy
@@ -18,6 +17,7 @@ from pyconsul.system.retry import RetryPolicy
 from pyconsul.version import BUILD_MARK
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.migration.settings import Values, read_settings
+from pyconsul_cli.versions import version_numbers
 
 ALIVE, LEFT, FAILED = 1, 3, 4
 ACL_DISABLED = 401
@@ -54,13 +54,9 @@ class ClusterMember(NamedTuple):
         return self.build.partition(":")[0]
 
     @property
-    def version_numbers(self) -> tuple[int, ...]:
-        return tuple(map(int, re.findall(r"\d+", self.version)[:3]))
-
-    @property
     def release(self) -> tuple[int, ...]:
         """The major and minor version."""
-        return self.version_numbers[:2]
+        return version_numbers(self.version)[:2]
 
 
 @dataclass(slots=True)
