@@ -6,12 +6,15 @@ from io import BufferedReader
 from typing import Any, BinaryIO
 
 from pyconsul.state.archive.container import READ_BYTES, ArchiveReader, Meta, state_in
-from pyconsul.state.archive.kinds import KEY, name_of
+from pyconsul.state.archive.kinds import KEY, name_of, time_left_ms
 from pyconsul.state.archive.record_reader import RecordReader
 from pyconsul.storage.snapshot_file import MAGIC
 from pyconsul_cli.output import tabs, to_json
 from pyconsul_cli.progress import format_size
 lazy from pyconsul_cli.raft_snapshot import as_archive_state
+
+EXPIRING_KEYS = "ExpiringKVS"
+"""The name of the type that keys with a TTL are counted as."""
 
 
 @dataclass(slots=True)
@@ -29,12 +32,13 @@ class SnapshotStats:
     """The statistics of a snapshot, as ``snapshot inspect`` prints them.
 
     ``types`` maps the name of each record type to the count and size of its records. ``keys`` maps each KV key to the
-    size of its record.
+    size of its record. ``times_left_ms`` maps those with a TTL to the time that they have left.
     """
 
     meta: Meta
     types: dict[str, Size]
     keys: dict[str, int]
+    times_left_ms: dict[str, int]
 
     def by_prefix(self, depth: int, prefix: str) -> dict[str, Size]:
         """Returns the count and size of the keys under ``prefix``, grouped by their first ``depth`` path segments."""
@@ -81,14 +85,18 @@ def read(file: BinaryIO) -> SnapshotStats:
     return SnapshotStats(archive.end(), *sizes)
 
 
-def _sizes(state: Iterable[bytes]) -> tuple[dict[str, Size], dict[str, int]]:
+def _sizes(state: Iterable[bytes]) -> tuple[dict[str, Size], dict[str, int], dict[str, int]]:
     types: dict[str, Size] = {}
     keys: dict[str, int] = {}
+    times_left_ms: dict[str, int] = {}
     for kind, value, size in _records(state):
-        types.setdefault(name_of(kind), Size()).add(size)
-        if kind == KEY:
-            keys[value[b"Key"].decode("utf-8", "replace")] = size
-    return types, keys
+        left_ms = time_left_ms(kind, value)
+        types.setdefault(name_of(kind) if left_ms is None else EXPIRING_KEYS, Size()).add(size)
+        if kind == KEY or left_ms is not None:
+            keys[key := value[b"Key"].decode("utf-8", "replace")] = size
+            if left_ms is not None:
+                times_left_ms[key] = left_ms
+    return types, keys, times_left_ms
 
 
 class ArchiveVerifier:

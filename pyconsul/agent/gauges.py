@@ -161,6 +161,7 @@ class ServerGauges:
             names.STATE_KEYS: len(store.kv),
         }
         _count(metrics, server.config.datacenter, counts)
+        metrics.set(names.EXPIRING_KEYS, len(store.kv.deadlines))
         kinds = Counter(entry.kind for entry in store.config_entries.table.unsorted_values())
         for kind, metric in product(KINDS, names.STATE_CONFIG_ENTRIES):
             metrics.set(metric, kinds[kind], server.config.datacenter, kind)
@@ -219,6 +220,8 @@ class ServerGauges:
         metrics, server = self._metrics, self._server
         metrics.set(names.RAFT_COMMIT_LOGS, server.raft.times.committed_together)
         metrics.set(names.RAFT_DISPATCH_LOGS, server.raft.times.written_together)
+        if (expiry := server.consensus.expiry).active:
+            metrics.set(names.KEYS_OVERDUE, expiry.keys.overdue_seconds())
         if (ca := server.raft.machine.store.ca.current) is not None and ca.roots:
             metrics.set(names.ROOT_EXPIRY, ca.roots[0].not_after - time.time())
         if (backup := last_backup(server.raft.machine.store)) is not None:

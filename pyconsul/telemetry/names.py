@@ -480,6 +480,12 @@ STATE_NODES = _renamed("state.nodes", "Number of nodes in the catalog. Servers o
 STATE_SERVICES = _renamed("state.services", "Number of distinct service names in the catalog. Servers only.")
 STATE_INSTANCES = _renamed("state.service_instances", "Number of service instances in the catalog. Servers only.")
 STATE_KEYS = _renamed("state.kv_entries", "Number of keys in the KV store. Servers only.")
+EXPIRING_KEYS = _gauge("state.kv_expiring_entries", "Number of keys with a TTL. Servers only.")
+KEYS_OVERDUE = _gauge(
+    "state.kv_overdue_seconds",
+    "For how long the oldest key whose TTL has ended has been waiting for its deletion. It stays below a second unless "
+    "very many keys are due at once, or the leader cannot write. Leader only.",
+)
 TABLE_BYTES = _gauge(
     "state.table_bytes",
     "Encoded size of each kind of record (table) in the state, such as `keys` or `sessions`, in bytes. The quota "

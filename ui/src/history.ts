@@ -202,7 +202,7 @@ export const isKept = ({ Value, Size }: Version): boolean => Value !== null || S
 
 /** Who made a change, as far as it is known. */
 export function whoMade({ By, Way }: Change): string {
-  return By.Name || shorten(By.AccessorID, 8) || By.Address || (Way === "session" ? "the end of a session" : "");
+  return By.Name || shorten(By.AccessorID, 8) || By.Address || ({ session: "the end of a session", expiry: "its TTL" }[Way] ?? "");
 }
 
 /** "14:02 by deploy" */

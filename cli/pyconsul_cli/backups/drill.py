@@ -5,6 +5,7 @@ import socket
 import tempfile
 import time
 from contextlib import ExitStack
+from math import inf
 from pathlib import Path
 from typing import BinaryIO
 
@@ -40,9 +41,11 @@ def run(context: Context) -> int:
     rows = [[kind, f"{size.count:,}", f"{_count(restored, kind):,}"] for kind, size in sorted(saved.types.items())]
     context.table([["Records", "Saved", "Restored"], *rows])
     missing = saved.keys.keys() - restored.keys.keys()
-    if missing:
-        raise CommandError(f"Error: the restored server lacks {len(missing):,} keys, for example {min(missing)}")
-    context.out(f"All {len(saved.keys):,} keys are there.")
+    expired = {key for key in missing if saved.times_left_ms.get(key, inf) <= took_seconds * 1000}
+    if lost := missing - expired:
+        raise CommandError(f"Error: the restored server lacks {len(lost):,} keys, for example {min(lost)}")
+    but = f", except for {len(expired):,} whose TTL ended during the drill" if expired else ""
+    context.out(f"All {len(saved.keys):,} keys are there{but}.")
     return 0
 
 

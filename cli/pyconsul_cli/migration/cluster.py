@@ -13,6 +13,7 @@ from pyconsul.client.http.errors import AnswerError
 from pyconsul.client.http.hidden_keys import AUTHORIZE
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
+from pyconsul.formats import format_of
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.version import BUILD_MARK
 from pyconsul_cli.command import CommandError
@@ -36,6 +37,8 @@ class ClusterMember(NamedTuple):
     port: int
     rpc_port: int
     build: str
+    data_format: int = 0
+    """The newest data format that the member reads; 0 for Consul."""
 
     @property
     def address(self) -> str:
@@ -118,7 +121,7 @@ def inspect_cluster(client: Client) -> ClusterView:
 def _member(member: dict[str, Any]) -> ClusterMember:
     tags = member.get("Tags") or {}
     rpc_port = int(tags["port"]) if tags.get("role") == "consul" else 0
-    return ClusterMember(member["Addr"], member.get("Port", 0), rpc_port, tags.get("build", ""))
+    return ClusterMember(member["Addr"], member.get("Port", 0), rpc_port, tags.get("build", ""), format_of(tags) or 0)
 
 
 def gossip_keys(client: Client) -> GossipKeys:

@@ -9,9 +9,11 @@ import msgspec
 from pyconsul.codec import go_json
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.formats import FORMAT
+from pyconsul.model.kv import TTL_MS_MAX
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.state_stream import decode_rows
-from pyconsul.state.store import CHECK_CHANGES, HISTORY, SERVICE_LOSSES, Store
+from pyconsul.state.key_expiry import CLOCK, READING
+from pyconsul.state.store import CHECK_CHANGES, HISTORY, INDEX_TABLE, KEYS, SERVICE_LOSSES, Store
 from pyconsul.state.table import Part
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
 
@@ -26,6 +28,9 @@ RESTORED_INDEX_MAX = 2**63 - 1
 
 RECOVERY_BUMP_MAX = 2**32
 """The most indexes that a recovery may skip, for the same reason."""
+
+TIME_MS_MAX = 2**43
+"""The highest time on the key clock or since 1970, in milliseconds: 278 years. As nanoseconds it fits into 64 bits."""
 
 DEPTH_MAX = go_json.DEPTH_MAX + 20
 """The deepest nesting that a command may have: that of a JSON body, plus the records around it.
@@ -64,7 +69,17 @@ def check_command(command: c.Command[Any]) -> None:
         raise _refused(f"the index of the snapshot is above {RESTORED_INDEX_MAX}")
     if type(command) is c.RecoveryEnd and not 0 <= command.bump <= RECOVERY_BUMP_MAX:
         raise _refused(f"a recovery must skip between 0 and {RECOVERY_BUMP_MAX} indexes")
+    if type(command) is c.ExpiringTxn:
+        _check_times(command.ttls_ms, TTL_MS_MAX)
+        _check_times((command.reading, command.wall_ms), TIME_MS_MAX)
+    if type(command) is c.KVExpire:
+        _check_times((command.reading,), TIME_MS_MAX)
     _check_untyped(_restored_rows(command) if type(command) is c.RestorePiece else [command])
+
+
+def _check_times(times_ms: Sequence[int], most: int) -> None:
+    if times_ms and not 0 <= min(times_ms) <= max(times_ms) <= most:
+        raise _refused(f"a time of a key with a TTL is not between 0 and {most} ms")
 
 
 def _restored_rows(piece: c.RestorePiece) -> list[Any]:
@@ -81,6 +96,10 @@ def _restored_rows(piece: c.RestorePiece) -> list[Any]:
         raise _refused(str(error)) from error
     except RecursionError as error:
         raise _refused(_TOO_DEEP) from error
+    if piece.kind == KEYS:
+        _check_times([entry.expiry.deadline for entry in rows if entry.expiry], TIME_MS_MAX)
+    elif piece.kind == INDEX_TABLE:
+        _check_times([value for name, value in rows if name in (CLOCK, READING)], TIME_MS_MAX)
     return rows if _is_untyped(part.row_type) else []
 
 

@@ -12,10 +12,11 @@ from typing import Any
 from pyconsul.errors import NotYetError, PyconsulError
 from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, OLDEST_PEER, RELEASES
 from pyconsul.model.catalog import Node
+from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.fsm.audit_header import with_header_of
-from pyconsul.state.fsm.commands import Command, FormatSet, NodeOp, Txn, encode
+from pyconsul.state.fsm.commands import Command, ExpiringTxn, FormatSet, NodeOp, Txn, encode
 from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format, without_dispensable
 from pyconsul.state.fsm.since import COMMANDS
 from pyconsul.system.log import pairs
@@ -33,6 +34,8 @@ class FormatGate:
         self.plain: Collection[type[Command[Any]]] = ()
         self.format = 0
         """The format of the state for which ``plain`` was computed."""
+        self.policy: FormatPolicy
+        """The policy of this server's current term of leadership, which its duties set."""
         self._raft = raft
         self._servers: Mapping[str, ServerInfo] = {}
 
@@ -65,8 +68,8 @@ class FormatGate:
     def propose[R](self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
         """Proposes a command like ``RaftLoop.propose``, if all servers can read it. ``data`` is the encoded command.
 
-        ``done`` gets NotYetError if a server is too old. If the command needs a newer format than the log has, an entry
-        that raises the log's format is proposed first.
+        ``done`` gets NotYetError if a server is too old, or if it is too early for a TTL. If the command needs a newer
+        format than the log has, an entry that raises the log's format is proposed first.
         """
         raft = self._raft
         if type(command) not in self.plain:
@@ -75,6 +78,8 @@ class FormatGate:
             try:
                 for server in raft.core.configuration.servers:
                     self._require(server.id, need)
+                if type(command) is ExpiringTxn:  # Any program may send one, so it must not close the way back.
+                    self.policy.require(need.format, need.what)
             except NotYetError as error:
                 asyncio.get_running_loop().call_soon(done, error)
                 return

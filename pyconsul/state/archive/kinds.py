@@ -1,5 +1,7 @@
 """The record types and index names in Consul's snapshot archives, and the store's own names for those indexes."""
 
+from typing import Any
+
 REGISTRATION, KEY, SESSION, LEGACY_ACL, TOMBSTONE, COORDINATES, PREPARED_QUERY, AUTOPILOT = (
     0, 2, 3, 4, 5, 6, 7, 9
 )  # fmt: skip
@@ -29,6 +31,19 @@ _TYPE_NAMES = {
 def name_of(kind: int) -> str:
     """Returns the name of a snapshot record type, as Consul prints it."""
     return _TYPE_NAMES.get(kind, f"Unknown{kind}")
+
+
+TIME_LEFT = "TimeLeft"
+"""The field with the milliseconds that a key with a TTL has left.
+
+Such a key is stored as a tombstone with further fields. Consul ignores those, and sees a deleted key. As a record of
+the type ``KEY``, it would stay there for ever.
+"""
+
+
+def time_left_ms(kind: int, record: Any) -> Any:
+    """Returns the field ``TIME_LEFT`` of a decoded record, or None unless the record is a key with a TTL."""
+    return record.get(TIME_LEFT.encode()) if kind == TOMBSTONE else None
 
 
 KEY_INDEXES = ("kvs", "tombstones")

@@ -192,11 +192,12 @@ const isTooLong = ({ Before }: Change) => (Before?.Size ?? 0) > KEPT_BYTES_MAX;
 
 /** For a key that is gone: what took it away, and the way back. `shown` is its value, if the page still shows that. */
 export function Deletion({ deletion, shown }: { deletion?: Change; shown?: RawEntry }): JSX.Element {
-  const steps = shown ? bringingBack(shown) : deletion && !isTooLong(deletion) && restoration(deletion.Key, [deletion]);
+  const hadTtl = shown?.Expires || deletion?.Way === "expiry";
+  const steps = !hadTtl && (shown ? bringingBack(shown) : deletion && !isTooLong(deletion) && restoration(deletion.Key, [deletion]));
   return (
     <div class="actions">
       {deletion && <span>It was deleted {whenByWhom(deletion)}.</span>}
-      {steps ? <ActionButton icon="up" writes {...steps}>Restore it</ActionButton> : <span>Its value was too long for the history.</span>}
+      {steps ? <ActionButton icon="up" writes {...steps}>Restore it</ActionButton> : <span>{hadTtl ? "It had a TTL." : "Its value was too long for the history."}</span>}
       {deletion && <ForgetButton deletion={deletion} />}
     </div>
   );

@@ -39,7 +39,7 @@ async function previewOf(text: string, folder: string, signal: AbortSignal): Pro
     for (const each of stored) (entries.get(each.Key) as Entry).replaces = each;
   }
   const added = [...entries.values()].filter(({ replaces }) => !replaces);
-  const changed = [...entries.values()].filter(({ target, replaces }) => replaces && !isSame(replaces, target));
+  const changed = [...entries.values()].filter(({ target, replaces }) => replaces && (replaces.Expires || !isSame(replaces, target)));
   const same = items.size - added.length - changed.length;
   return { text, folder, added, changed, same, repeated: all.length - items.size, plain: [...items.values()].filter(looksPlain) };
 }
