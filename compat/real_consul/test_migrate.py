@@ -109,3 +109,21 @@ def test_migrate_copies_keys_and_snapshots_from_an_old_consul_and_a_snapshot_bac
     code, output = migrate("to", "-snapshot", "-overwrite")
     assert code == 0 and old.kv_get("app/a") == b"2", output
     wait_for("the CA signs", lambda: old.request("GET", "/v1/agent/connect/ca/leaf/db").status == 200)
+
+
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [([], "Not moved: 1 keys with a TTL"), (["-snapshot"], "keys with a TTL, so these stay behind: 1")],
+    ids=["live", "by snapshot"],
+)
+def test_a_move_to_consul_says_that_keys_with_a_ttl_stay_behind(
+    start: Callable[..., AgentProcess], flags: list[str], said: str
+) -> None:
+    ours, theirs = start(real=False), start(real=True)
+    with Client(ours.http_url, token=ours.token) as client:
+        client.kv.put("permanent", "v")
+        client.kv.put("temporary", "v", ttl_s=3600)
+    sides = [f"-from={ours.http_url}", f"-token={ours.token}", f"-remote-token={ours.token}"]
+    done = run_command("migrate", *sides, *(flags or ["-once"]), address=theirs.address)
+    assert done.returncode == 0 and said in done.stdout, done
+    assert (theirs.kv_get("permanent"), theirs.kv_get("temporary")) == (b"v", None)

@@ -65,6 +65,8 @@ WRITES: list[Write] = [
     *[("PUT", "/v1/catalog/register", {**NODE, "NodeMeta": {"a": "b"}, "Service": SERVICE, "Checks": [CHECK]})] * 5,
     *(("PUT", f"/v1/kv/a?flags=1&{option}", 1) for option in ("", "cas=0", "acquire=SESSION", "release=SESSION")),
     ("DELETE", "/v1/kv/a?cas=1", None),
+    ("PUT", "/v1/expiring/a?ttl=1h&flags=1&cas=0", 1),
+    *(("PUT", "/v1/txn", [{"KV": {"Verb": verb, "Key": "a", "TTL": "1ms"}}]) for verb in ("set", "cas")),
     *(
         ("PUT", "/v1/txn", [{kind: {"Verb": verb, **fields}}])
         for verb in ("set", "cas", "delete")

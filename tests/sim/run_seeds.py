@@ -4,8 +4,8 @@ python -m tests.sim.run_seeds COUNT [--first N] [--processes N] [--only KIND] [-
 
 ``agents``: the whole product; ``slow``: the same with all servers slow; ``discovery``: the same with services;
 ``operator``: the same with an operator who changes the cluster; ``servers``: whole servers, of which one seed in four
-has no real gossip; ``cores``: the consensus core alone. What was run so far is printed every minute, and when the run
-is cut short (Ctrl-C, SIGTERM).
+has no real gossip; ``ttl``: servers with keys that expire; ``cores``: the consensus core alone. What was run so far is
+printed every minute, and when the run is cut short (Ctrl-C, SIGTERM).
 """
 
 import argparse
@@ -19,20 +19,29 @@ from contextlib import contextmanager
 from functools import partial
 from multiprocessing import get_context
 
-from tests.sim import agent_cluster, discovery_cluster, operator_cluster, raft_cluster, server_cluster, slow_cluster
+from tests.sim import (
+    agent_cluster,
+    discovery_cluster,
+    operator_cluster,
+    raft_cluster,
+    server_cluster,
+    slow_cluster,
+    ttl_cluster,
+)
 from tests.sim.runtime import Violation
 from tests.sim.servers.fault_model import HEARSAY, MEMBERS, SECONDS
 
 Job = tuple[str, int]
 Outcome = tuple[str, int, float, dict[str, int], str]
 """What kind, which seed, seconds of processor time, how often what happened, how it failed."""
-WHOLE_AGENTS = {
+BY_SEED_ALONE = {
     "agents": agent_cluster,
     "slow": slow_cluster,
     "discovery": discovery_cluster,
     "operator": operator_cluster,
+    "ttl": ttl_cluster,
 }
-KINDS = [*WHOLE_AGENTS, "servers", "cores"]
+KINDS = [*BY_SEED_ALONE, "servers", "cores"]
 REPORT_SECONDS = 60.0
 
 
@@ -48,9 +57,9 @@ def run_job(job: Job, seconds: float, gossip: str | None) -> Outcome:
             counts = {**checker.faults, **checker.operations}
         except Violation as error:
             failure = str(error)
-    elif kind in WHOLE_AGENTS:
+    elif kind in BY_SEED_ALONE:
         try:
-            counts = WHOLE_AGENTS[kind].run_seed(seed).counts
+            counts = BY_SEED_ALONE[kind].run_seed(seed).counts
         except Violation as error:
             failure = str(error)
     else:

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
-from pyconsul.errors import NotYetError, PyconsulError
+from pyconsul.errors import NotLeaderError, NotYetError, PyconsulError
 from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, OLDEST_PEER, RELEASES
 from pyconsul.model.catalog import Node
 from pyconsul.server.leadership.format_policy import FormatPolicy
@@ -80,7 +80,7 @@ class FormatGate:
                     self._require(server.id, need)
                 if type(command) is ExpiringTxn:  # Any program may send one, so it must not close the way back.
                     self.policy.require(need.format, need.what)
-            except NotYetError as error:
+            except (NotYetError, NotLeaderError) as error:
                 asyncio.get_running_loop().call_soon(done, error)
                 return
             if need.format > raft.machine.store.format:

@@ -20,6 +20,7 @@ from tests.sim.servers.node import Node
 from tests.sim.servers.operator import Operator
 from tests.sim.servers.real_gossip import Members
 from tests.sim.servers.token_clients import TokenUsers
+from tests.sim.servers.ttl_clients import TtlUsers
 
 
 class ServerSimulation:
@@ -44,6 +45,7 @@ class ServerSimulation:
         self.clients = Clients(self)
         self.lockers = Lockers(self, self.clients)
         self.token_users = TokenUsers(self, self.clients)
+        self.ttl_users = TtlUsers(self, [0.3, 1.0, 4.0], 0.1) if self.setting.has_ttls else None
         self.operator = Operator(self)
         self.nemesis = Nemesis(self)
         self.defects = Defects(self)
@@ -61,6 +63,8 @@ class ServerSimulation:
         each: Node = process.owner
         if each.process is process and each.server is not None:
             self.checker.step(each)
+            if self.ttl_users is not None:
+                self.ttl_users.step(each)
 
     def leading(self) -> list[Node]:
         """The servers that think they lead."""
@@ -95,5 +99,7 @@ class ServerSimulation:
             runtime.push(3.0, IO, partial(self.lockers.turn, number))
         for number in range(2 if self.setting.access_control else 0):
             runtime.push(2.5, IO, partial(self.token_users.turn, number))
+        if self.ttl_users is not None:
+            self.ttl_users.begin()
         runtime.push(2.0 + runtime.random.uniform(0, 2), IO, self.operator.turn)
         runtime.push(runtime.random.uniform(0.5, 3.0), IO, self.nemesis.turn)

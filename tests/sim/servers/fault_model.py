@@ -41,6 +41,8 @@ HEARSAY_EVERY = 4
 """Of so many seeds one has hearsay, which is faster and tells of every death at once."""
 ACCESS_EVERY = 5
 """Of so many seeds one has access control, and clients whose tokens change (token_clients.py)."""
+TTLS_EVERY = 7
+"""Of so many seeds one has clients that write keys with a TTL (ttl_clients.py)."""
 DEFECTS_EVERY = 3
 """Of so many seeds one has defects, and servers that verify each other."""
 SPEEDS = [1.0, 4.0, 4.0, 10.0]
@@ -96,6 +98,7 @@ class Setting:
         self.die_by_power = True
         self.quiet_from = seconds
         self.access_control = seed % ACCESS_EVERY == 2
+        self.has_ttls = seed % TTLS_EVERY == 5
         self.has_defects = seed % DEFECTS_EVERY == 1
         self.defect_random = random.Random(f"defects of {seed}")
         self.verification_seconds = self.defect_random.choice([0.3, 1.0]) if self.has_defects else 0.0

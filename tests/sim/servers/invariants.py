@@ -161,6 +161,8 @@ class Checker:
         index = store.applied_index
         if index != server.raft.core.applied_index:
             raise Violation(f"{node.name} has applied {index}, its core says {server.raft.core.applied_index}")
+        if store.restoring is not None:  # No snapshot can be taken.
+            return
         digest = hashlib.sha256(b"".join(machine.snapshot())).digest()
         if not is_corrupted(store) and self.hashes.setdefault(index, digest) != digest:
             raise Violation(f"state machine safety: the state of {node.name} differs at {index}")

@@ -1,0 +1,67 @@
+"""The web UI makes no key with a TTL permanent by accident, and no permanent value temporary."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.kit.processes import MANAGEMENT, call_api
+from tests.ui.key_changes import fill, prepare, prepare_import
+from tests.ui.with_acls import cluster_with_acls, open_as
+
+expect = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
+pytestmark = pytest.mark.slow
+
+FOLDER = "dc1/kv/back/old/"
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with cluster_with_acls(tmp_path_factory.mktemp("expiring")) as cluster:
+        cluster.start()
+        yield cluster.agents[0]
+    cluster.assert_no_tracebacks()
+
+
+@pytest.fixture
+def agent(server):
+    fill(server, 1)
+    call_api(server, "PUT", "/v1/expiring/back/old/cache?ttl=1h", 1)
+    yield server
+    call_api(server, "DELETE", "/v1/erase/back/?recurse")
+
+
+def has_ttl(agent):
+    entries = call_api(agent, "GET", "/v1/kv/back/?recurse")
+    return {each["Key"].removeprefix("back/"): "Expires" in each for each in entries}
+
+
+@pytest.mark.parametrize("change", ["Move", "Copy"])
+def test_a_move_or_copy_skips_a_key_with_a_ttl(tab, agent, change):
+    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    prepare(page, change, 2).click()
+    expect(page.get_by_text("Skipped, because the key has a TTL")).to_be_visible()
+    assert has_ttl(agent) == {"new/0000": False, "old/cache": True} | ({"old/0000": False} if change == "Copy" else {})
+
+
+def test_undo_does_not_bring_back_a_deleted_key_that_had_a_ttl(tab, agent):
+    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    prepare(page, "Delete", 2).click()
+    page.locator(".toast").get_by_role("button", name="Undo").click()
+    expect(page.get_by_text("Skipped, because the key has a TTL")).to_be_visible()
+    assert has_ttl(agent) == {"old/0000": False}
+
+
+def test_an_import_over_a_key_with_a_ttl_writes_a_permanent_key(tab, agent):
+    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    prepare_import(page, ["back/old/cache"]).click()
+    expect(page.locator(".toast").get_by_role("button", name="Undo")).to_be_visible()
+    assert has_ttl(agent) == {"old/0000": False, "old/cache": False}
+
+
+def test_an_export_leaves_out_and_counts_the_keys_with_a_ttl(tab, agent):
+    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Export").click()
+    assert [each["key"] for each in json.loads(Path(download.value.path()).read_text())] == ["back/old/0000"]
+    expect(page.locator(".toast")).to_contain_text("but not 1 with a TTL")
