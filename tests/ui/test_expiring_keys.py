@@ -38,14 +38,14 @@ def has_ttl(agent):
 
 @pytest.mark.parametrize("change", ["Move", "Copy"])
 def test_a_move_or_copy_skips_a_key_with_a_ttl(tab, agent, change):
-    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, change, 2).click()
     expect(page.get_by_text("Skipped, because the key has a TTL")).to_be_visible()
     assert has_ttl(agent) == {"new/0000": False, "old/cache": True} | ({"old/0000": False} if change == "Copy" else {})
 
 
 def test_undo_does_not_bring_back_a_deleted_key_that_had_a_ttl(tab, agent):
-    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     prepare(page, "Delete", 2).click()
     page.locator(".toast").get_by_role("button", name="Undo").click()
     expect(page.get_by_text("Skipped, because the key has a TTL")).to_be_visible()
@@ -53,14 +53,14 @@ def test_undo_does_not_bring_back_a_deleted_key_that_had_a_ttl(tab, agent):
 
 
 def test_an_import_over_a_key_with_a_ttl_writes_a_permanent_key(tab, agent):
-    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     prepare_import(page, ["back/old/cache"]).click()
     expect(page.locator(".toast").get_by_role("button", name="Undo")).to_be_visible()
     assert has_ttl(agent) == {"old/0000": False, "old/cache": False}
 
 
 def test_an_export_leaves_out_and_counts_the_keys_with_a_ttl(tab, agent):
-    page = open_as(tab, agent, MANAGEMENT, FOLDER)
+    page = open_as(tab, MANAGEMENT, FOLDER)
     with page.expect_download() as download:
         page.get_by_role("button", name="Export").click()
     assert [each["key"] for each in json.loads(Path(download.value.path()).read_text())] == ["back/old/0000"]

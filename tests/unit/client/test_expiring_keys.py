@@ -2,7 +2,7 @@
 
 import pickle
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -54,7 +54,8 @@ def test_an_entry_tells_when_it_expires_and_is_still_a_tuple_of_five(client):
     client.kv.put("a", "v", ttl_s=600)
     client.kv.put("b", "v")
     expiring, permanent = client.kv.list()
-    assert timedelta(seconds=500) < expiring.expires - datetime.now(UTC) <= timedelta(seconds=600)
+    written = datetime.fromisoformat(client.kv.history("a")[0].time)
+    assert abs(expiring.expires - written - timedelta(seconds=600)) < timedelta(seconds=60)
     assert permanent.expires is None
     key, value, index, flags, session = expiring
     assert expiring == (key, value, index, flags, session) == pyconsul.Entry("a", b"v", index)
