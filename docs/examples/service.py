@@ -40,13 +40,18 @@ async def lead(client: pyconsul.AsyncClient, leadership: pyconsul.AsyncLeadershi
         print("stopped", leadership.token, time.monotonic(), flush=True)
 
 
+async def be_member(client: pyconsul.AsyncClient, name: str) -> None:
+    """Keeps this copy in the group. After a crash, this waits for the former key to expire, while the copy serves."""
+    async with client.ephemeral_key(f"shop/members/{name}", name, ttl_s=TTL_S) as membership:
+        await membership.wait()
+
+
 async def serve(client: pyconsul.AsyncClient, name: str, listener: socket.socket) -> None:
     port: int = listener.getsockname()[1]
     async with (
         client.kv_view("shop/settings/") as settings,
         client.kv_view("shop/members/") as members,
         client.service_view("shop") as peers,
-        client.ephemeral_key(f"shop/members/{name}", name, ttl_s=TTL_S) as membership,
         client.services.registered("shop", id=name, address=HOST, port=port, ttl_s=TTL_S) as registration,
     ):
 
@@ -67,7 +72,8 @@ async def serve(client: pyconsul.AsyncClient, name: str, listener: socket.socket
             election = client.election(LEADER_KEY, name, ttl_s=TTL_S)
             async with asyncio.TaskGroup() as tasks:  # a refusal, such as that of a revoked token, ends the service
                 tasks.create_task(election.campaign(lambda leadership: lead(client, leadership)))
-                for recipe in (settings, members, peers, membership, registration):
+                tasks.create_task(be_member(client, name))
+                for recipe in (settings, members, peers, registration):
                     tasks.create_task(recipe.wait())
         finally:
             await runner.cleanup()
