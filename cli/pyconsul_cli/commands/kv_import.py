@@ -124,7 +124,7 @@ def _entry(item: object, number: int) -> ImportedKey:
         texts[name] = valid_text(text or "")
     if "value" not in fields and (unknown := [name for name in item if name.lower() not in _FIELDS]):
         raise _unmarshal_error(f'entry {number} ({texts["key"]}) has no "value", but "{unknown[0]}"\n{EXPECTED}')
-    if fields.get("expires"):  # A response of the HTTP API is read like an export.
+    if fields.get("expires") or fields.get("ttl"):  # A response of the HTTP API is read like an export.
         raise CommandError(f"Error! Entry {number} ({texts['key']}) has a TTL, which it would lose. Remove that entry")
     with failing(f"Error base 64 decoding value for key {texts['key']}"):
         content = decode_base64(texts["value"])

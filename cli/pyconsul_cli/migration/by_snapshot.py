@@ -54,8 +54,9 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
     context.out(f"Moved {len(after.keys):,} keys, {after.locked:,} locks and {sessions[1]:,} sessions.")
     context.out(f"This took {took_seconds:.1f} s. What was written to the source meanwhile is not in the target.")
     if before.expiring or after.expiring:
-        context.out(f"Not compared: keys with a TTL, {before.expiring:,} in the source and {after.expiring:,} now.")
-    left = difference(before.keys, after.keys)
+        counts = f"The source has {before.expiring:,}, and the target {after.expiring:,}."
+        context.out(f"Keys with a TTL are not compared. {counts}")
+    left = difference(before.permanent, after.permanent)
     if left or before.locked != after.locked or sessions[0] != sessions[1]:
         what = f"{len(left):,} keys differ" if left else "0 keys differ, but the sessions or locks do"
         context.out(f"{what}: somebody writes to one of the sides. Stop that and run this again.")

@@ -47,7 +47,7 @@ class KeyReplicator:
         source, target = await asyncio.gather(self._source.read(), self._target.read())
         is_ours = target.mark is not None and target.mark.value == marker_value(self._source.url)
         mark_index = target.mark.modify_index if target.mark is not None and is_ours and source.keys else 0
-        changes = difference(source.keys, target.keys)
+        changes = difference(source.permanent, target.keys)
         self.known = target.keys
         self._progress.clear()
         return Plan(source, target, changes, written_by_others(changes, target.keys, mark_index))
@@ -69,7 +69,8 @@ class KeyReplicator:
         The target is not read again, so changes that other clients made there go unnoticed. ``since`` is the monotonic
         time from which the progress line counts the lag.
         """
-        changes = difference(source.keys, self.known)
+        wanted = source.permanent
+        changes = difference(wanted, self.known)
         waiting, done = batches(changes), 0
 
         async def send() -> None:
@@ -85,7 +86,7 @@ class KeyReplicator:
         for result in results:
             if isinstance(result, BaseException):
                 raise result
-        self.known = source.keys
+        self.known = wanted
         self._progress.clear()
         return len(changes)
 
@@ -132,7 +133,7 @@ class KeyReplicator:
         """
         await self.apply(await self._read_source(), time.monotonic())
         source, target = await asyncio.gather(self._source.read(), self._target.read())
-        left = difference(source.keys, target.keys)
+        left = difference(source.permanent, target.keys)
         if not left:
             await self._target.delete_marker()
         return left

@@ -62,7 +62,7 @@ def run_program(code, *arguments):
 def test_async_client_releases_its_lock_in_an_atexit_handler():
     with server() as consul:
         run_program(CLEANS_UP_AT_EXIT, consul.address)
-        assert not consul.client.kv.entry("a").session
+        assert "a" not in consul.client.kv
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no limit of descriptors to set")

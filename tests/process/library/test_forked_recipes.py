@@ -293,12 +293,12 @@ def test_a_process_restores_its_own_registration_of_a_shared_service_when_the_ot
 reader, writer = os.pipe()
 
 def die():
-    client.services.registered("shop", port=81).__enter__()
+    client.services.registered("shop", id="shop", port=81).__enter__()
     if not {fork}():
         os.close(writer), os.read(reader, 1), os._exit(0)
     assert client.services.find("shop")[0].port == 81
 
-with client.services.registered("shop", port=80, ttl_s=3600):
+with client.services.registered("shop", id="shop", port=80, ttl_s=3600):
     in_child(die, os._exit)
     wait_for("it takes over", lambda: client.services.find("shop")[0].port == 80)
 """)

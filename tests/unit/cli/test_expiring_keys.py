@@ -51,6 +51,25 @@ def test_kv_put_says_why_an_agent_without_the_path_has_written_nothing(run, agen
     assert code == 1 and "keys with a TTL need pyconsul 0.11.0" in error
 
 
+@pytest.mark.parametrize(
+    ("words", "remedy"), [(["app/cache", "-ttl=1m"], "must come before KEY"), (["-ttl=1d", "app/cache"], "such as 30s")]
+)
+def test_a_ttl_in_the_wrong_place_or_unit_is_refused_with_the_remedy(command, has_ttl, words, remedy):
+    code, _, error = command("kv", "put", *words)
+    assert code == 1 and remedy in error and has_ttl()["app/cache"]
+
+
+@pytest.mark.parametrize("mode", ["-once", "-snapshot"])
+def test_migrate_asks_before_it_replaces_the_targets_keys_with_a_ttl(command, has_ttl, mode):
+    command("kv", "delete", "app/setting")
+    with testing.server() as source:
+        source.client.kv.put("app/cache", "2")
+        code, _, error = command("migrate", f"-from={source.address}", mode)
+        assert code == 1 and "Nothing was changed" in error and has_ttl() == {"app/cache": True}
+        assert command("migrate", f"-from={source.address}", mode, "-overwrite")[0] == 0
+    assert has_ttl() == {"app/cache": False}
+
+
 @pytest.mark.parametrize("verb", ["move", "copy"])
 def test_a_move_or_copy_skips_a_key_with_a_ttl_and_fails(command, has_ttl, verb):
     code, _, error = command("kv", verb, "app/", "new/")

@@ -17,7 +17,7 @@ from tests.unit.client.memory_transport import MemoryTransport
 @pytest.mark.consensus
 async def test_waiting_lock_command_acquires_after_an_outage_within_its_blocking_query(monkeypatch, limit):
     link = MemoryTransport(MemoryAgent())
-    monkeypatch.setattr(command, "ThreadTransport", lambda _: link)
+    monkeypatch.setattr(command.threads, "ThreadTransport", lambda _: link)
     flags = SimpleNamespace(string=lambda _: "", integer=lambda _: 0, boolean=lambda _: False)
     context = SimpleNamespace(args=["a", "true"], flags=flags, client=None)
     *holders, standby = (command._set_up(context, limit, queue.SimpleQueue())._twin for _ in range(limit + 1))

@@ -130,7 +130,10 @@ def test_rerunning_secure_keeps_the_files_of_existing_hosts_even_when_adding_a_h
     assert (folder / "operator.token").read_text().strip() not in said
     now = contents(folder)
     changed = {name for name, data in before.items() if now[name] != data}
-    assert changed == {"cluster.json"}
+    assert changed == {"cluster.json", "use.sh"}
+    assert (
+        f"PYCONSUL_ADDRESSES={','.join(f'https://192.0.2.{n}:8501' for n in (1, 2, 3, 4))}\n" in now["use.sh"].decode()
+    )
     later = now["docker4/etc/pyconsul.d/secured.hcl"].decode()
     assert "bootstrap_expect" not in later and "initial_management" not in later and '"192.0.2.1"' in later
 

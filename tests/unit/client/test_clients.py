@@ -247,7 +247,7 @@ def test_semaphore_admits_holders_only_up_to_its_limit(client: pyconsul.Client) 
         assert not client.semaphore("workers", 2).acquire(0)
         with pytest.raises(ConflictError, match="limit"):
             client.semaphore("workers", 3).acquire(0)
-    assert client.kv.keys("workers") == ["workers/.lock"]
+    assert client.kv.keys("workers") == []
 
 
 def test_services_are_registered_found_and_deregistered(client: pyconsul.Client) -> None:

@@ -62,11 +62,13 @@ def test_an_entry_tells_when_it_expires_and_is_still_a_tuple_of_five(client):
     assert pickle.loads(pickle.dumps(expiring)).expires == expiring.expires
 
 
-@pytest.mark.parametrize("ttl_s", [0, -1, float("inf"), float("nan")])
+@pytest.mark.parametrize("ttl_s", [0, -1, float("inf"), float("nan"), "30"])
 def test_a_ttl_that_could_mean_for_ever_is_refused(client, ttl_s):
-    with pytest.raises(ValueError, match="ttl_s must be above 0"):
-        client.kv.put("a", "v", ttl_s=ttl_s)
-    assert "a" not in client.kv
+    client.kv.put("a", "1")
+    for write in (lambda: client.kv.put("a", "v", ttl_s=ttl_s), lambda: client.kv.update("a", add_one, ttl_s=ttl_s)):
+        with pytest.raises(ValueError, match="seconds above 0"):
+            write()
+    assert client.kv["a"] == b"1"
 
 
 def test_a_key_has_a_lock_or_a_ttl_but_never_both(client):

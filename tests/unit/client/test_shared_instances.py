@@ -24,7 +24,7 @@ async def link(tmp_path, monkeypatch):
 
 
 async def start(link, port=80):
-    return await link.client.services.registered("shop", port=port).__aenter__()
+    return await link.client.services.registered("shop", id="shop", port=port).__aenter__()
 
 
 async def ports(link):
