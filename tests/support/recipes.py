@@ -31,6 +31,19 @@ def use_all_recipes(client):
             wait_for("it is drained", lambda: not client.services.find("api"))
         assert client.request("GET", "/v1/agent/checks").json() == {}
 
+    def instances():
+        return {each.id: each.port for each in client.services.find("shop")}
+
+    with client.services.registered("shop", port=80, ttl_s=3), client.services.registered("shop", port=81, ttl_s=3):
+        wait_for("each copy is an instance", lambda: instances() == {"shop": 81, "shop-80": 80})
+    with client.services.registered("shop", address="192.0.2.1", port=82, everywhere=True):
+        wait_for("only the last is left", lambda: instances() == {"shop-192.0.2.1-82": 82})
+    assert client.request("GET", "/v1/agent/services").json() == {}
+
+    with client.lock("jobs/lock"), client.semaphore("jobs/pool", 2):
+        assert client.once_per("jobs/count", 3600, lambda lock: client.kv.update("jobs/runs", lambda old: "1"))
+    assert client.kv.keys("jobs/") == ["jobs/count/.done", "jobs/runs"]
+
     client.kv["app/db/port"] = "1"
     with client.settings("app", lambda tree: int(tree["db"]["port"])) as settings:
         assert settings.value == 1

@@ -1,10 +1,14 @@
 """The example service keeps one leader and current views through faults, and passes a strict type check."""
 
+import re
 import subprocess
 import sys
+from contextlib import ExitStack
 
 import pytest
 
+from pyconsul import testing
+from tests.kit.processes import request, running, wait_for
 from tests.support.example_service import PROGRAM, three_copies
 from tests.support.paths import ROOT
 from tests.support.soak import scaled
@@ -30,6 +34,16 @@ def test_mypy_accepts_the_example_and_rejects_wrong_arguments(tmp_path):
     command = [sys.executable, "-m", "mypy", "--strict", PROGRAM, tmp_path / "calls.py"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_example_serves_while_the_key_of_its_crashed_predecessor_is_still_there(tmp_path):
+    log = tmp_path / "log"
+    with testing.server() as server, ExitStack() as stack:
+        with server.client.ephemeral_key("shop/members/a", "crashed"):
+            stack.enter_context(running([sys.executable, PROGRAM, "a", server.address], log))
+            port = int(wait_for("it listens", lambda: re.search(r"listening \S+ (\d+)\n", log.read_text()))[1])
+            assert request("127.0.0.1", "GET", "/", port=port).json()["members"] == ["crashed"]
+        wait_for("it is a member", lambda: server.client.kv.get("shop/members/a") == b"a")
 
 
 @pytest.mark.consensus

@@ -16,7 +16,7 @@ import sys
 sys.path.insert(0, sys.argv[1])
 import pyconsul
 assert pyconsul.__file__.startswith(sys.argv[1])
-with pyconsul.Client(sys.argv[2]).services.registered("shop", port=int(sys.argv[3]), ttl_s=3600):
+with pyconsul.Client(sys.argv[2]).services.registered("shop", id="shop", port=int(sys.argv[3]), ttl_s=3600):
     print(flush=True)
     sys.stdin.read()
 """
