@@ -31,6 +31,9 @@ class RegistrationEverywhere(AsyncRegistration):
 
     def _start(self) -> None:
         super()._start()
+        if len(self._parts) == 1:
+            remedy = "Give the client all addresses. PYCONSUL_ADDRESSES counts only if it begins with CONSUL_HTTP_ADDR"
+            self._requests.warn([f"{self._subject} is at only one agent. {remedy}"])
         for each in self._parts:
             each.start_in_background()
 

@@ -68,9 +68,10 @@ async def is_never_awaited(lock):
     [
         (lambda lock: 1 / 0, ZeroDivisionError),
         (is_never_awaited, TypeError),
+        (lambda lock: (yield), TypeError),
         (lambda lock: lock.release(), pyconsul.ClientError),
     ],
-    ids=["raises", "is async", "loses the lock"],
+    ids=["raises", "is async", "is a generator", "loses the lock"],
 )
 def test_once_per_does_not_record_a_job_that_has_failed(client, work, error):
     with pytest.raises(error):

@@ -154,6 +154,11 @@ async def test_a_token_that_all_agents_refuse_later_is_raised_by_wait():
     assert elapsed() < 60
 
 
+async def test_a_registration_everywhere_warns_if_the_client_has_only_one_agent(link, caplog):
+    async with link.client.services.registered("shop", address="10.0.0.1", everywhere=True):
+        assert "is at only one agent" in caplog.text
+
+
 async def test_a_registration_everywhere_needs_an_address(link):
     with pytest.raises(ValueError, match="needs the instance's address"):
         link.client.services.registered("shop", port=80, everywhere=True)
