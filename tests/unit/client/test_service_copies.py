@@ -23,9 +23,14 @@ class HostTransport(MemoryTransport):
     agent_address = "127.0.0.1:8500"
 
 
-@pytest.fixture
-async def link(tmp_path, monkeypatch):
+@pytest.fixture(autouse=True)
+def own_instance_files(tmp_path, monkeypatch):
+    """Tests that run at the same time would otherwise share their instances, as workers do."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+
+
+@pytest.fixture
+async def link():
     return HostTransport(MemoryAgent())
 
 
