@@ -5,7 +5,7 @@ import pytest
 import pyconsul
 from pyconsul import testing
 from pyconsul_cli import registry
-from pyconsul_cli.agent_choice import CLUSTER_COMMANDS, concerns_cluster
+from pyconsul_cli.agent_client import CLUSTER_COMMANDS, concerns_cluster
 from tests.support.refusing_port import refusing_port
 
 
