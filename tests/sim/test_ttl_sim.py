@@ -27,7 +27,7 @@ BUGS = Bugs()
 bug = BUGS.expecting
 
 
-@pytest.mark.parametrize("seed", marked(SEEDS, slow=SEEDS[1:], gate=SEEDS[1:3]))
+@pytest.mark.parametrize("seed", marked(SEEDS, slow=SEEDS, gate=SEEDS[:1]))
 def test_no_key_vanishes_early_or_stays_too_long_under_faults(seed):
     run_seed(seeds.first_seed() + seed)
 

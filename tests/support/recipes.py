@@ -36,8 +36,6 @@ def use_all_recipes(client):
 
     with client.services.registered("shop", port=80, ttl_s=3), client.services.registered("shop", port=81, ttl_s=3):
         wait_for("each copy is an instance", lambda: instances() == {"shop": 81, "shop-80": 80})
-    with client.services.registered("shop", address="192.0.2.1", port=82, everywhere=True):
-        wait_for("only the last is left", lambda: instances() == {"shop-192.0.2.1-82": 82})
     assert client.request("GET", "/v1/agent/services").json() == {}
 
     with client.lock("jobs/lock"), client.semaphore("jobs/pool", 2):

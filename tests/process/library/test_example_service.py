@@ -1,6 +1,5 @@
 """The example service keeps one leader and current views through faults, and passes a strict type check."""
 
-import re
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -8,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from pyconsul import testing
-from tests.kit.processes import request, running, wait_for
+from tests.kit.processes import request, running, wait_for, wait_for_log
 from tests.support.example_service import PROGRAM, three_copies
 from tests.support.paths import ROOT
 from tests.support.soak import scaled
@@ -41,7 +40,8 @@ def test_the_example_serves_while_the_key_of_its_crashed_predecessor_is_still_th
     with testing.server() as server, ExitStack() as stack:
         with server.client.ephemeral_key("shop/members/a", "crashed"):
             stack.enter_context(running([sys.executable, PROGRAM, "a", server.address], log))
-            port = int(wait_for("it listens", lambda: re.search(r"listening \S+ (\d+)\n", log.read_text()))[1])
+            wait_for_log(log, "listening")
+            [port] = [each.port for each in server.client.services.find("shop")]
             assert request("127.0.0.1", "GET", "/", port=port).json()["members"] == ["crashed"]
         wait_for("it is a member", lambda: server.client.kv.get("shop/members/a") == b"a")
 
