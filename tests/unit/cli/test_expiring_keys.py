@@ -2,11 +2,13 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import pyconsul
 from pyconsul import testing
+from pyconsul_cli.backups import drill
 
 
 @pytest.fixture
@@ -118,3 +120,20 @@ def test_a_backup_counts_a_key_with_a_ttl_and_restores_it_with_the_time_that_it_
     assert has_ttl() == {"app/cache": True, "app/setting": False}
     server.advance(100)
     assert has_ttl() == {"app/setting": False}
+
+
+@pytest.mark.parametrize(
+    ("seconds", "code", "said"), [(600, 0, "except for 1 whose TTL ended"), (60, 1, "lacks 1 keys")]
+)
+def test_a_drill_excuses_a_missing_key_only_if_its_ttl_has_ended_meanwhile(command, monkeypatch, seconds, code, said):
+    def without_the_cache(folder, file, progress):
+        file.seek(0)
+        restored = drill.read(file)
+        del restored.keys["app/cache"]
+        return restored
+
+    monkeypatch.setattr(drill, "_restored", without_the_cache)
+    monkeypatch.setattr(drill, "time", SimpleNamespace(monotonic=iter([0, seconds]).__next__))
+    command("snapshot", "save", "backup.snap")
+    result = command("snapshot", "drill", "backup.snap")
+    assert result[0] == code and said in result[1] + result[2]
