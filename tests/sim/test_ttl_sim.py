@@ -110,10 +110,13 @@ def a_backup_has_the_deadline_instead_of_the_time_left(patch: Patch):
 
 @bug(LATE)
 def a_check_and_set_ends_the_ttl(patch: Patch):
-    def set_cas(self, index, key, value, flags, cas_index):
-        return self.set(index, key, value, flags) if self.has_index(key, cas_index) else None
+    set_cas = kv.KVTable.set_cas
 
-    patch.setattr(kv.KVTable, "set_cas", set_cas)
+    def without_the_old_expiry(self, index, key, value, flags, cas_index, expiry=None):
+        entry = set_cas(self, index, key, value, flags, cas_index, expiry)
+        return self.set(index, key, value, flags) if entry and not expiry else entry
+
+    patch.setattr(kv.KVTable, "set_cas", without_the_old_expiry)
 
 
 SHOWN_BY = {"the_time_is_logged_only_when_keys_are_due": 22}
