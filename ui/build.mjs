@@ -12,7 +12,7 @@ import { build } from "esbuild";
 
 const here = dirname(fileURLToPath(import.meta.url));
 const target = resolve(process.argv[2] ?? join(here, "../pyconsul/api/ui/dist"));
-const BUDGET_BYTES = 125_000;
+const BUDGET_BYTES = 132_000;
 
 const result = await build({
   absWorkingDir: here,

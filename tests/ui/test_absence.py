@@ -3,11 +3,13 @@
 import json
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess
+from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import DOCKER_KEYS, ENGINES, NETWORK, check, put, put_many, register, register_engine, session
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
@@ -134,3 +136,33 @@ def test_a_token_for_dockers_folder_is_told_that_all_engines_are_gone(tab: Brows
     finally:
         for address in ENGINES[:2]:
             register_engine(agent, address)
+
+
+def test_a_token_for_the_usual_folder_is_not_told_that_no_engine_is_anywhere(browser: Any, tmp_path: Path) -> None:
+    with cluster_with_acls(tmp_path) as cluster:
+        cluster.start()
+        [agent] = cluster.agents
+        register_engine(agent, ENGINES[0], folder="prod/docker/nodes/")
+        with BrowserTab(browser, agent.http_url, DESKTOP) as tab:
+            page = open_as(tab, token_with(agent, reads("docker/")), "dc1/docker")
+            expect(page.locator(".empty-title")).to_have_text("There are no Docker engines that you may see")
+
+
+def test_with_servers_that_cannot_answer_for_a_prefix_their_filtering_decides(tab, agent):
+    def as_consul(route: Any) -> None:
+        questions = [{**each, "Prefix": False} for each in route.request.post_data_json]
+        route.continue_(post_data=json.dumps(questions))
+
+    tab.page.route("**/acl/authorize*", as_consul)
+    page = open_as(tab, token_with(agent, reads("") + ' key "app/motd" { policy = "deny" }'), "dc1/kv/app/")
+    expect(page.locator(".empty-title")).to_have_text("There are no keys here that you may see")
+    expect(tab.open("dc1/kv/other/").locator(".empty-title")).to_have_text("No key begins with other/")
+
+
+def test_an_instance_that_is_deregistered_while_it_is_shown_no_longer_passes(tab, agent):
+    register(agent, "outside", {"Service": "leaving"}, check("leaving"))
+    table = open_as(tab, MANAGEMENT, "dc1/services/leaving").get_by_role("table")
+    expect(table).to_contain_text("passing")
+    write(agent, "catalog/deregister", {"Node": "outside", "ServiceID": "leaving"})
+    expect(table).to_contain_text("no longer listed")
+    expect(table).not_to_contain_text("passing")

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.slow
 ODD = "-a  b'c\"/$HOME%41?x#y"
 READ = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "read" } '
 ACTIONS = re.compile("maintenance|Deregister|Force leave|Remove from")
-ASKS_TO_WRITE = re.compile('"(node|service)","Access":"write"')
+ASKS_TO_WRITE = re.compile('"(node|service)","Segment":"[^"]*","Access":"write"')
 PATIENT = "gossip_lan { suspicion_mult = 10 }"
 """A busy machine is no failure. The first tests run while the killed agent is suspected."""
 LEFT, FAILED = 3, 4

@@ -112,7 +112,8 @@ def test_a_double_click_on_restore_writes_once(site: BrowserTab, agent: AgentPro
     put(agent, KEY, b"first")
     put(agent, KEY, b"second")
     page = site.open(f"dc1/kv/{KEY}/edit?view=history")
-    page.get_by_role("button", name="Restore this value").dblclick()
+    page.get_by_role("button", name="Restore this value").click()
+    page.get_by_role("button", name="Restore", exact=True).dblclick()
     expect(page.locator(".toast")).to_contain_text([f"Restored {KEY}"])
     assert len(site.writes) == 1 and agent.kv_get(KEY) == b"first"
 

@@ -56,6 +56,7 @@ def test_reads_and_writes_go_to_the_selected_remote_datacenter(browser: Any, tmp
             page.get_by_role("link", name="History").click()
             expect(page.get_by_label("Before the change")).to_contain_text("west")
             page.get_by_role("button", name="Restore this value").click()
+            page.get_by_role("button", name="Restore", exact=True).click()
             expect(page.get_by_text("Restored app/there")).to_be_visible()
             assert (west.kv_get("app/there"), east.kv_get("app/there")) == (b"west", b"east")
             page.get_by_role("button", name="Undo").last.click()

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api
+from tests.ui.late_answers import hold, is_fresh_read, is_write, outlast_an_attempt, release
 from tests.ui.seeding import put, session
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
@@ -68,33 +69,6 @@ def of_intention(agent: AgentProcess, name: str) -> tuple[str, str, str]:
 def of_maintenance(agent: AgentProcess, name: str) -> tuple[str, str, str]:
     node = call_api(agent, "GET", "/v1/agent/self")["Config"]["NodeName"]
     return f"dc1/nodes/{node}", "Start maintenance", "Start maintenance"
-
-
-def hold(page: Any, wanted: Callable[[Any], bool]) -> list[Any]:
-    """Returns the list in which the wanted requests wait from now on."""
-    held: list[Any] = []
-    page.route("**/v1/**", lambda route: held.append(route) if wanted(route.request) else route.fallback())
-    return held
-
-
-def release(page: Any, held: list[Any]) -> None:
-    for route in held:
-        route.continue_()
-    page.unroute("**/v1/**")
-
-
-def is_fresh_read(request: Any) -> bool:
-    """Pages read with `stale`, and checks do not."""
-    return request.method == "GET" and "stale" not in request.url
-
-
-def is_write(request: Any) -> bool:
-    return request.method in ("PUT", "DELETE")
-
-
-def outlast_an_attempt(page: Any) -> None:
-    """Waits for more round trips than any check makes."""
-    page.evaluate("async () => { for (let n = 0; n < 20; n++) await fetch('/v1/agent/version'); }")
 
 
 @pytest.mark.parametrize("opener", [of_token, of_policy, of_session, of_intention, of_maintenance])

@@ -152,3 +152,12 @@ def test_networks_are_not_shown_as_sound_if_the_check_fails(site: BrowserTab) ->
     expect(page.get_by_role("table", name="Networks")).to_contain_text("not checked for damage")
     page.get_by_role("link", name="Overview").click()
     expect(page.locator("section").filter(has_text="3 engines")).to_contain_text("not checked for damage")
+
+
+def test_a_repair_that_lacks_a_permission_says_so(site: BrowserTab, damaged: AgentProcess) -> None:
+    refusal = {"Results": None, "Errors": [{"OpIndex": 0, "What": "Permission denied"}]}
+    page = site.open(f"dc1/docker/networks/{MISCOUNTED}")
+    page.route("**/v1/txn", lambda route: route.fulfill(status=409, json=refusal))
+    page.get_by_role("button", name="Look at the cure").click()
+    page.get_by_role("button", name="Make this change").click()
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_have_text(f"{COUNT}: Permission denied")

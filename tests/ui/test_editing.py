@@ -210,7 +210,7 @@ def test_value_over_the_transaction_size_limit_can_be_renamed_deleted_and_restor
     call_api(agent, "DELETE", "/v1/kv/long/?recurse")
 
 
-def test_import_drops_a_preview_that_was_begun_before_the_prefix_was_chosen(site: BrowserTab, seeded: Cluster) -> None:
+def test_the_folder_of_an_import_can_change_only_between_previews(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "restore/x", b"1")
     page = site.open("dc1/kv/restore/")
@@ -220,8 +220,8 @@ def test_import_drops_a_preview_that_was_begun_before_the_prefix_was_chosen(site
     dialog.get_by_label("or its text").fill(text)
     with site.held_back("**/v1/kv/?*recurse=*"):
         dialog.get_by_role("button", name="Check").click()
-        dialog.get_by_label("Put the keys below restore/").click()
-    dialog.get_by_role("button", name="Check").click()
+        expect(dialog.get_by_label("Put the keys below restore/")).to_be_disabled()
+    dialog.get_by_label("Put the keys below restore/").check()
     expect(dialog).to_contain_text("new: restore/alpha")
     dialog.get_by_role("button", name="Import 2 keys").click()
     expect(page.get_by_text("Imported 2 keys")).to_be_visible()

@@ -1,6 +1,7 @@
-"""The web UI makes no key with a TTL permanent by accident, and no permanent value temporary."""
+"""The web UI shows and creates keys with a TTL. It makes none permanent by accident, and no permanent key temporary."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -65,3 +66,38 @@ def test_an_export_leaves_out_and_counts_the_keys_with_a_ttl(tab, agent):
         page.get_by_role("button", name="Export").click()
     assert [each["key"] for each in json.loads(Path(download.value.path()).read_text())] == ["back/old/0000"]
     expect(page.locator(".toast")).to_contain_text("but not 1 with a TTL")
+
+
+def test_a_key_is_created_with_a_ttl_which_the_pages_show_and_saving_keeps(tab, agent):
+    page = open_as(tab, MANAGEMENT, "dc1/kv/back/create?name=pass")
+    page.get_by_label("TTL").fill("a while")
+    page.get_by_role("button", name="Create the key").click()
+    expect(page.get_by_role("alert")).to_contain_text("a while")
+    page.get_by_label("TTL").fill("10m")
+    page.get_by_role("button", name="Create the key").click()
+    expect(page.locator(".facts time")).to_contain_text(re.compile("in (9|10) min"))
+    [created] = call_api(agent, "GET", "/v1/kv/back/pass")
+    page.get_by_role("button", name="Edit").click()
+    page.get_by_role("textbox", name="Value of").fill("edited")
+    page.get_by_role("button", name="Save and close").click()
+    expect(page.get_by_text("Saved back/pass")).to_be_visible()
+    assert call_api(agent, "GET", "/v1/kv/back/pass")[0]["Expires"] == created["Expires"]
+    expect(tab.open("dc1/kv/back/").get_by_role("row").filter(has_text="pass")).to_contain_text("expires")
+
+
+@pytest.mark.parametrize("for_ever", [False, True], ids=["with a new TTL", "for ever"])
+def test_saving_a_key_that_has_expired_meanwhile_asks_how_long_it_lives(tab, agent, for_ever):
+    page = open_as(tab, MANAGEMENT, f"{FOLDER}cache/edit")
+    page.get_by_role("button", name="Edit").click()
+    page.get_by_role("textbox", name="Value of").fill("edited")
+    call_api(agent, "PUT", "/v1/expiring/back/old/cache?ttl=1ms", 1)
+    expect(page.get_by_text("This key was deleted elsewhere")).to_be_visible()
+    page.get_by_role("button", name="Save", exact=True).click()
+    expect(page.get_by_role("button", name="Save mine")).to_be_disabled()
+    if for_ever:
+        page.get_by_label("Keep it for ever").check()
+    else:
+        page.get_by_label("TTL").fill("1h")
+    page.get_by_role("button", name="Save mine").click()
+    expect(page.get_by_text("Saved back/old/cache")).to_be_visible()
+    assert has_ttl(agent)["old/cache"] is not for_ever

@@ -17,6 +17,11 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = pytest.mark.slow
 
 
+def restore_all(page: Any) -> None:
+    page.get_by_role("button", name="Restore several").click()
+    page.get_by_label("All", exact=True).check()
+
+
 def test_a_key_shows_its_history_and_reverts_to_an_old_value(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for value in (b'{"a":1,"b":2}', b'{"a":1,"b":3}', b"four\n"):
@@ -33,6 +38,7 @@ def test_a_key_shows_its_history_and_reverts_to_an_old_value(site: BrowserTab, s
     expect(page.get_by_label("After the change")).to_contain_text('added: + "b": 3')
     assert violations(page) == []
     page.get_by_role("button", name="Restore this value").last.click()
+    page.get_by_role("button", name="Restore", exact=True).click()
     expect(page.get_by_text("Restored past/key")).to_be_visible()
     expect(changes).to_have_count(4)
     assert get(agent, "past/key")["Value"] == b'{"a":1,"b":3}'  # type: ignore[index]
@@ -64,7 +70,7 @@ def test_deleted_keys_of_a_folder_can_be_restored_singly_or_all_at_once(site: Br
     call_api(agent, "DELETE", "/v1/kv/lost/?recurse")
     site.open("dc1/kv/lost/")
     expect(rows).to_have_count(3)  # a folder that is gone as a whole says so by itself
-    page.get_by_role("button", name="Restore all").click()
+    restore_all(page)
     expect(page.get_by_role("dialog")).to_contain_text("Keys that were moved or renamed are among them")
     expect(page.get_by_label("Keys to restore")).to_contain_text("lost/deep/gone")
     page.get_by_role("button", name="Restore 3 keys").click()
@@ -73,7 +79,7 @@ def test_deleted_keys_of_a_folder_can_be_restored_singly_or_all_at_once(site: Br
     call_api(agent, "DELETE", "/v1/kv/lost/?recurse")
 
 
-def test_restore_all_brings_back_the_last_value_of_a_busy_key_and_no_ended_lock(
+def test_restoring_all_brings_back_the_last_value_of_a_busy_key_and_no_ended_lock(
     site: BrowserTab, seeded: Cluster
 ) -> None:
     agent = seeded.agents[0]
@@ -88,7 +94,7 @@ def test_restore_all_brings_back_the_last_value_of_a_busy_key_and_no_ended_lock(
     call_api(agent, "DELETE", "/v1/kv/ended/?recurse")
     page = site.open("dc1/kv/ended/?deleted=1")
     expect(page.get_by_role("table", name="Deleted keys").locator("[data-row]")).to_have_text(["plain", "busy"])
-    page.get_by_role("button", name="Restore all").click()
+    restore_all(page)
     page.get_by_role("button", name="Restore 2 keys").click()
     expect(page.get_by_text("Restored 2 keys")).to_be_visible()
     assert call_api(agent, "GET", "/v1/kv/ended/?keys") == ["ended/busy", "ended/plain"]
@@ -120,10 +126,10 @@ def test_over_1000_deleted_keys_can_be_restored_in_batches(site: BrowserTab, see
     put_many(agent, [{"Verb": "set", "Key": f"many-lost/{number:04}", "Value": "eA=="} for number in range(1003)])
     call_api(agent, "DELETE", "/v1/kv/many-lost/?recurse")
     page = site.open("dc1/kv/many-lost/")
-    page.get_by_role("button", name="Restore these").click()
+    page.get_by_role("button", name="Restore several").click()
     page.get_by_role("button", name="Restore 1 000 keys").click()
     expect(page.get_by_role("heading", name="3 deleted keys")).to_be_visible()
-    page.get_by_role("button", name="Restore all").click()
+    page.get_by_role("button", name="Restore several").click()
     page.get_by_role("button", name="Restore 3 keys").click()
     expect(page.get_by_text("Restored 3 keys")).to_be_visible()
     assert len(call_api(agent, "GET", "/v1/kv/many-lost/?keys")) == 1003

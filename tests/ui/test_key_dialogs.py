@@ -1,5 +1,6 @@
 """The dialogs and buttons of the key pages act on what they showed."""
 
+import json
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, call_api
-from tests.ui.key_changes import fill, stored
+from tests.ui.key_changes import fill, prepare, stored
 from tests.ui.seeding import put
 from tests.ui.site_under_test import BrowserTab
 
@@ -22,7 +23,7 @@ def agent(seeded: Cluster) -> Iterator[AgentProcess]:
 
 
 @pytest.mark.parametrize("is_row_clicked", [False, True])
-def test_restoring_an_old_value_shows_a_write_that_came_after_its_change_was_opened(
+def test_restoring_an_old_value_shows_a_write_that_came_after_the_question(
     site: BrowserTab, agent: AgentProcess, is_row_clicked: bool
 ) -> None:
     for value in (b"first", b"second"):
@@ -32,9 +33,10 @@ def test_restoring_an_old_value_shows_a_write_that_came_after_its_change_was_ope
     if is_row_clicked:
         rows.first.click()
     expect(page.get_by_label("Before the change")).to_contain_text("first")
+    page.get_by_role("button", name="Restore this value").first.click()
     put(agent, "back/key", b"colleague")
     expect(rows).to_have_count(3)
-    page.get_by_role("button", name="Restore this value").first.click()
+    page.get_by_role("button", name="Restore", exact=True).click()
     changed = page.get_by_role("region", name="Changed meanwhile")
     changed.get_by_text("back/key").click()
     expect(changed).to_contain_text("+ colleague")
@@ -74,7 +76,7 @@ def test_cancel_drops_a_restoration_that_still_reads_the_history(site: BrowserTa
     fill(agent, 2)
     call_api(agent, "DELETE", "/v1/kv/back/?recurse")
     page = site.open("dc1/kv/back/old/")
-    page.get_by_role("button", name="Restore all").click()
+    page.get_by_role("button", name="Restore several").click()
     values = re.compile(r"/v1/history/(?!.*facts)")
     with page.expect_event("requestfinished", lambda each: values.search(each.url)), site.held_back("**/v1/history/**"):
         page.get_by_role("button", name="Restore 2 keys").click()
@@ -154,3 +156,62 @@ def test_cancel_is_disabled_while_a_value_is_written(site: BrowserTab, agent: Ag
         page.get_by_role("button", name="Create the key" if is_new else "Save", exact=True).click()
         expect(page.get_by_role("button", name="Cancel")).to_be_disabled()
     expect(page.locator(".toast")).to_contain_text("Created" if is_new else "Saved")
+
+
+def test_cancelling_a_deletion_keeps_the_selection_and_its_buttons_are_in_sight(site, agent):
+    fill(agent, 25)
+    put(agent, "back/old/large", b"x" * 70_000)
+    site.page.set_viewport_size({"width": 1280, "height": 600})
+    page = site.open("dc1/kv/back/old/")
+    page.get_by_label("Select all").check()
+    page.get_by_role("button", name="Delete selected").click()
+    expect(page.get_by_text("Only Undo can bring back")).to_be_attached()
+    page.get_by_role("dialog").evaluate("dialog => dialog.scrollTo(0, 0)")
+    expect(page.get_by_role("button", name="Cancel")).to_be_in_viewport(ratio=1)
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.get_by_label("26 selected")).to_be_checked()
+
+
+def test_the_undo_of_a_copy_says_that_it_took_back_the_copy(site, agent):
+    fill(agent, 3)
+    page = site.open("dc1/kv/back/old/")
+    prepare(page, "Copy", 3).click()
+    page.get_by_role("button", name="Undo").click()
+    expect(page.locator(".toast")).to_contain_text("Took back the copy of 3 keys")
+
+
+def test_a_short_export_whose_answers_are_late_can_be_cancelled(site, agent):
+    fill(agent, 3)
+    page = site.open("dc1/kv/back/old/")
+    with site.held_back("**/v1/kv/back/old/?*recurse*"):
+        page.get_by_role("button", name="Export").click()
+        page.get_by_role("dialog", name="Export").get_by_role("button", name="Cancel").click()
+        expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def begin_import(site: BrowserTab, *keys: str) -> Any:
+    site.open("dc1/kv/back/").get_by_role("button", name="Import").click()
+    dialog = site.page.get_by_role("dialog")
+    dialog.get_by_label("or its text").fill(json.dumps([{"key": key, "value": "MSE="} for key in keys]))
+    return dialog
+
+
+def test_an_import_can_put_the_open_folder_in_place_of_the_files(site, agent):
+    dialog = begin_import(site, "staging/a", "staging/deep/b")
+    dialog.get_by_label("Put the keys below back/").check()
+    dialog.get_by_label("In place of the file's folder staging/").check()
+    expect(dialog.get_by_label("New keys")).to_contain_text("new: back/a")
+    dialog.get_by_role("button", name="Import 2 keys").click()
+    expect(site.page.get_by_text("Imported 2 keys")).to_be_visible()
+    assert set(stored(agent)) == {"a", "deep/b"}
+
+
+def test_an_import_stops_if_a_key_that_had_the_files_value_has_changed(site, agent):
+    put(agent, "back/same", b"1!")
+    dialog = begin_import(site, "back/same", "back/new")
+    dialog.get_by_role("button", name="Check").click()
+    expect(dialog).to_contain_text("1 new, 0 changed, 1 the same")
+    put(agent, "back/same", b"theirs")
+    dialog.get_by_role("button", name="Import 1 key").click()
+    expect(dialog).to_contain_text("1 new, 1 changed, 0 the same")
+    assert site.writes == []

@@ -85,3 +85,18 @@ def test_an_administrator_that_expires_does_not_stand_in_for_the_last_one_that_d
     tab.open(f"dc1/acls/tokens/{expiring['AccessorID']}")
     remove_and_save(page, "global-management")
     expect(page.get_by_text("Saved", exact=True)).to_be_visible()
+
+
+@pytest.mark.parametrize(
+    ("rules", "message"),
+    [('acl = "Write"', REFUSED), ('acl = "write"\nkey "a" { policy = "read"', "Line 2: This block is not closed")],
+    ids=["capital letter", "missing brace"],
+)
+def test_the_only_administrator_is_told_why_its_own_rules_cannot_be_saved(tab, agent, rules, message):
+    policy = write(agent, "acl/policy", {"Name": "admin", "Rules": 'acl = "write"'})
+    write(agent, f"acl/token/{own_id(agent)}", {"Policies": [{"Name": "admin"}]})
+    page = open_as(tab, MANAGEMENT, f"dc1/acls/policies/{policy['ID']}")
+    page.get_by_role("textbox", name="Rules").fill(rules)
+    save(page)
+    expect(page.locator("form").get_by_role("alert")).to_contain_text(message)
+    assert tab.writes == []

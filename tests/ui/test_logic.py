@@ -1,6 +1,7 @@
 """The page's own reasoning, run in the browser it is made for: addresses, bytes, JSON, differences, Docker's keys."""
 
 import base64
+import itertools
 import json
 import os
 import random
@@ -10,13 +11,16 @@ from typing import Any
 
 import pytest
 
+from pyconsul.acl.authorizer import Authorizer
+from pyconsul.acl.rules import parse_rules, rules_of
+from pyconsul.model.acl import Policy
 from tests.ui.node_modules import SOURCES, node_modules
 from tests.ui.seeding import DOCKER_KEYS, LOCK_FLAGS, NETWORK
 
 pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
 pytestmark = pytest.mark.slow
 
-MODULES = ("paths", "bytes", "json", "diff", "filter", "format", "kv", "docker", "api", "rules", "causes")
+MODULES = ("paths", "bytes", "json", "diff", "filter", "format", "kv", "docker", "api", "rules", "causes", "writes")
 
 
 @pytest.fixture(scope="module")
@@ -431,3 +435,50 @@ def test_check_outputs_differing_only_in_address_port_time_or_name_are_grouped_t
     found = [{logic("causes.essence", output, ["alpha", "beta"]) for output in alike} for alike in OUTPUTS_BY_CAUSE]
     assert [each for each in found if len(each) > 1] == []
     assert len(set().union(*found)) == len(OUTPUTS_BY_CAUSE)
+
+
+def test_the_guard_against_a_lock_out_reads_the_level_of_acls_as_the_servers_do(logic: Any) -> None:
+    levels = ["write", "Write", "WRITE", "read", "Read", "deny", "Deny", "", "\\u0077rite"]
+    rules = [(name, level) for name in ("acl", "ACL") for level in levels]
+    for chosen in [*itertools.product(rules), *itertools.product(rules, repeat=2)]:
+        hcl = "\n".join(f'{name} = "{level}"' for name, level in chosen)
+        for text in (hcl, "{" + ", ".join(f'"{name}": "{level}"' for name, level in chosen) + "}"):
+            enforced = rules_of(Policy("id", "name", "", text, parse_rules(text)))
+            alone = Authorizer(enforced, default=False).allows("acl:write")
+            with_another = Authorizer([*enforced, *parse_rules('acl = "write"')], default=False).allows("acl:write")
+            level = logic("rules.aclLevel", text)
+            assert (level == "write", level != "deny") == (alone, with_another), text
+
+
+def history_of(*writes: tuple[int, str, str, range]) -> list[dict[str, Any]]:
+    """The changes of writes, each given as its second, author, way and keys. The oldest write comes first."""
+    return [
+        {
+            "Key": str(key), "Index": index, "First": {"Index": index}, "Time": f"2027-01-01T00:00:{second:02}Z",
+            "By": {"Name": author}, "Way": way, "After": {"Size": 1},
+        }
+        for index, (second, author, way, keys) in reversed(list(enumerate(writes, 1)))
+        for key in keys
+    ]  # fmt: skip
+
+
+BATCH = (0, "a", "txn", range(64))
+JOINED = {
+    "two batches": ([BATCH, (1, "a", "txn", range(64, 70))], [[2, 1]]),
+    "another author in between": (
+        [BATCH, (0, "b", "txn", range(-1, 0)), (1, "a", "txn", range(64, 70))],
+        [[3, 1], [2]],
+    ),
+    "a small write in between": ([BATCH, (0, "a", "txn", range(-1, 0)), (1, "a", "txn", range(64, 99))], [[3, 1], [2]]),
+    "a small write before": ([(0, "a", "txn", range(-1, 0)), BATCH], [[2], [1]]),
+    "a pause": ([BATCH, (11, "a", "txn", range(64, 70))], [[2], [1]]),
+    "the same keys again": ([BATCH, BATCH], [[2], [1]]),
+    "a single write after": ([BATCH, (0, "a", "kv", range(64, 65))], [[2], [1]]),
+    "two deleted folders": ([(0, "a", "kv", range(64)), (0, "a", "kv", range(64, 128))], [[2], [1]]),
+}
+
+
+@pytest.mark.parametrize(("writes", "expected"), JOINED.values(), ids=JOINED)
+def test_only_the_batches_of_one_piece_of_work_are_listed_as_one_write(logic: Any, writes: Any, expected: Any) -> None:
+    found = logic("writes.writesOf", history_of(*writes))
+    assert [(each["indexes"], each["before"]) for each in found] == [(each, each[-1] - 1) for each in expected]

@@ -19,6 +19,7 @@ from tests.kit.processes import (
 )
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
+from tests.ui.seeding import check, register
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import open_as, token_with
 
@@ -180,3 +181,46 @@ def test_a_token_that_may_not_read_the_servers_service_also_sees_what_is_lost(br
             expect(billing_row(page)).to_contain_text("1 lost")
             go_to(page, "Overview")
             expect(page.locator(".figures").filter(has_text="Voters")).to_contain_text("of 2 servers")
+
+
+@pytest.mark.access_control
+def test_limited_tokens_learn_of_a_server_that_died_while_they_were_not_looking(browser: Any, tmp_path: Path) -> None:
+    with (
+        whole_cluster(tmp_path, 3, ["-ui", *acl_flags()], failover=True, token=MANAGEMENT) as cluster,
+        BrowserTab(browser, cluster.agents[0].http_url, DESKTOP) as site,
+        BrowserTab(browser, cluster.agents[0].http_url, DESKTOP) as operator,
+    ):
+        watched, _, dead = cluster.agents
+        for agent in (watched, dead):
+            call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "billing"})
+        secret = token_with(watched, 'service "billing" { policy = "read" } node_prefix "" { policy = "read" }')
+        page = open_as(site, secret, "dc1/services")
+        expect(billing_row(page)).to_contain_text("passing2")
+        go_to(page, "Settings")
+        overview = open_as(operator, token_with(watched, 'operator = "read"'), "dc1/overview")
+        expect(overview.locator(".cards .status", has_text="alive")).to_have_count(3)
+        dead.kill9()
+        wait_until_removed(dead, watched)
+        expect(overview.locator(".verdict:is(.warn, .bad)")).to_contain_text("survives no")
+        # After a long absence the page reads the whole catalog again.
+        page.route("**/catalog-changes*", lambda route: route.continue_(url=route.request.url.split("?")[0]), times=1)
+        go_to(page, "Services")
+        expect(billing_row(page)).to_contain_text("critical1 of 2, 1 lost")
+
+
+def test_a_lost_service_comes_before_a_warning_and_its_server_counts_as_critical(
+    browser: Any, cluster: Cluster
+) -> None:
+    watched, _, dead = cluster.agents
+    register(watched, "outside", {"Service": "cache"}, check("cache", "warning"))
+    with BrowserTab(browser, watched.http_url, DESKTOP) as site:
+        page = site.open("dc1/overview")
+        expect(page.locator("#verdict")).to_contain_text("cache")
+        dead.kill9()
+        wait_until_removed(dead, watched)
+        expect(notice_of(page, dead)).to_be_visible()
+        affected = page.get_by_role("region", name="Affected services").get_by_role("listitem")
+        expect(affected).to_contain_text(["billing has no passing instance", "cache"])
+        expect(page.locator("#verdict")).to_contain_text("billing")
+        expect(site.open("dc1/nodes").locator("[data-row]").first).to_have_text(dead.name)
+        expect(site.open("dc1/nodes?status=critical").locator("[data-row]")).to_have_text([dead.name])

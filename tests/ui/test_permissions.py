@@ -150,6 +150,7 @@ def test_the_search_finds_what_the_token_may_see_and_no_secrets(limited: Browser
     expect(page.get_by_role("heading", level=2)).to_have_text(["1 service", "1 instance"])
     expect(rows).to_have_text(["web", "web"])
     field.fill("anna")
-    expect(page.get_by_text("There are no matching keys that you may see")).to_be_visible()
+    expect(page.get_by_text("node or session that you may see matches “anna”")).to_be_visible()
+    expect(page.get_by_text("No key matches “anna”")).to_be_visible()
     expect(rows).to_have_count(0)
     assert limited.failed == []

@@ -21,6 +21,7 @@ ROUTES = [
     "dc1/kv",
     "dc1/kv/app/",
     "dc1/kv/app/?below=1&q=ee&values=1",
+    "dc1/kv/app/?view=history",
     "dc1/kv/none/here/",
     "dc1/kv/many/",
     "dc1/kv/app/config.json/edit",

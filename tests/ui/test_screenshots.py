@@ -31,6 +31,7 @@ PAGES = {
     "folder-of-many": "dc1/kv/many/",
     "value": "dc1/kv/app/config.json/edit",
     "history": "dc1/kv/app/config.json/edit?view=history",
+    "folder-history": "dc1/kv?view=history",
     "deleted": "dc1/kv/app/?deleted=1",
     "locked": "dc1/kv/docker/nodes/192.168.10.80:2375/edit",
     "create": "dc1/kv/app/create",

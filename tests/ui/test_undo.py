@@ -207,7 +207,7 @@ def test_undo_of_a_copy_keeps_equal_keys_that_were_there_before_even_if_an_answe
     page.route(TRANSACTIONS, lambda route: (route.fetch(), route.abort()), times=1)
     prepare(page, "Copy", 3).click()
     press(page, "Undo")
-    expect(page.get_by_text("Deleted back/new/0002")).to_be_visible()
+    expect(page.get_by_text("Took back the copy of back/new/0002")).to_be_visible()
     assert stored(agent) == before
 
 

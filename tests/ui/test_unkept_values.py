@@ -2,10 +2,6 @@
 
 import base64
 import json
-import re
-import shlex
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -103,7 +99,8 @@ def test_the_editor_and_the_history_warn_before_a_long_value_is_overwritten(
     expect(page.get_by_text("Only Undo can bring back the present value")).to_be_in_viewport()
     assert exported(page, "the present value") == {"back/long": LONG}
     page.get_by_role("link", name="History").click()
-    expect(page.get_by_role("region", name="Values of this change")).to_contain_text("Only Undo can bring back")
+    page.get_by_role("button", name="Restore this value").click()
+    expect(page.get_by_role("dialog")).to_contain_text("Only Undo can bring back")
 
 
 def test_a_deletion_of_33_mib_can_be_undone(tab: BrowserTab, agent: AgentProcess) -> None:
@@ -126,12 +123,12 @@ def test_a_long_value_that_the_page_still_shows_is_restored_from_there(tab: Brow
     assert stored(agent) == {"long": (LONG, 3)}
 
 
-def test_restore_all_promises_only_the_values_that_were_kept(tab: BrowserTab, agent: AgentProcess) -> None:
+def test_restoring_several_keys_promises_only_the_values_that_were_kept(tab: BrowserTab, agent: AgentProcess) -> None:
     fill(agent, 2)
     put(agent, "back/old/long", LONG)
     call_api(agent, "DELETE", "/v1/kv/back/?recurse")
     page = open_as(tab, MANAGEMENT, FOLDER)
-    page.get_by_role("button", name="Restore all").click()
+    page.get_by_role("button", name="Restore several").click()
     expect(page.get_by_label("Keys that cannot be restored")).to_have_text("back/old/long")
     page.get_by_role("button", name="Restore 2 keys").click()
     expect(page.locator(".toast")).to_contain_text("Restored 2 keys")
@@ -140,21 +137,16 @@ def test_restore_all_promises_only_the_values_that_were_kept(tab: BrowserTab, ag
     expect(page.get_by_role("button", name="Restore it")).to_have_count(0)
 
 
-def test_the_recommended_command_leads_to_all_keys_of_a_large_deletion(tab: BrowserTab, agent: AgentProcess) -> None:
-    def run(command: str, *flags: str) -> str:
-        words = [sys.executable, "-m", *shlex.split(command), f"-http-addr={agent.http_url}", f"-token={MANAGEMENT}"]
-        done = subprocess.run([*words, *flags], input="no\n", capture_output=True, text=True, timeout=60, check=False)
-        return done.stdout + done.stderr
-
+def test_the_list_of_deleted_keys_leads_to_all_keys_of_a_large_deletion(tab: BrowserTab, agent: AgentProcess) -> None:
     fill(agent, 1200)
     before, page = stored(agent), open_as(tab, token_with(agent, 'key_prefix "" { policy = "write" }'), FOLDER)
     prepare(page, "Delete", 1200).click()
     expect(page.get_by_role("button", name="Undo")).to_be_visible()
-    tab.open(FOLDER)
-    printed = run(page.get_by_role("region", name="Deleted keys").locator(".command code").inner_text())
-    whole = re.search(r"pyconsul kv undo .*-to=\d+.*", printed)
-    assert whole is not None, printed
-    run(whole[0], "-yes")
+    tab.open(FOLDER).get_by_role("region", name="Deleted keys").get_by_role("link", name="history").click()
+    page.get_by_role("row").filter(has_text="1 200 deleted").get_by_role("link").click()
+    page.get_by_role("button", name="Go back to before this").click()
+    page.get_by_role("button", name="Take back 1 200 keys").click()
+    expect(page.locator(".toast")).to_contain_text("Took back 1 200 keys")
     assert stored(agent) == before
 
 

@@ -1,8 +1,10 @@
 // Runs what the user asks for, from a button or a form: once, visibly busy, only if still current, and never failing in silence.
+// An action ends with its owner: what has not been sent when the user leaves is never sent.
 import type { ComponentChildren, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { readOnlyReason } from "./cluster";
 import { failureText, writeFailureText } from "./failures";
+import { departures, goUnasked, leaving, unanswered, visit } from "./router";
 import { toast } from "./toasts";
 import { Button, type ButtonProps, Notice, isPermitted } from "./ui";
 
@@ -12,10 +14,18 @@ import { Button, type ButtonProps, Notice, isPermitted } from "./ui";
  */
 export type NoCheck = "by-the-write" | "nothing-shown";
 
+/** What `run` returns to show another page. That happens without a question, and only if the user has not gone elsewhere. */
+export class NextPage {
+  constructor(readonly path: string, readonly replaces = false) {}
+}
+
 export interface Steps {
-  /** Reads again what the user was shown, and throws if that is not current any more. It must not write. */
+  /**
+   * Reads again what the user was shown, and throws if that is not current any more. It must not write, and may be repeated.
+   * What is written is the last thing that it reads.
+   */
   check: (() => Promise<unknown>) | NoCheck;
-  /** Does the work, and throws if it fails. */
+  /** Does the work, and throws if it fails. It may return a `NextPage`. */
   run: () => unknown;
   writes?: ButtonProps["writes"];
   disabled?: boolean;
@@ -35,31 +45,55 @@ export interface ActionState {
   outlets: { current: number };
 }
 
+/** Waits while the user is asked whether to leave, and returns whether it had to. */
+async function waitedForAnswer(): Promise<boolean> {
+  if (!leaving.peek()) return false;
+  await new Promise<void>((resolve) => {
+    const stop = leaving.subscribe((question) => {
+      if (question) return;
+      stop();
+      resolve();
+    });
+  });
+  return true;
+}
+
 /** For controls that share one action, such as two buttons and a shortcut that all save. */
 export function useAction(): ActionState {
   const [state, setState] = useState<Pick<ActionState, "phase" | "failure">>({ phase: "idle", failure: "" });
   // State changes only with the next drawing, and a second event can come before that.
-  const running = useRef<{ writing: boolean } | null>(null);
+  const running = useRef<{ writing: boolean; writes: boolean } | null>(null);
   const outlets = useRef(0);
   const end = (failure = "") => {
     running.current = null;
     setState({ phase: "idle", failure });
   };
-  const attempt = async ({ check, run }: Steps) => {
-    const own = { writing: false };
+  const attempt = async ({ check, run, writes }: Steps) => {
+    const own = { writing: false, writes: !!writes };
+    const [page, departed] = [visit.peek(), departures.peek()];
     running.current = own;
     setState({ phase: "checking", failure: "" });
     let failure = "";
     try {
-      if (typeof check === "function") await check();
+      if (typeof check === "function") {
+        do await check();
+        while ((await waitedForAnswer()) && running.current === own);
+      }
       if (running.current !== own) return;
       own.writing = true;
+      if (writes) unanswered.value++;
       setState({ phase: "writing", failure: "" });
-      await run();
+      const next = await run();
+      if (next instanceof NextPage) {
+        await waitedForAnswer();
+        if (visit.peek() === page && departures.peek() === departed) goUnasked(next.path, next.replaces);
+      }
     } catch (problem) {
       if (running.current !== own) return;
       failure = (own.writing ? writeFailureText : failureText)(problem);
-      if (outlets.current === 0) toast(failure, "bad");
+      if (outlets.current === 0 || leaving.peek()) toast(failure, "bad");
+    } finally {
+      if (own.writing && writes) unanswered.value--;
     }
     end(failure);
     // The control may have gone with what it did.
@@ -74,6 +108,17 @@ export function useAction(): ActionState {
     end();
     return true;
   };
+  useLayoutEffect(() => {
+    const abandon = () => {
+      const own = running.current;
+      if (own && cancel() && own.writes) toast("Cancelled before it was sent. Nothing was changed.", "warn");
+    };
+    const stop = departures.subscribe(abandon);
+    return () => {
+      stop();
+      abandon();
+    };
+  }, []);
   return { ...state, busy: state.phase !== "idle", start, cancel, outlets };
 }
 
@@ -124,10 +169,19 @@ export interface ActionFormProps extends ActionProps {
   class?: string;
 }
 
-/** Fields, the failure, and a row of buttons. Enter in a field submits. */
+/** Fields, the failure, and a row of buttons. Enter in a field submits. The fields are locked while the action runs. */
 export function ActionForm({ action, children, submit, danger, buttons, fillsDialog, class: className, ...steps }: ActionFormProps): JSX.Element {
   const own = useAction();
   const shared = action ?? own;
+  const form = useRef<HTMLFormElement>(null);
+  // A locked field loses the focus. Meanwhile that belongs on the button which submits, and ignores a further Enter.
+  useLayoutEffect(() => {
+    const field = document.activeElement as HTMLElement;
+    if (!shared.busy || !form.current?.querySelector("fieldset")?.contains(field)) return undefined;
+    const button = form.current.querySelector<HTMLElement>("[aria-busy]");
+    button?.focus({ preventScroll: true });
+    return () => queueMicrotask(() => document.activeElement === button && field.focus({ preventScroll: true }));
+  }, [shared.busy]);
   const submitted = (event: Event) => {
     event.preventDefault();
     event.stopPropagation(); // a dialog's form may lie within that of its page
@@ -137,10 +191,10 @@ export function ActionForm({ action, children, submit, danger, buttons, fillsDia
   const pressed = (event: KeyboardEvent) => {
     if (danger && event.key === "Enter" && (event.target as HTMLInputElement).type === "checkbox") event.preventDefault();
   };
-  const body = <>{children}<Failure of={shared} /></>;
+  const body = <><fieldset class="fields" disabled={shared.busy}>{children}</fieldset><Failure of={shared} /></>;
   const button = submit && <ActionButton {...steps} action={shared} kind={danger ? "danger" : "primary"}>{submit}</ActionButton>;
   return (
-    <form class={className} onSubmit={submitted} onKeyDown={pressed}>
+    <form ref={form} class={className} onSubmit={submitted} onKeyDown={pressed}>
       {fillsDialog
         ? <><div class="dialog-body">{body}</div><div class="dialog-actions">{buttons}{button}</div></>
         : <>{body}<div class="actions">{button}{buttons}</div></>}

@@ -31,8 +31,9 @@ export function agentOf({ node, checks }: Target): Agent {
 
 export const hasLiveAgent = (target: Target): boolean => ["this", "other"].includes(agentOf(target));
 
-/** By its own maintenance mode, not by that of its node. */
-export const hasMaintenance = (target: Target): boolean => ownChecks(target).some(isMaintenance);
+/** The check of its own maintenance mode, not of its node's. */
+export const maintenanceOf = (target: Target): CheckRow | undefined => ownChecks(target).find(isMaintenance);
+export const hasMaintenance = (target: Target): boolean => maintenanceOf(target) !== undefined;
 
 /** What the checks say of an instance. Maintenance says nothing, and neither do the node's checks while its agent lives. */
 export function lifeOf(target: Target): "dead" | "alive" | "unchecked" {

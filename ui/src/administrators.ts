@@ -3,7 +3,7 @@ import { type Link, type Policy, type Role, type Token, readAgain } from "./acl"
 import { call } from "./api";
 import type { AclKind } from "./paths";
 import { datacenter } from "./router";
-import { aclLevel } from "./rules";
+import { aclLevel, lineOf, mistakesIn } from "./rules";
 
 export interface AclChange {
   kind: AclKind;
@@ -38,7 +38,7 @@ export async function checkAdministratorRemains({ kind, id, after }: AclChange):
     const links = holders.flatMap(({ Policies }) => Policies ?? []);
     const given: (string | undefined)[] = holders.flatMap(({ TemplatedPolicies }) => TemplatedPolicies ?? []).filter(appliesHere).map(({ TemplateName }) => TEMPLATE_LEVELS[TemplateName]);
     for (const policy of linked(allPolicies, links).filter(appliesHere)) {
-      if (!levels.has(policy)) levels.set(policy, aclLevel(policy.Rules ?? (await readAgain<Policy>("policies", policy.ID)).Rules ?? ""));
+      if (!levels.has(policy)) levels.set(policy, aclLevel(policy.Rules ?? (await readAgain<Policy>("policies", policy.ID)).Rules ?? "") ?? "");
       given.push(levels.get(policy));
     }
     return given.includes("write") && !given.includes("deny");
@@ -52,5 +52,9 @@ export async function checkAdministratorRemains({ kind, id, after }: AclChange):
   if (!own.ExpirationTime && !(await losesAll([own]))) return;
   const valid = (await read<Token[]>("tokens")).filter(({ ExpirationTime }) => !ExpirationTime || Date.parse(ExpirationTime) > Date.now());
   if (!(await losesAll(valid.filter(({ ExpirationTime }) => !ExpirationTime))) && !(await losesAll(valid))) return;
+  // The servers would refuse most rules that cannot be read here, and with these the mistake is what the user must know.
+  const rules = (after as Partial<Policy> | null)?.Rules ?? "";
+  const [mistake] = aclLevel(rules) === null ? mistakesIn(rules) : [];
+  if (mistake) throw new Error(`The policy was not saved. ${lineOf(rules, mistake)}: ${mistake.text}.`);
   throw new Error("Nothing was done: this would leave no token that may change tokens and policies for good. First give global-management to another token that never expires.");
 }

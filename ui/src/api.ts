@@ -25,7 +25,7 @@ export interface Answer<T> {
   index: number;
   knownLeader: boolean;
   lastContact: number;
-  /** Things may be missing, because the token, or nobody without one, may see them. */
+  /** Things are missing, or may be, because the token may not see them. */
   partial: boolean;
   /** What was carried out, but has no effect. */
   warnings: string[];

@@ -31,25 +31,31 @@ interface NodeRows {
 
 interface Copy {
   catalog: Catalog;
-  /** The latest servers and unreachable nodes that have vanished from the catalog while this tab was open, as they were last. */
+  /** The latest nodes that have vanished from the catalog while this tab was open, as they were last. */
   departed: CatalogNode[];
 }
 
 interface FollowedCopy extends Copy {
   cursor: string;
+  /** The token may not read all nodes and services. */
+  partial: boolean;
   nodes: Map<string, NodeRows>;
 }
 
 const DEPARTED_MAX = 100;
 
+/** Not every token can tell a server from other nodes, so those count too. But many of them must not displace a known server. */
+const mayBeLostServer = ({ checks, instances }: CatalogNode) => Number(isUnreachable(checks) || instances.some(({ service }) => service.ID === SERVERS));
+
 /** `before`: the last copy, unless the token may have lost the permission to read some of it. */
 function copyOf(catalog: Catalog, before: Copy | undefined): Copy {
-  const servers = before?.catalog.services.get(SERVERS)?.instances.map(({ node }) => node) ?? [];
-  // A token that may not read the servers' service cannot tell them from other nodes.
-  const unreachable = before?.catalog.nodes.filter(({ checks }) => isUnreachable(checks)) ?? [];
   const present = new Set(catalog.nodes.map(({ Node }) => Node));
-  return { catalog, departed: [...servers, ...unreachable, ...(before?.departed ?? [])].filter(({ Node }) => !present.has(Node)).slice(0, DEPARTED_MAX) };
+  const departed = [...(before?.catalog.nodes ?? []), ...(before?.departed ?? [])].filter(({ Node }) => !present.has(Node));
+  return { catalog, departed: departed.sort((a, b) => mayBeLostServer(b) - mayBeLostServer(a)).slice(0, DEPARTED_MAX) };
 }
+
+/** The part of a cursor that changes with the token's permissions. */
+const viewOf = (cursor = "") => cursor.split("-")[1];
 
 /** Changes `old` in place. It is returned itself if no row changed, so that nothing is drawn again. */
 function applyChanges(old: FollowedCopy | undefined, { Cursor: cursor, Reset, Partial, Rows }: Changes): FollowedCopy {
@@ -78,14 +84,14 @@ function applyChanges(old: FollowedCopy | undefined, { Cursor: cursor, Reset, Pa
     else nodes.delete(name);
   }
   derived.sort((a, b) => (a.Node < b.Node ? -1 : 1));
-  return { cursor, nodes, ...copyOf(catalogOf(derived, Partial), Reset && Partial ? undefined : old) };
+  return { cursor, partial: Partial, nodes, ...copyOf(catalogOf(derived), Partial && viewOf(cursor) !== viewOf(old?.cursor) ? undefined : old) };
 }
 
 type Dump = (NodeRow & { Services: ServiceRow[] | null; Checks: CheckRow[] | null })[];
 
 function fromDump(old: Copy | undefined, dump: Dump | null): Copy {
   const nodes = (dump ?? []).map(({ Services, Checks, ...node }) => nodeOf(node, Services ?? [], Checks ?? []));
-  return copyOf(catalogOf(nodes, partly.peek()), partly.peek() ? undefined : old);
+  return copyOf(catalogOf(nodes), old);
 }
 
 /** A dump of 5,000 nodes with 20,000 instances is read every 30 s. */
@@ -103,7 +109,7 @@ export function useCatalogCopy(): { copy: Copy | undefined; error: Error | null 
   const copy = data.value;
   useEffect(() => {
     if (unknown) dumps.value = true;
-    if (data.peek()?.catalog.partial) partly.value = true; // `copy` may be that of the token before
+    if (changes.data.peek()?.partial) partly.value = true; // `copy` may be that of the token before
   });
   return { copy, error: unknown ? null : error.value };
 }

@@ -2,6 +2,7 @@
 import { call } from "./api";
 import { fromBase64 } from "./bytes";
 import { prefixInUse } from "./docker-prefix";
+import { isDenial } from "./failures";
 import { TransactionError, type Write, transaction } from "./kv";
 import { type Live, useLive } from "./live";
 
@@ -64,7 +65,7 @@ export async function cure(wanted: Damage[], live: Live<Damage[]>, onCured: (dam
       await transaction(writesOf(damage));
     } catch (error) {
       live.refresh();
-      throw error instanceof TransactionError ? staleCure(damage) : error;
+      throw error instanceof TransactionError && !isDenial(error.message) ? staleCure(damage) : error;
     }
     live.data.value = live.data.value?.filter((each) => idOf(each) !== idOf(damage));
     onCured(damage);

@@ -2,6 +2,9 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ActionForm, type ActionFormProps, type NoCheck, useAction } from "./action";
+import { outdated } from "./failures";
+import { visit } from "./router";
+import { toast } from "./toasts";
 import { Button } from "./ui";
 
 /** What the dialog marks; else where typing goes first; else the button that does nothing, which stands before those that do something. */
@@ -75,7 +78,6 @@ export function FormDialog({ title, wide, onClose, cancel = "Cancel", action, bu
     const timer = writing ? setTimeout(() => setLate(true), LOCKED_MS) : undefined;
     return () => clearTimeout(timer);
   }, [writing]);
-  useLayoutEffect(() => () => void shared.cancel(), []);
   const close = () => {
     if (shared.cancel() || late) onClose();
   };
@@ -113,20 +115,32 @@ export function useSubject<T>(): [Subject<T> | null, (shown: T) => void] {
   return [subject, open];
 }
 
-export interface ConfirmProps<T> extends Omit<FormDialogProps, "submit" | "check" | "run" | "onClose"> {
+export interface ConfirmProps<T> extends Omit<FormDialogProps, "submit" | "check" | "run" | "onClose" | "action"> {
   subject: Subject<T>;
   confirm: string;
   /** Reads the subject again, and throws if it differs from the copy in a way that matters. It must not write. */
   check: ((shown: T) => Promise<unknown>) | NoCheck;
-  /** The dialog closes after it, unless it throws. */
+  /** The dialog closes after it, unless it throws. It may return a `NextPage`. */
   onConfirm: (shown: T) => unknown;
 }
 
 /** Asks before it acts on something that is stored. Its title and text must come from `subject.shown`. */
 export function Confirm<T>({ subject: { shown, close }, confirm, check, onConfirm, ...dialog }: ConfirmProps<T>): JSX.Element {
-  const run = async () => {
-    await onConfirm(shown);
+  // The dialog goes with the row or list that has opened it. Unless an action tells the outcome, the user must learn why.
+  const own = useRef({ page: visit.peek(), closed: false, busy: false }).current;
+  const action = useAction();
+  own.busy = action.busy;
+  useLayoutEffect(() => () => {
+    if (!own.closed && !own.busy && visit.peek() === own.page) toast(`${dialog.title}: ${outdated("its subject changed").message}`, "warn");
+  }, []);
+  const finish = () => {
+    own.closed = true;
     close();
   };
-  return <FormDialog {...dialog} submit={confirm} check={typeof check === "function" ? () => check(shown) : check} run={run} onClose={close} />;
+  const run = async () => {
+    const next = await onConfirm(shown);
+    finish();
+    return next;
+  };
+  return <FormDialog {...dialog} action={action} submit={confirm} check={typeof check === "function" ? () => check(shown) : check} run={run} onClose={finish} />;
 }

@@ -6,7 +6,7 @@ import { computed, effect, signal } from "@preact/signals";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { call } from "./api";
 import { leader, now } from "./cluster";
-import { type Coverage, coverageOf } from "./coverage";
+import { type Scope, keysBelow, seesAll } from "./coverage";
 import { asText, fromBase64 } from "./bytes";
 import { locateDocker } from "./docker-location";
 import { ENGINE_KEYS, NETWORK_KEYS, USUAL, chosenPrefix, enginesFolder, foundLocation, prefixInUse } from "./docker-prefix";
@@ -68,7 +68,7 @@ export interface Pool {
   total: number;
 }
 
-export interface Docker {
+interface DecodedKeys {
   prefix: string;
   engines: Engine[];
   networks: Network[];
@@ -82,10 +82,15 @@ export interface Docker {
   empty: boolean;
   /** Also without a network, its other keys may be left, and be damaged. */
   hasKeys: boolean;
-  /** Of the keys. Unless they are complete, a missing one is no problem. */
-  coverage: Coverage;
-  /** Of `engines`, and so of `silentHosts`. */
-  engineCoverage: Coverage;
+  /** The token may see all keys of the networks. Otherwise a missing one is no problem. */
+  complete: boolean;
+}
+
+export interface Docker extends DecodedKeys {
+  /** What is known of `engines`, and so of `silentHosts`. */
+  ofEngines: { of: Scope; unread: boolean };
+  /** No engine is hidden, or still looked for. */
+  hasAllEngines: boolean;
 }
 
 type Json = Record<string, unknown>;
@@ -123,7 +128,7 @@ function bitSet(sequence: string): { total: number; used: number } | null {
   }
 }
 
-export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = prefix + ENGINE_KEYS, coverage: Coverage = "complete"): Docker {
+export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = prefix + ENGINE_KEYS, complete = true): DecodedKeys {
   const engines: Engine[] = [];
   const networks = new Map<string, Network>();
   const endpoints: Endpoint[] = [];
@@ -155,7 +160,7 @@ export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = pr
       endpoint.network = network.name;
     }
   }
-  for (const network of networks.values()) judge(network, overlays.get(network.id), coverage);
+  for (const network of networks.values()) judge(network, overlays.get(network.id), complete);
   const byName = (a: { name: string }, b: { name: string }) => (a.name < b.name ? -1 : 1);
   return {
     prefix,
@@ -167,8 +172,7 @@ export function decodeDocker(entries: RawEntry[], prefix: string, ofEngines = pr
     pools,
     empty: engines.length === 0 && networks.size === 0,
     hasKeys: entries.length > 0,
-    coverage,
-    engineCoverage: coverage,
+    complete,
   };
 }
 
@@ -211,11 +215,11 @@ function overlayOf(value: unknown): { subnets: Subnet[]; secure: boolean } {
   return { subnets, secure: fields.secure === true };
 }
 
-function judge(network: Network, overlay: { subnets: Subnet[]; secure: boolean } | undefined, coverage: Coverage): void {
+function judge(network: Network, overlay: { subnets: Subnet[]; secure: boolean } | undefined, complete: boolean): void {
   if (overlay && overlay.subnets.length > 0) network.subnets = overlay.subnets;
   network.encrypted = overlay?.secure ?? false;
   if (network.inRemoval) return;
-  if (coverage === "complete") {
+  if (complete) {
     if (network.subnets.length === 0) network.problems.push("there is no subnet data for it");
     else if (network.driver === "overlay" && !overlay) network.problems.push("the overlay driver stored no VXLAN id for it");
   }
@@ -294,9 +298,9 @@ export function startLookingForDocker(): void {
 
 /**
  * While no engine is registered where the page reads, looks for them elsewhere: at once, after so many ms, and then ever more rarely.
- * Returns the coverage of that search, which is complete for a token that may read the engines' usual `folder`.
+ * Returns whether the first search is still to come.
  */
-function useLocating(wanted: boolean, everyMs: number, folder: string): Coverage {
+function useLocating(wanted: boolean, everyMs: number): boolean {
   const [looked, setLooked] = useState(false);
   const chosen = chosenPrefix.value;
   useEffect(() => {
@@ -314,9 +318,7 @@ function useLocating(wanted: boolean, everyMs: number, folder: string): Coverage
     const timer = setInterval(() => visible.peek() && !paused.peek() && isPowerOfTwo(++round) && look(), everyMs);
     return () => clearInterval(timer);
   }, [wanted, chosen, token.value]);
-  if (!wanted) return "complete";
-  const mayRead = may("key:read", folder);
-  return !looked || mayRead === undefined ? "unchecked" : mayRead ? "complete" : "hidden";
+  return wanted && !looked;
 }
 
 export interface LiveDocker {
@@ -334,11 +336,14 @@ export function useDocker(locateEveryMs: number): LiveDocker {
   const isApart = !ofEngines.startsWith(prefix);
   const apart = useLive<RawEntry[]>(isApart ? keyUrl(ofEngines) : null, { query, every: LOOK_MS });
   const [entries, engines] = [live.data.value, apart.data.value];
-  const coverage = live.partial.value || apart.partial.value ? "hidden" : "complete";
-  const decoded = useMemo(() => decodeDocker([...(entries ?? []), ...(engines ?? [])], prefix, ofEngines, coverage), [entries, engines, prefix, ofEngines, coverage]);
+  const complete = seesAll(keysBelow(prefix)) === true;
+  const decoded = useMemo(() => decodeDocker([...(entries ?? []), ...(engines ?? [])], prefix, ofEngines, complete), [entries, engines, prefix, ofEngines, complete]);
   const isRead = there !== null && (!there || live.at.value > 0) && (!isApart || apart.at.value > 0);
-  const engineCoverage = coverageOf(coverage, useLocating(isRead && decoded.engines.length === 0, locateEveryMs, ofEngines));
-  const docker = useMemo(() => ({ ...decoded, engineCoverage }), [decoded, engineCoverage]);
+  const unread = useLocating(isRead && decoded.engines.length === 0, locateEveryMs);
+  // Without any sign of Docker, its keys may be anywhere.
+  const of = keysBelow(decoded.empty && !chosenPrefix.value ? "" : ofEngines);
+  const hasAllEngines = !unread && seesAll(of) === true;
+  const docker = useMemo(() => ({ ...decoded, ofEngines: { of, unread }, hasAllEngines }), [decoded, String(of), unread, hasAllEngines]);
   if (live.next.value) return { docker: null, error: new Error(`${prefix} has more than ${formatNumber(KEYS_MAX)} keys.`) };
   return isRead ? { docker, error: null } : { docker: null, error: live.error.value ?? apart.error.value ?? known.error };
 }

@@ -3,7 +3,7 @@ import { useLayoutEffect } from "preact/hooks";
 import { fromBase64, toBase64 } from "./bytes";
 import type { RawEntry } from "./kv";
 import { allowed } from "./permissions";
-import { datacenter, isElsewhere, setGuard } from "./router";
+import { datacenter, isElsewhere, useGuard } from "./router";
 import { load, save, session } from "./settings";
 import { typedFields } from "./typed";
 
@@ -38,20 +38,19 @@ function keep(draft: Kept): boolean {
 
 /** Keeps an editor's content as a draft, and says before the page is left what becomes of it. `bytes` is null if it is malformed. */
 export function useDraft(base: RawEntry, bytes: Uint8Array | null, flags: string, dirty: boolean): void {
+  const draft = bytes && { base, bytes, flags, at: Date.now() };
+  const store = () => draft && typedFields.has(nameOf(base.Key)) && keep(draft);
+  useGuard(dirty ? () => `The changes to this value are not saved. What you typed ${
+    !draft ? "is malformed, and cannot be kept as a draft"
+      : store() ? "stays in this tab as a draft until it is closed"
+        : "does not fit into the browser's storage, so it stays as a draft only until this page is reloaded"}.` : null);
   useLayoutEffect(() => {
     if (!dirty) return dropDraft(base.Key);
-    const draft = bytes && { base, bytes, flags, at: Date.now() };
     // As the text of an open form, it outlives a change of the token, which other drafts do not.
     if (draft) typedFields.set(nameOf(base.Key), draft);
-    const store = () => draft && typedFields.has(nameOf(base.Key)) && keep(draft);
-    setGuard(() => `The changes to this value are not saved. What you typed ${
-      !draft ? "is malformed, and cannot be kept as a draft"
-        : store() ? "stays in this tab as a draft until it is closed"
-          : "does not fit into the browser's storage, so it stays as a draft only until this page is reloaded"}.`);
     const timer = setTimeout(store, STORE_AFTER_MS);
     window.addEventListener("pagehide", store);
     return () => {
-      setGuard(null);
       clearTimeout(timer);
       window.removeEventListener("pagehide", store);
     };

@@ -2,6 +2,7 @@
 // a list, `searchproperty` says what the search looks at. Values of one filter are alternatives, filters add up.
 import { computed } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
+import { type Scope, thatYouMaySee } from "./coverage";
 import { wordFor } from "./health";
 import { Icon } from "./icons";
 import { location_, setQueries, setQuery } from "./router";
@@ -126,13 +127,13 @@ function clearFacets(): void {
 }
 
 /** An empty list because of a filter: names it and offers to drop it. */
-export function NothingFound({ what }: { what: string }): JSX.Element {
+export function NothingFound({ what, of }: { what: string; of: Scope }): JSX.Element {
   const search = location_.value.query.get("filter") ?? "";
   const narrowed = NARROWING.filter((name) => chosenOf(name)).map((name) => `${name} ${chosenOf(name)?.map((value) => labelOf(name, value)).join(" or ")}`);
   const only = search ? chosenOf("searchproperty") : null;
   const why = [search && `“${search}”${only ? ` in ${only.join(", ")}` : ""}`, ...narrowed].filter(Boolean);
   return (
-    <Placeholder title={`No ${what} match ${why.join(" and ")}`}>
+    <Placeholder title={`No ${what}${thatYouMaySee(of)} match ${why.join(" and ")}`}>
       <Button onClick={() => setQueries({ filter: "", searchproperty: "", ...Object.fromEntries(NARROWING.map((name) => [name, ""])) })}>Clear the filter</Button>
     </Placeholder>
   );

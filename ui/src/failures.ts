@@ -27,6 +27,8 @@ export function failureText(error: unknown): string {
   return text;
 }
 
+export const isDenial = (reason: string): boolean => /permission denied/i.test(reason);
+
 /** Whether a write that failed in this way may have happened: its answer was lost, in a proxy too, or the leader was. */
 export const isUncertain = (error: unknown): boolean =>
   error instanceof UnreachableError || (error instanceof HttpError && ([502, 504].includes(error.status) || /leadership lost/i.test(error.message)));

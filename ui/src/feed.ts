@@ -2,6 +2,7 @@
 import { effect, signal } from "@preact/signals";
 import { leader } from "./cluster";
 import { unreachableSince } from "./api";
+import { seesAll } from "./coverage";
 import type { Docker } from "./docker";
 import type { Member } from "./members";
 import { fatePhrase } from "./members";
@@ -59,7 +60,7 @@ const members = follow((name) => [`Member ${name}`, ""]);
 
 /** What the token may not see any more has not been removed. */
 export function followDocker(docker: Docker): void {
-  if (docker.coverage !== "complete") return;
+  if (!docker.complete || !seesAll(docker.ofEngines.of)) return;
   engines(docker.engines.map(({ address }) => address));
   networks(docker.networks.map(({ name }) => name));
   endpoints(docker.endpoints.map(({ name, network }) => `${name} in ${network}`));

@@ -91,3 +91,6 @@ export function shorten(id: string, length = 12): string {
 
 /** Names a character, as "U+200B". */
 export const codePoint = (character: string): string => `U+${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0")}`;
+
+/** As "Tags (3)"; the title alone if the count is "". */
+export const withCount = (title: string, count: string): string => (count ? `${title} (${count})` : title);

@@ -35,6 +35,8 @@ export interface CheckRow {
   Name?: string;
   Notes?: string;
   Output?: string;
+  /** Not in the tab's copy of the catalog. */
+  CreateIndex?: number;
 }
 
 /** In the order of filters. "empty" is Consul's word for having no checks. */
@@ -57,6 +59,11 @@ const worse = (a: State, b: State): State => (compareStates(a, b) <= 0 ? a : b);
 
 /** Consul marks maintenance by a critical check with the reason in its notes. */
 export const isMaintenance = ({ CheckID }: CheckRow): boolean => CheckID === "_node_maintenance" || CheckID.startsWith("_service_maintenance:");
+
+const NO_REASON = /^Maintenance mode is enabled for this \w+, but no reason was provided/;
+
+/** Of a check that marks maintenance. */
+export const reasonOf = ({ Notes }: CheckRow): string => (!Notes || NO_REASON.test(Notes) ? "No reason was given." : Notes);
 
 /** Whether gossip says that the node of these checks has failed. */
 export const isUnreachable = (checks: CheckRow[]): boolean => checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
@@ -105,8 +112,6 @@ export interface Catalog {
   nodes: CatalogNode[];
   /** By name in lower case. A service of which only proxies are left is there too. */
   services: Map<string, CatalogService>;
-  /** The token may not read all nodes and services. */
-  partial: boolean;
 }
 
 export function nodeOf(row: NodeRow, services: ServiceRow[], checks: CheckRow[]): CatalogNode {
@@ -120,7 +125,7 @@ export function nodeOf(row: NodeRow, services: ServiceRow[], checks: CheckRow[])
   return node;
 }
 
-export function catalogOf(nodes: CatalogNode[], partial: boolean): Catalog {
+export function catalogOf(nodes: CatalogNode[]): Catalog {
   const services = new Map<string, CatalogService>();
   const named = (name: string) => {
     const key = name.toLowerCase();
@@ -134,7 +139,7 @@ export function catalogOf(nodes: CatalogNode[], partial: boolean): Catalog {
       if (Kind === PROXY && Proxy?.DestinationServiceName) named(Proxy.DestinationServiceName).proxies.push(instance);
     }
   }
-  return { nodes, services, partial };
+  return { nodes, services };
 }
 
 export const isProxy = ({ instances }: CatalogService): boolean => instances[0]?.service.Kind === PROXY;

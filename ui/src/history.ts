@@ -6,7 +6,7 @@ import { formatWhen, shorten } from "./format";
 import { type Query, type RawEntry, addressablePart, isAddressable, keyUrl } from "./kv";
 import type { Failed, Step } from "./steps";
 
-interface Version {
+export interface Version {
   /** null, though it has a size: it was not kept, is withheld, or was not asked for. */
   Value: string | null;
   /** The value was replaced before the token got its permissions. The first warning says which token gets it. */
@@ -32,8 +32,8 @@ export interface Change {
 export interface Past {
   /** The newest first. */
   changes: Change[];
-  /** There are older ones. */
-  more: boolean;
+  /** Leads to the older ones; "" if there are none. */
+  next: string;
   /** The parts that are not recorded, begin later or were lost, as sentences. */
   warnings: string[];
   /** Why the agent does not show it to this token. */
@@ -43,6 +43,8 @@ export interface Past {
 const PAUSE_MS = 2000;
 /** Of the time that the servers need for an answer: a long one is asked for less often. */
 const PAUSE_FACTOR = 20;
+const FOLDER_PAUSE_MS = 500;
+const FOLDER_PAUSE_FACTOR = 8;
 /** A history can begin, once all servers are upgraded. */
 const AGAIN_MS = 60_000;
 /** For so long after forgetting, a server's own copy may still list what was forgotten. */
@@ -75,19 +77,33 @@ async function readPast(prefix: string, query: Query, again = (tries: number) =>
     );
     historyUnsupported.value = status === 501;
     if (status === 501) return null;
-    if (status === 404) return warnings.length > 0 ? { changes: [], more: false, warnings } : null;
+    if (status === 404) return warnings.length > 0 ? { changes: [], next: "", warnings } : null;
     if (status === 200) {
       const changes = data.Changes.filter(({ Key }) => ("recurse" in query ? Key.startsWith(prefix) : Key === prefix));
-      return { changes, more: data.Next !== "", warnings };
+      return { changes, next: data.Next, warnings };
     }
     await new Promise((resolve) => setTimeout(resolve, Math.min(BUSY_PAUSE_MS * 2 ** (tries - 1), BUSY_PAUSE_MAX_MS)));
     if (!again(tries)) throw new HttpError(status, "The agent has too many requests. Try again later");
   }
 }
 
+/** The changes of all keys with a prefix, without their values. Reads page after page, as long as `goesOn` asks for more. */
+export async function readPages(prefix: string, query: Query, goesOn: (changes: Change[]) => boolean): Promise<Past | null> {
+  const read = (more?: Query) => readPast(prefix, { recurse: "", facts: "", limit: CHANGES_MAX, ...query, ...more });
+  const past = await read();
+  while (past?.next && goesOn(past.changes)) {
+    const page = await read({ before: past.next });
+    if (!page) return null;
+    past.changes.push(...page.changes);
+    past.next = page.next;
+    past.warnings = [...new Set([...past.warnings, ...page.warnings])];
+  }
+  return past;
+}
+
 /** A refusal concerns one key or folder, and says nothing about the history of others. */
 function refused(error: unknown): Past {
-  if (error instanceof HttpError && error.status === 403) return { changes: [], more: false, warnings: [], refusal: error.message };
+  if (error instanceof HttpError && error.status === 403) return { changes: [], next: "", warnings: [], refusal: error.message };
   throw error;
 }
 
@@ -131,6 +147,51 @@ export function usePast(prefix: string, query: Query, version: unknown): Past | 
     };
   }, [prefix, JSON.stringify(query), version, forgotten]);
   return historyKept.value && read?.forgotten === forgotten ? read.past : undefined;
+}
+
+/**
+ * Follows the history of a folder, which may take many pages, so one reading waits for the other. It is read anew when `version`
+ * is another, and at once when `extent` is, which stands for what `goesOn` asks for. `count` is the progress of such a reading.
+ */
+export function useFolderPast(prefix: string, version: unknown, extent: string, goesOn: (changes: Change[]) => boolean): { past?: Past; error: Error | null; count: number } {
+  const [past, setPast] = useState<Past>();
+  const [error, setError] = useState<Error | null>(null);
+  const [count, setCount] = useState(0);
+  const latest = useRef(version);
+  latest.current = version;
+  useEffect(() => {
+    let stopped = false;
+    let timer = 0;
+    let shown: unknown;
+    const follow = async () => {
+      const began = Date.now();
+      const wanted = latest.current;
+      if (wanted !== shown) {
+        try {
+          const found = await readPages(prefix, {}, (changes) => {
+            if (!stopped && shown === undefined) setCount(changes.length);
+            return !stopped && goesOn(changes);
+          }).catch(refused);
+          if (stopped) return;
+          historyKept.value = found !== null;
+          shown = wanted;
+          setPast(found ?? undefined);
+          setError(null);
+        } catch (problem) {
+          if (stopped) return;
+          setError(problem as Error);
+        }
+        setCount(0);
+      }
+      timer = window.setTimeout(follow, Math.min(FOLDER_PAUSE_MS + FOLDER_PAUSE_FACTOR * (Date.now() - began), AGAIN_MS));
+    };
+    void follow();
+    return () => {
+      stopped = true;
+      clearTimeout(timer);
+    };
+  }, [prefix, extent, forgottenAt.value]);
+  return { past, error, count };
 }
 
 /**
@@ -206,7 +267,7 @@ export function whoMade({ By, Way }: Change): string {
 }
 
 /** "14:02 by deploy" */
-export function whenByWhom(change: Change): string {
+export function whenByWhom(change: Change, second?: "2-digit"): string {
   const who = whoMade(change);
-  return formatWhen(change.Time) + (who && ` by ${who}`);
+  return formatWhen(change.Time, second) + (who && ` by ${who}`);
 }

@@ -47,9 +47,6 @@ const PATH = "connect/intentions";
 /** All that the token may read, by precedence. The permission on `*` means: on any service. */
 export const useIntentions = (): Live<Intention[]> => useLive(PATH, { permission: ["intention:read", WILDCARD] });
 
-/** As they are now, and not from a stale read. */
-export const readIntentions = async (): Promise<Intention[]> => (await call<Intention[]>("GET", PATH)).data;
-
 export const isConnectDisabled = (error: Error | null): boolean => error?.message.includes("Connect must be enabled") ?? false;
 
 // As on the servers, destinations are compared ignoring case, and sources are not.
@@ -101,12 +98,17 @@ function bodyOf({ SourceName, DestinationName, Action, Permissions, Description,
 }
 
 /**
+ * All intentions as they are now, and not from a stale read, for the check before `intention` is written.
+ *
  * Consul's servers write by the source's name alone, so they may change a peer's intention in place of the local one.
  * pyconsul's servers tell the two apart. This throws if there is such an intention, and the servers may be Consul's.
  */
-export async function checkSparesPeers(all: Intention[], intention: Intention): Promise<void> {
+export async function readBeforeWriting(intention: Intention): Promise<Intention[]> {
+  const read = async () => (await call<Intention[]>("GET", PATH)).data;
+  const all = await read();
   const peered = all.find((each) => each.SourcePeer && each.SourceName === intention.SourceName && hasDestination(each, intention.DestinationName));
-  if (!peered || intention.ID || (await primaryRunsPyconsul())) return;
+  if (!peered || findExact(all, intention)?.ID) return all;
+  if (await primaryRunsPyconsul()) return read();
   throw new Error(
     `Nothing was done: the peer ${peered.SourcePeer} has an intention with the same names, which a primary datacenter that runs Consul might change instead. `
     + `Edit the config entry service-intentions/${intention.DestinationName} there.`,

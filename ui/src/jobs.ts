@@ -156,13 +156,13 @@ function offer(label: string, plan: Plan): Action | undefined {
   return plan.steps.length > 0 ? { label, run: () => startJob(plan), keys: plan.steps.flatMap(namesOf) } : undefined;
 }
 
-const UNDO_VERBS = { write: ["Restore", "Restored"], delete: ["Delete", "Deleted"], move: ["Move back", "Moved back"], other: ["Revert", "Reverted"] };
+const UNDO_VERBS = { write: ["Restore", "Restored"], delete: ["Delete", "Deleted"], move: ["Move back", "Moved back"], copy: ["Take back the copy of", "Took back the copy of"], other: ["Revert", "Reverted"] };
 
-function undoOffer(steps: Step[], { isUndo, onSuccess, onUndone }: Partial<Plan> = {}): Action | undefined {
+function undoOffer(steps: Step[], { isUndo, steps: done = [], onSuccess, onUndone }: Partial<Plan> = {}): Action | undefined {
   const [first] = steps;
   if (!first) return undefined;
   const isUniform = !isUndo && steps.every(({ kind }) => kind === first.kind);
-  const [verb, past] = isUndo ? ["Redo", "Redid the change of"] : UNDO_VERBS[isUniform && first.kind !== "copy" ? first.kind : "other"];
+  const [verb, past] = isUndo ? ["Redo", "Redid the change of"] : UNDO_VERBS[done[0]?.kind === "copy" ? "copy" : isUniform ? first.kind : "other"];
   const success = !isUndo && steps.length === 1 && first.replaces ? `${keyOf(first)} is as it was` : undefined;
   return offer(isUndo ? "Redo" : "Undo", { verb, past, steps, success, isUndo: !isUndo, onSuccess: onUndone, onUndone: onSuccess });
 }

@@ -48,7 +48,6 @@ export interface Live<T> {
   knownLeader: Signal<boolean>;
   lastContact: Signal<number>;
   /** See `Answer`. */
-  partial: Signal<boolean>;
   next: Signal<string>;
   warnings: Signal<string[]>;
   refresh: () => void;
@@ -76,11 +75,11 @@ class Watch<T> implements Live<T> {
   at = signal(0);
   knownLeader = signal(true);
   lastContact = signal(0);
-  partial = signal(false);
   next = signal("");
   warnings = signal<string[]>([]);
   users = 0;
   private index = 0;
+  private partial = false;
   private readonly secret = token.peek();
   private abort: AbortController | null = null;
   private wake: (() => void) | null = null;
@@ -124,7 +123,6 @@ class Watch<T> implements Live<T> {
       this.data.value = undefined;
       this.error.value = null;
       this.status.value = this.at.value = 0;
-      this.partial.value = false;
       this.next.value = "";
       this.warnings.value = [];
       this.noteFailure(null);
@@ -207,7 +205,7 @@ class Watch<T> implements Live<T> {
     const { merge, cursorOf } = this.options;
     batch(() => {
       // Other permissions bring changes at the same index.
-      if (changed || !blocking || cursorOf || answer.status !== this.status.peek() || answer.partial !== this.partial.peek()) {
+      if (changed || !blocking || cursorOf || answer.status !== this.status.peek() || answer.partial !== this.partial) {
         this.data.value = answer.status === 404 ? undefined : merge ? merge(this.data.peek(), answer.data as never) : answer.data;
         this.next.value = answer.next;
         this.warnings.value = answer.warnings;
@@ -215,7 +213,7 @@ class Watch<T> implements Live<T> {
       this.noteFailure(null);
       this.error.value = null;
       this.status.value = answer.status;
-      this.partial.value = answer.partial;
+      this.partial = answer.partial;
       this.at.value = Date.now();
       this.knownLeader.value = answer.knownLeader;
       this.lastContact.value = answer.lastContact;
@@ -291,7 +289,6 @@ const nothing: Live<never> = {
   at: signal(0),
   knownLeader: signal(true),
   lastContact: signal(0),
-  partial: signal(false),
   next: signal(""),
   warnings: signal([]),
   refresh: () => undefined,

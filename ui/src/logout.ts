@@ -25,10 +25,9 @@ let seen = load(local, LAST_LOGOUT);
 export const leavesKeptToken = (): boolean => isApart() && load(local, TOKEN) !== "" && !isTokenKept();
 
 export function logOut(): void {
-  if (!leavesKeptToken()) {
-    endInOtherTabs(tokensInUse());
-    save(local, TOKEN, "");
-  }
+  if (leavesKeptToken()) return endInThisTab({ token: "", message: "Logged out of this tab only. The browser still keeps a token, with which other tabs and new ones are logged in." });
+  endInOtherTabs(tokensInUse());
+  save(local, TOKEN, "");
   endInThisTab(LOGGED_OUT);
 }
 

@@ -1,6 +1,5 @@
 // Dead servers that the catalog has dropped. Their services went with them, so no check says that those are down.
 import { useMemo } from "preact/hooks";
-import type { Coverage } from "./coverage";
 import { type CatalogNode, GOSSIP, type NodeRow, SERVERS, isUnreachable, nodeOf } from "./health";
 import { ALIVE, FAILED, LEFT_OR_REMOVED, REMOVED, fatePhrase, isServer, lacksServers, useFates, useMembers } from "./members";
 
@@ -8,13 +7,10 @@ export interface LostServer {
   name: string;
   /** As "has failed, and was removed". */
   phrase: string;
+  /** False if it may have left on purpose. */
+  isDead: boolean;
   /** With the instances that this tab last saw on it; undefined if it saw none, or if the server may have left on purpose. */
   node?: CatalogNode;
-}
-
-export interface Losses {
-  servers: LostServer[];
-  coverage: Coverage;
 }
 
 const NONE: CatalogNode[] = [];
@@ -22,26 +18,24 @@ const NONE: CatalogNode[] = [];
 /**
  * A server is lost until it is in the catalog again, is forced to leave, or is forgotten by gossip.
  *
- * `registered`: the nodes of the catalog. `departed`: the servers that this tab has seen vanish from there.
+ * `registered`: the nodes of the catalog. `departed`: the nodes that this tab has seen vanish from there.
  */
-export function useLosses(registered: NodeRow[] | undefined, departed = NONE): Losses {
-  const live = useMembers();
-  const members = live.data.value;
+export function useLosses(registered: NodeRow[] | undefined, departed = NONE): LostServer[] {
+  const members = useMembers().data.value;
   const missing = useMemo(
     () => (members ?? []).filter((member) => isServer(member) && registered?.every(({ Node, ID }) => ID !== member.Tags.id && Node.toLowerCase() !== member.Name.toLowerCase())),
     [members, registered],
   );
   const fateOf = useFates(missing);
-  const servers = missing.flatMap((member) => {
+  return missing.flatMap((member) => {
     const last = departed.find(({ Node }) => Node === member.Name);
     const seenFailing = last !== undefined && isUnreachable(last.checks);
     const fate = fateOf(member) || LEFT_OR_REMOVED;
     // Members are polled, so one that is still listed as alive may have died since.
     const isDead = member.Status === FAILED || fate === REMOVED || (seenFailing && (member.Status === ALIVE || fate === LEFT_OR_REMOVED));
     if (!isDead && !(fate === LEFT_OR_REMOVED && lacksServers(members ?? []))) return [];
-    return { name: member.Name, phrase: fatePhrase(isDead ? REMOVED : fate), node: last && isDead ? asLost(last) : undefined };
+    return { name: member.Name, phrase: fatePhrase(isDead ? REMOVED : fate), isDead, node: last && isDead ? asLost(last) : undefined };
   });
-  return { servers, coverage: servers.length > 0 ? "lost" : live.at.value > 0 ? "complete" : "unchecked" };
 }
 
 const lostNodes = new WeakMap<CatalogNode, CatalogNode | undefined>();

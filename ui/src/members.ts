@@ -180,6 +180,7 @@ export const isServer = (member: Member): boolean => member.Tags.role === "consu
 export interface ServerHealth {
   ID: string;
   Name: string;
+  SerfStatus: string;
   LastContact: string;
   LastTerm: number;
   Leader: boolean;
@@ -188,6 +189,12 @@ export interface ServerHealth {
   Problems?: { Reason: string; Since: string }[];
   /** Only of a server that runs out of disk, memory or quota. It may be healthy. */
   Warnings?: { Kind: string; Reason: string }[];
+}
+
+/** The members, with the servers among them that the token may not see, as far as autopilot describes those. */
+export function withHiddenServers(members: Member[], judged: ServerHealth[]): Member[] {
+  const hidden = judged.filter(({ ID, Name }) => !members.some((member) => member.Tags.id === ID || member.Name === Name));
+  return [...members, ...hidden.map(({ ID, Name, SerfStatus }) => ({ Name, Addr: "", Port: 0, Tags: { role: "consul", id: ID, pyconsul: "–" }, Status: WORDS.indexOf(SerfStatus) }))];
 }
 
 /** `Time`: of the newest backup. If none was `Saved`, when a snapshot agent first registered. */

@@ -3,7 +3,7 @@ import { computed, effect, signal } from "@preact/signals";
 import { type Answer, HttpError, call, lastRefusalAt, partly } from "./api";
 import { NETWORK_KEYS, prefixInUse } from "./docker-prefix";
 import type { Route } from "./paths";
-import { isElsewhere, location_ } from "./router";
+import { isElsewhere, location_, visit } from "./router";
 import { token } from "./settings";
 
 type Access = "unknown" | "off" | "on" | "closed";
@@ -17,7 +17,10 @@ export const access = signal<Access>(told);
 /** The agent does not know the token that the web UI uses, so it refuses everything. */
 export const tokenUnknown = signal(false);
 
-/** A permission, as in "key:read", and on what. */
+/** False with Consul's servers and older ones, which answer a question about a prefix for that one name. */
+export const answersForPrefixes = signal(false);
+
+/** A permission, as in "key:read", and on what. "read-prefix" asks about all names that begin so. */
 export type Permission = [string, string?];
 
 const RETRY_MS = 2000;
@@ -73,13 +76,18 @@ function record(questions: string[], answerTo: (question: string, at: number) =>
   if (changed.length > 0) answers.value = new Map([...answers.peek(), ...changed]);
 }
 
+interface Decision {
+  Allow: boolean;
+  Prefix?: boolean;
+}
+
 /** Policies can be limited to datacenters, so the one that is shown decides. If it cannot tell, the agent's own does. */
-async function authorize(questions: string[]): Promise<Answer<{ Allow: boolean }[]>> {
+async function authorize(questions: string[]): Promise<Answer<Decision[]>> {
   const body = JSON.stringify(questions.map((question) => {
     const [, resource, level, segment] = question.match(/^(.*?):(\S+) (.*)$/s) as string[];
-    return { Resource: resource, Access: level, Segment: segment };
+    return { Resource: resource, Segment: segment, ...(level === "read-prefix" ? { Access: "read", Prefix: true } : { Access: level }) };
   }));
-  const there = isElsewhere && await call<{ Allow: boolean }[]>("POST", "internal/acl/authorize", { body, accept: [...UNANSWERED, 400, 500] });
+  const there = isElsewhere && await call<Decision[]>("POST", "internal/acl/authorize", { body, accept: [...UNANSWERED, 400, 500] });
   return there && there.status === 200 ? there : call("POST", "internal/acl/authorize", { body, accept: UNANSWERED, local: true });
 }
 
@@ -95,6 +103,7 @@ async function ask(): Promise<void> {
     if (token.peek() !== current) return;
     if (status === 200) {
       access.value = "on";
+      if (data.some(({ Prefix }) => Prefix)) answersForPrefixes.value = true;
       record(questions, (_, at) => data[at].Allow);
       tokenUnknown.value = false;
     } else if (status === 403) {
@@ -108,7 +117,10 @@ async function ask(): Promise<void> {
     // A banner says that the agent is gone.
     if (!(error instanceof HttpError)) setTimeout(() => token.peek() === current && queue(questions), RETRY_MS);
     // The agent cannot tell now. Until it can, pages try what it has not refused before.
-    else record(questions, (question) => answers.peek().get(question) ?? true);
+    else {
+      answersForPrefixes.value = false;
+      record(questions, (question) => answers.peek().get(question) ?? true);
+    }
   }
 }
 
@@ -146,7 +158,7 @@ export function startPermissions(): void {
   let last = token.peek();
   effect(() => {
     const current = token.value;
-    void location_.value.route;
+    void visit.value;
     partly.value = false;
     if (current !== last) {
       asked.clear();

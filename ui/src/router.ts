@@ -1,5 +1,6 @@
 // The address bar as state: the current route, moving to another, and what asks before the page is left.
 import { signal } from "@preact/signals";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { onceThere } from "./later";
 import { findRoute, type Route } from "./paths";
 
@@ -33,6 +34,12 @@ let position = 0;
 /** Returns a question to ask before leaving, or "" when nothing would be lost. */
 let guard: (() => string) | null = null;
 export const leaving = signal<Leaving | null>(null);
+/** Counts the pages that were shown. A page that the user comes back to is a new one. */
+export const visit = signal(0);
+/** Counts the times that the user has decided to leave a page, which may stay on the screen until the next one has loaded. */
+export const departures = signal(0);
+/** How many writes have been sent and are not answered yet. */
+export const unanswered = signal(0);
 export const location_ = signal<Location>(read());
 /**
  * The datacenter that is shown until the next load: another datacenter is loaded as a page of its own, so that nothing that
@@ -64,33 +71,52 @@ export function href(path: string): string {
   return contentPath + path;
 }
 
-export function setGuard(ask: (() => string) | null): void {
-  guard = ask;
+/** While its component is there, `ask` gives the question before the page is left; null: nothing would be lost. */
+export function useGuard(ask: (() => string) | null): void {
+  const latest = useRef(ask);
+  latest.current = ask;
+  useLayoutEffect(() => {
+    if (!ask) return undefined;
+    const own = (guard = () => latest.current?.() ?? "");
+    return () => {
+      if (guard === own) guard = null;
+    };
+  }, [ask !== null, location_.value]);
+}
+
+function questionNow(): string {
+  const question = guard?.() ?? "";
+  return question && unanswered.peek() > 0 ? "Your change has been sent, and leaving does not take it back. A message will say whether it was stored." : question;
+}
+
+function askToLeave(question: string, move: () => void): void {
+  const go = () => {
+    departures.value++;
+    move();
+  };
+  leaving.value = { question, go };
 }
 
 /** Shows another path (below the content path); asks first when something would be lost. */
 export function go(path: string, replace = false): void {
-  const move = () => {
-    guard = null;
-    if ((datacenterOf(findRoute(path.split("?")[0], new URLSearchParams(), "").route) ?? datacenter) !== datacenter) {
-      window.location.assign(href(path));
-      return;
-    }
-    if (replace) history.replaceState({ at: position } satisfies Saved, "", href(path));
-    else {
-      saveScroll();
-      position++;
-      history.pushState({ at: position } satisfies Saved, "", href(path));
-    }
-    arrive(0, !replace);
-  };
-  asked(move);
+  const question = questionNow();
+  if (question) askToLeave(question, () => goUnasked(path, replace));
+  else goUnasked(path, replace);
 }
 
-function asked(move: () => void): void {
-  const question = guard?.() ?? "";
-  if (question) leaving.value = { question, go: move };
-  else move();
+export function goUnasked(path: string, replace: boolean): void {
+  guard = null;
+  if ((datacenterOf(findRoute(path.split("?")[0], new URLSearchParams(), "").route) ?? datacenter) !== datacenter) {
+    window.location.assign(href(path));
+    return;
+  }
+  if (replace) history.replaceState({ at: position } satisfies Saved, "", href(path));
+  else {
+    saveScroll();
+    position++;
+    history.pushState({ at: position } satisfies Saved, "", href(path));
+  }
+  arrive(0, !replace);
 }
 
 /** Whether the user agrees to lose what the question names, by default what leaving the page would lose. */
@@ -138,7 +164,9 @@ function saveScroll(): void {
 }
 
 function arrive(scroll: number, focus: boolean): void {
-  location_.value = read();
+  const next = read();
+  if (next.path !== location_.peek().path) visit.value++;
+  location_.value = next;
   // Lists fill up after the page is drawn: the position can be restored once the page is long enough.
   requestAnimationFrame(() => onceThere(() => {
     window.scrollTo(0, scroll);
@@ -166,7 +194,7 @@ export function startRouter(): void {
   if (state?.scroll) arrive(state.scroll, false);
   window.addEventListener("popstate", (event) => {
     const saved = event.state as Saved | null;
-    const question = guard?.() ?? "";
+    const question = questionNow();
     if (question) {
       const back = (saved?.at ?? 0) < position ? 1 : -1;
       const quiet = guard;
@@ -176,7 +204,7 @@ export function startRouter(): void {
         "popstate",
         () => {
           guard = quiet;
-          leaving.value = { question, go: () => { guard = null; history.go(-back); } };
+          askToLeave(question, () => { guard = null; history.go(-back); });
         },
         { once: true },
       );
@@ -188,6 +216,7 @@ export function startRouter(): void {
   });
   window.addEventListener("beforeunload", (event) => {
     saveScroll();
+    departures.value++;
     if (guard?.()) event.preventDefault();
   });
   document.addEventListener("click", (event) => {

@@ -122,19 +122,27 @@ export function mistakesIn(text: string): Mistake[] {
   }
 }
 
-/** The level that the rules give on `acl` itself, as "write"; "" if they give none, or cannot be read. */
-export function aclLevel(text: string): string {
+/**
+ * The level that the rules give on `acl` itself, as "write"; "" if they give none, and null if they cannot be read.
+ * As on the servers, a level with capital letters may deny, but grants nothing.
+ */
+export function aclLevel(text: string): string | null {
   let given: [string, unknown][];
+  const decoded = ({ kind, value }: Token) => (kind === "text" ? (JSON.parse(`"${value}"`) as string) : value);
   try {
     given = text.trimStart().startsWith("{")
       ? Object.entries(JSON.parse(text) as object)
-      : new Parser(tokens(text)).items().map(({ keys, value }) => [keys[0].value, (value as Token).value]);
+      : new Parser(tokens(text)).items().map(({ keys, value }) => [decoded(keys[0]), Array.isArray(value) ? "" : decoded(value)]);
   } catch (error) {
-    if (error instanceof SyntaxMistake || error instanceof SyntaxError) return "";
+    if (error instanceof SyntaxMistake || error instanceof SyntaxError) return null;
     throw error;
   }
-  return String(given.filter(([name]) => name.toLowerCase() === "acl").pop()?.[1] ?? "").toLowerCase();
+  const level = String([...new Map(given)].findLast(([name]) => name.toLowerCase() === "acl")?.[1] ?? "");
+  return level.toLowerCase() === "deny" ? "deny" : LEVELS.includes(level) ? level : "";
 }
+
+/** As "Line 3". */
+export const lineOf = (text: string, { from }: Mistake): string => `Line ${text.slice(0, from).split("\n").length}`;
 
 const mistake = ({ from, to }: Token, text: string): Mistake[] => [{ from, to, text }];
 

@@ -1,6 +1,6 @@
 // Networks that Docker engines share by pyconsul's plugin, as it stores them (docs/design/docker.md).
 import { asText, fromBase64 } from "./bytes";
-import { type Coverage, coverageOf } from "./coverage";
+import { keysBelow, seesAll } from "./coverage";
 import { SHARED, useThere } from "./docker";
 import { joinWords, shellWord } from "./format";
 import { type RawEntry, keyUrl } from "./kv";
@@ -48,16 +48,17 @@ export interface Shared {
   endpoints: SharedEndpoint[];
   hosts: SharedHost[];
   problems: string[];
-  coverage: Coverage;
   /** Some keys hold something else than they should, and were skipped. */
   damaged: boolean;
 }
+
+export const SHARED_KEYS = keysBelow(SHARED);
 
 /** null while there are none, and undefined until that is known. */
 export function useSharedNetworks(): Shared | null | undefined {
   const { there, error } = useThere(SHARED);
   const live = useLive<RawEntry[]>(there ? keyUrl(SHARED) : null, { every: POLL_MS, query: { recurse: "" } });
-  if (live.data.value) return decodeShared(live.data.value, coverageOf(live));
+  if (live.data.value) return decodeShared(live.data.value, seesAll(SHARED_KEYS) === true);
   return there === false || live.at.value > 0 || error || live.error.value ? null : undefined;
 }
 
@@ -95,7 +96,7 @@ function hostOf({ address, reaches, broken_paths }: Fields): Pick<SharedHost, "a
   return { address: text(address), reaches: typed(reaches, LIST).map(text), brokenPaths: typed(broken_paths, LIST).map((path) => text(typed(path, OBJECT).address)) };
 }
 
-function decodeShared(entries: RawEntry[], coverage: Coverage): Shared {
+function decodeShared(entries: RawEntry[], complete: boolean): Shared {
   const byKey = new Map(entries.map((entry) => [entry.Key, entry]));
   const skipped: string[] = [];
   const read = <T>(key: string, decode: (fields: Fields) => T): T | undefined => {
@@ -120,9 +121,9 @@ function decodeShared(entries: RawEntry[], coverage: Coverage): Shared {
   const registered = records.filter(({ hasSession }) => hasSession);
   const isReached = (name: string, address: string): boolean => registered.some(({ reaches }) => reaches.includes(name)) && !registered.some((other) => other.address === address);
   const damaged = skipped.length > 0;
-  const otherwise = coverage === "complete" && !damaged ? false : undefined;
+  const otherwise = complete && !damaged ? false : undefined;
   const hosts = records.map((host): SharedHost => ({ ...host, alive: host.hasSession || isReached(host.name, host.address) || otherwise }));
-  return { networks, endpoints, hosts, problems: [...skipped, ...problemsBetween(hosts)], coverage, damaged };
+  return { networks, endpoints, hosts, problems: [...skipped, ...problemsBetween(hosts)], damaged };
 }
 
 function problemsBetween(hosts: SharedHost[]): string[] {

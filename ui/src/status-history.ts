@@ -1,6 +1,6 @@
 // What the servers know beyond the catalog: the effect of failing checks on services, and when checks changed.
 import { formatWhen } from "./format";
-import type { CheckRow } from "./health";
+import type { Catalog, CatalogService, CheckRow } from "./health";
 import { type Live, useLive } from "./live";
 
 export interface Effect {
@@ -38,6 +38,19 @@ let instanceCount = 0;
 export function useSummary(instances: number): Live<Summary> {
   instanceCount = instances;
   return useLive<Summary>("internal/ui/health-summary", { every: POLL_MS, restMs: ({ Checks }) => Math.max(Checks.length, instanceCount * INSTANCE_REST_MS) });
+}
+
+/** The servers' summary with the instances of lost servers, which only this tab still knows. */
+export function withLostInstances(summary: Summary, catalog: Catalog): Summary {
+  const hit = catalog.nodes.some(({ lost }) => lost) ? [...catalog.services.values()].filter(({ instances }) => instances.some(({ node }) => node.lost)) : [];
+  const others = summary.Services.filter(({ Name }) => !hit.some(({ name }) => name.toLowerCase() === Name.toLowerCase()));
+  const rank = ({ Passing, Critical }: Effect) => (Passing ? 2 : 0) + (Critical ? 0 : 1);
+  return { ...summary, Services: [...hit.map(effectOn), ...others].sort((a, b) => rank(a) - rank(b)) };
+}
+
+function effectOn({ name, instances }: CatalogService): Effect {
+  const [Critical, Warning, Maintenance] = ["critical", "warning", "maintenance"].map((state) => instances.filter((each) => each.state === state).length);
+  return { Name: name, Instances: instances.length, Passing: instances.length - Critical - Warning - Maintenance, Critical, Warning, Maintenance, Since: null };
 }
 
 export function useCheckHistory(node: string): CheckTimes[] | undefined {

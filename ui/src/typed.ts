@@ -1,12 +1,12 @@
 // What was typed into the forms of the current page. It belongs to the address and not to a component, because a page is
 // drawn anew when its token is refused, and loaded anew when that is replaced.
-import { computed, signal } from "@preact/signals";
-import { location_ } from "./router";
+import { signal } from "@preact/signals";
+import { visit } from "./router";
 import { handover, token } from "./settings";
 
 /** By the field's name. `structuredClone` must be able to copy the values. */
 export const typedFields = new Map<string, unknown>();
-computed(() => location_.value.path).subscribe(() => typedFields.clear());
+visit.subscribe(() => typedFields.clear());
 handover?.typed?.forEach((value, name) => typedFields.set(name, value));
 const edits = signal(0);
 
@@ -19,9 +19,9 @@ window.addEventListener("beforeunload", (event) => awaitsLogin() && event.preven
 export function useTyped<T>(name: string, initial: T): [T, (value: T) => void] {
   void edits.value;
   if (!typedFields.has(name)) typedFields.set(name, initial);
-  const { path } = location_.peek();
+  const page = visit.peek();
   const set = (value: T) => {
-    if (location_.peek().path !== path) return; // a late answer must not fill the form of another page
+    if (visit.peek() !== page) return; // a late answer must not fill the form of another page
     typedFields.set(name, value);
     edits.value++;
   };

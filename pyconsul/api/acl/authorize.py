@@ -10,7 +10,7 @@ from pyconsul.api.endpoint import Route
 from pyconsul.api.guards import by_handler
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec import json
-from pyconsul.codec.fields import TEXT, Field, Reader, a_list
+from pyconsul.codec.fields import FLAG, TEXT, Field, Reader, a_list
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Response, json_response
@@ -23,7 +23,12 @@ _ACCESS["key"] = ("read", "list", "write", "write-prefix")
 _PERMISSIONS = {"write-prefix": "key_prefix:write", "write-any": "any_intention:write"}
 """The internal permission for each access level that applies to many keys or intentions at once."""
 
-_REQUEST = (Field("Resource", "resource", TEXT), Field("Segment", "segment", TEXT), Field("Access", "access", TEXT))
+_REQUEST = (
+    Field("Resource", "resource", TEXT),
+    Field("Segment", "segment", TEXT),
+    Field("Access", "access", TEXT),
+    Field("Prefix", "prefix", FLAG),
+)
 
 
 class AuthorizeBody(Body):
@@ -57,8 +62,13 @@ def authorize(call: Call) -> Response:
         if level.lower() not in _ACCESS[kind]:
             raise CallerError(f"Invalid access level for {kind} resource: {level}")
         permission = _PERMISSIONS.get(level.lower(), f"{kind}:{level.lower()}")
-        named = {"Segment": segment} if segment else {}
-        answers.append({"Resource": kind, **named, "Access": level, "Allow": rules.as_written(permission, segment)})
+        asked = {"Resource": kind, **({"Segment": segment} if segment else {}), "Access": level}
+        if not request.get("prefix"):
+            answers.append({**asked, "Allow": rules.as_written(permission, segment)})
+        elif kind in UNNAMED or level.lower() in _PERMISSIONS:
+            raise CallerError(f"Prefix does not apply to {kind}:{level}: leave it out")
+        else:
+            answers.append({**asked, "Prefix": True, "Allow": rules.allows_prefix(permission, segment)})
     return json_response(answers)
 
 

@@ -118,6 +118,27 @@ async def test_intention_write_any_needs_intention_write_on_some_service(
         assert (await agent.ask("POST", "/v1/internal/acl/authorize", asked, token=secret))[0]["Allow"] == expected
 
 
+@pytest.mark.parametrize("resource", ["key", "node", "service", "session", "event"])
+async def test_a_question_about_a_prefix_counts_the_rules_that_deny_a_part_of_it(agent, resource):
+    rules = f'{resource}_prefix "" {{ policy = "read" }} {resource} "a/secret" {{ policy = "deny" }}'
+    await agent.ask("PUT", "/v1/acl/policy", {"Name": "some", "Rules": rules}, token=MANAGEMENT)
+    token = await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "some"}]}, token=MANAGEMENT)
+    asked = [{"Resource": resource, "Segment": name, "Access": "read", "Prefix": True} for name in ("", "a/", "b")]
+    for secret, expected in ((token["SecretID"], [False, False, True]), (MANAGEMENT, [True] * 3)):
+        answers = await agent.ask("POST", "/v1/internal/acl/authorize", asked, token=secret)
+        assert [(each["Prefix"], each["Allow"]) for each in answers] == [(True, each) for each in expected]
+
+
+@pytest.mark.parametrize(("resource", "access"), [("operator", "read"), ("key", "write-prefix")])
+async def test_a_question_about_a_prefix_is_refused_where_names_have_none(agent, resource, access):
+    asked = json.dumps([{"Resource": resource, "Access": access, "Prefix": True}]).encode()
+    response = await agent.fetch("POST", "/v1/internal/acl/authorize", asked, token=MANAGEMENT)
+    assert (response.status, response.body) == (
+        400,
+        f"Prefix does not apply to {resource}:{access}: leave it out".encode(),
+    )
+
+
 async def test_service_and_node_identities_grant_write_only_on_their_own_names_and_datacenters(
     agent: MemoryAgent,
 ) -> None:

@@ -1,7 +1,7 @@
 // Auth methods and their binding rules, to look at: commands change them.
 import type { ComponentChildren, JSX } from "preact";
 import { type AuthMethod, type BindingRule, templateText } from "../acl";
-import { coverageOf } from "../coverage";
+import { ACLS } from "../coverage";
 import { formatDuration, formatNanos } from "../format";
 import { useLive } from "../live";
 import { paths } from "../paths";
@@ -59,7 +59,7 @@ function BindingRules({ method }: { method: string }): JSX.Element {
   const live = useLive<BindingRule[]>("acl/binding-rules", { query: { authmethod: method }, permission: ["acl:read"] });
   const rules = live.data.value;
   if (!rules) return <Waiting what="the binding rules" error={live.error.value} />;
-  if (rules.length === 0) return <None title="There are no binding rules, so every login is refused" what="binding rules" coverage={coverageOf(live)} />;
+  if (rules.length === 0) return <None title="There are no binding rules, so every login is refused" what="binding rules" of={ACLS} />;
   return <DataTable label="Binding rules" columns={RULE_COLUMNS} rows={rules} rowKey={({ ID }) => ID} />;
 }
 

@@ -1,13 +1,12 @@
 // What the forms of tokens, policies and roles share: saving, deleting, and asking before something is lost.
 import type { ComponentChildren, JSX } from "preact";
-import { useLayoutEffect } from "preact/hooks";
 import { type Policy, type Token, linkNames, readAgain, remove, save, tokenName } from "../acl";
-import { ActionForm } from "../action";
+import { ActionForm, NextPage } from "../action";
 import { checkAdministratorRemains } from "../administrators";
 import { outdated } from "../failures";
 import { type AclKind, NEW, paths } from "../paths";
 import { mayWrite } from "../permissions";
-import { go, setGuard } from "../router";
+import { useGuard } from "../router";
 import { Confirm, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
@@ -44,6 +43,8 @@ export const useEdit = <T,>() => useTyped<Edit<T> | null>("acl", null);
 
 const idOf = (record: object): string => ("AccessorID" in record ? record.AccessorID : (record as { ID: string }).ID) as string;
 
+const isEqual = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b);
+
 /** An edit outlives a change of the login, and the next one may have no right to a token's secret. */
 const withoutSecret = <T,>(record: T): T => ({ ...record, SecretID: "" });
 
@@ -51,28 +52,26 @@ export function Form<T extends object>({ dc, id, record, gone, onSaved, kind, re
   const [edit, setEdit] = useEdit<T>();
   const [deleting, askToDelete] = useSubject<T>();
   const changed = edit !== null;
-  useLayoutEffect(() => {
-    setGuard(changed ? () => "The changes are not saved." : null);
-    return () => setGuard(null);
-  }, [changed]);
+  useGuard(changed ? () => "The changes are not saved." : null);
   // All fields are sent, so those that were not edited here are taken from the newest version.
   let current = record;
-  const check = async () => {
+  const sent = () => fields({ ...current, ...edit?.changes });
+  const check = async (): Promise<void> => {
     if (!edit || id === NEW) return;
+    const after = sent();
+    await checkAdministratorRemains({ kind, id, after });
     current = await readAgain<T>(kind, id);
-    const conflicts = (Object.keys(edit.changes) as (keyof T & string)[]).filter((field) => JSON.stringify(current[field]) !== JSON.stringify(edit.base[field]));
-    if (conflicts.length === 0) return checkAdministratorRemains({ kind, id, after: fields({ ...current, ...edit.changes }) });
+    const conflicts = (Object.keys(edit.changes) as (keyof T & string)[]).filter((field) => !isEqual(current[field], edit.base[field]));
+    if (conflicts.length === 0) return isEqual(sent(), after) ? undefined : check();
     setEdit({ ...edit, base: withoutSecret(current), conflicts });
     throw new Error("Somebody else has changed the same fields meanwhile. Press Save again to store yours instead.");
   };
   const store = async () => {
-    const { data: saved, warnings } = await save<T>(kind, id, fields({ ...current, ...edit?.changes }));
-    setGuard(null);
+    const { data: saved, warnings } = await save<T>(kind, id, sent());
     setEdit(null);
     toast(id === NEW ? "Created" : "Saved");
     for (const warning of warnings) toast(warning, "warn");
-    if (id === NEW) go(paths.acls(dc, kind, idOf(saved)), true);
-    else onSaved(saved);
+    return id === NEW ? new NextPage(paths.acls(dc, kind, idOf(saved)), true) : onSaved(saved);
   };
   return (
     <>
@@ -98,16 +97,16 @@ function DeleteDialog<T extends object>({ subject, dc, kind, id, fields }: Pick<
   const record = subject.shown as Token & Policy;
   const name = kind === "tokens" ? tokenName(record) : record.Name;
   const check = async (shown: T) => {
+    await checkAdministratorRemains({ kind, id, after: null });
     const now = await readAgain<T>(kind, id);
-    if (JSON.stringify(fields(now)) === JSON.stringify(fields(shown))) return checkAdministratorRemains({ kind, id, after: null });
+    if (isEqual(fields(now), fields(shown))) return;
     subject.show(now);
     throw outdated("somebody else changed it");
   };
   const confirm = async () => {
     await remove(kind, id);
-    setGuard(null);
     toast(`Deleted ${name}`);
-    go(paths.acls(dc, kind));
+    return new NextPage(paths.acls(dc, kind));
   };
   return (
     <Confirm subject={subject} title={`Delete ${name}?`} confirm="Delete" danger writes check={check} onConfirm={confirm}>

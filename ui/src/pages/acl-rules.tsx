@@ -2,9 +2,10 @@
 import type { JSX } from "preact";
 import { useMemo, useRef } from "preact/hooks";
 import { CodeField } from "../code-field";
-import { type Mistake, mistakesIn } from "../rules";
+import { type Mistake, lineOf, mistakesIn } from "../rules";
 
 const EXAMPLES: [string, string][] = [
+  ["Read keys below a folder", 'key_prefix "folder/" {\n  policy = "read"\n}\n'],
   ["Write keys below a folder", 'key_prefix "folder/" {\n  policy = "write"\n}\n'],
   ["Register a service", 'service "name" {\n  policy = "write"\n}\n'],
   ["Find all services", 'service_prefix "" {\n  policy = "read"\n}\nnode_prefix "" {\n  policy = "read"\n}\n'],
@@ -36,7 +37,7 @@ export function RulesField({ value, onChange, readOnly }: { value: string; onCha
       <ul id="rules-mistakes" class="plain-list" role="status">
         {mistakes.map((mistake) => (
           <li key={mistake.from} class="problem">
-            <button type="button" class="button small" onClick={() => show(mistake)}>Line {value.slice(0, mistake.from).split("\n").length}</button> {mistake.text}
+            <button type="button" class="button small" onClick={() => show(mistake)}>{lineOf(value, mistake)}</button> {mistake.text}
           </li>
         ))}
       </ul>

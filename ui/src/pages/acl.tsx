@@ -1,6 +1,7 @@
 // Access control: lists of tokens, policies, roles and auth methods, and the way to each of them.
 import type { JSX } from "preact";
 import { type AuthMethod, type Policy, type Role, type Token, isBuiltIn, isMissing, limitText, linkNames, tokenName } from "../acl";
+import { ACLS } from "../coverage";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { matcher } from "../filter";
 import { formatDate, plural, shorten } from "../format";
@@ -78,12 +79,11 @@ function List<T extends Row>({ rows, columns, what, text, locality }: ListProps<
   const match = matcher(location_.value.query.get("filter") ?? "");
   const shown = rows.filter((row) => (!locality || passes("kind", locality(row))) && match({ text: searchText({ All: text(row) }) }));
   const facets = locality && [{ name: "kind", title: "Locality", values: ["global", "local"], present: rows.map(locality) }];
-  // With acl:read, a token sees all; without, the list is refused.
-  if (rows.length === 0) return <None title={`There are no ${what} yet`} what={what} coverage="complete" />;
+  if (rows.length === 0) return <None title={`There are no ${what} yet`} what={what} of={ACLS} />;
   return (
     <>
       <ListTools label={`Filter ${what}`} shown={shown.length} total={rows.length} facets={facets} />
-      {shown.length === 0 ? <NothingFound what={what} /> : <DataTable label={what} columns={columns} rows={shown} rowKey={(row) => ("AccessorID" in row ? row.AccessorID : row.Name)} defaultSort="name:asc" />}
+      {shown.length === 0 ? <NothingFound what={what} of={ACLS} /> : <DataTable label={what} columns={columns} rows={shown} rowKey={(row) => ("AccessorID" in row ? row.AccessorID : row.Name)} defaultSort="name:asc" />}
     </>
   );
 }

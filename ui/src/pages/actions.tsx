@@ -1,19 +1,20 @@
 // The buttons of an instance and of a node, and their confirmations.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
+import { NextPage } from "../action";
 import {
   type Target, agentOf, deregister, deregisterCommand, forceLeave, forceLeaveCommand, hasLiveAgent, hasMaintenance, lifeOf,
-  maintenanceCommand, readAgain, readMemberStatus, setMaintenance,
+  maintenanceCommand, maintenanceOf, readAgain, readMemberStatus, setMaintenance,
 } from "../actions";
 import { outdated } from "../failures";
-import { SERVERS, type ServiceRow } from "../health";
+import { SERVERS, type ServiceRow, reasonOf } from "../health";
 import { type Member, isServer, statusWord } from "../members";
 import { paths } from "../paths";
 import { type Permission, access, may } from "../permissions";
-import { datacenter, go, isElsewhere } from "../router";
+import { datacenter, isElsewhere } from "../router";
 import { Confirm, Dialog, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
-import { Button, Command, Notice } from "../ui";
+import { Button, Command, Facts, Notice } from "../ui";
 
 type Instance = Target & { service: ServiceRow };
 
@@ -126,7 +127,8 @@ function MaintenanceDialog({ subject }: { subject: Subject<Target> }): JSX.Eleme
   const [reason, setReason] = useState("");
   const { node, service, checks } = target;
   const name = service?.ID ?? node;
-  const enable = !hasMaintenance(target);
+  const running = maintenanceOf(target);
+  const enable = !running;
   const verb = enable ? "Start maintenance" : "End maintenance";
   const title = `${verb} of ${name}`;
   const agent = agentOf(target);
@@ -138,7 +140,7 @@ function MaintenanceDialog({ subject }: { subject: Subject<Target> }): JSX.Eleme
       </Instruction>
     );
   }
-  const body = enable ? (
+  const body = !running ? (
     <>
       <p>This takes <Described target={target} /> out of DNS and out of queries for healthy instances, until maintenance is ended. No process is stopped.</p>
       <label class="field"><span>Reason (optional)</span><input value={reason} onInput={(event) => setReason(event.currentTarget.value)} autocomplete="off" /></label>
@@ -146,6 +148,7 @@ function MaintenanceDialog({ subject }: { subject: Subject<Target> }): JSX.Eleme
   ) : (
     <>
       <p>This puts <Described target={target} /> back into use, as far as the other checks pass.</p>
+      <Facts facts={[["Reason of the maintenance", reasonOf(running)]]} />
       {service && hasMaintenance({ node, checks }) && <Notice title={`The node ${node} is in maintenance too, so the instance stays out of use.`} />}
     </>
   );
@@ -153,7 +156,9 @@ function MaintenanceDialog({ subject }: { subject: Subject<Target> }): JSX.Eleme
     return <RunOnNode title={title} onClose={onClose} target={target} command={maintenanceCommand(target, enable, reason.trim())}>{body}</RunOnNode>;
   }
   const check = async () => {
-    if (hasMaintenance(await stillThere(target)) === enable) throw changed(`somebody else ${enable ? "started" : "ended"} the maintenance of ${name}`);
+    const now = maintenanceOf(await stillThere(target));
+    if (now?.CreateIndex === running?.CreateIndex && now?.Notes === running?.Notes) return;
+    throw changed(`somebody else ${!now ? "ended the" : enable ? "started the" : "started another"} maintenance of ${name}`);
   };
   const run = async () => {
     await setMaintenance(target, enable, reason.trim());
@@ -185,7 +190,7 @@ function DeregisterDialog({ subject, permission }: { subject: Subject<Instance>;
   const run = async () => {
     await deregister(target, service.ID);
     toast(`Deregistered ${service.ID} from ${node}`);
-    go(paths.service(datacenter, service.Service));
+    return new NextPage(paths.service(datacenter, service.Service));
   };
   return <Confirm subject={subject} title={title} confirm="Deregister" danger writes={permission} check={check} onConfirm={run}>{body}</Confirm>;
 }
@@ -227,7 +232,7 @@ function ForceLeaveDialog({ subject }: { subject: Subject<Member> }): JSX.Elemen
   const run = async () => {
     await forceLeave(node, prune);
     toast(prune ? `Removed ${node} from the members` : `Forced ${node} to leave`);
-    go(paths.nodes(datacenter));
+    return new NextPage(paths.nodes(datacenter));
   };
   return <Confirm subject={subject} title={title} confirm={left ? "Remove" : "Force leave"} danger writes={["operator:write"]} check={check} onConfirm={run}>{body}</Confirm>;
 }

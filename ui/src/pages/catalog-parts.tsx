@@ -1,7 +1,6 @@
 // What the pages of nodes and services have in common: states, tags, sources and lost servers.
 import type { JSX } from "preact";
 import { isOutdated } from "../cluster";
-import type { Coverage } from "../coverage";
 import { termFor } from "../filter";
 import { formatNumber, joinWords, plural } from "../format";
 import { type State, type Tally, stateOfTally, wordFor } from "../health";
@@ -9,7 +8,7 @@ import type { LostServer } from "../lost-servers";
 import { paths } from "../paths";
 import { setQuery } from "../router";
 import { Badge, Link, Notice, Status, StatusOf } from "../ui";
-import { Absent } from "../waiting";
+import { Absent, type Claim } from "../waiting";
 
 export function StateOf({ state }: { state: State }): JSX.Element {
   return state === "empty" ? <span class="hint">{wordFor(state)}</span> : state === "passing" ? <Passing /> : <StatusOf word={state} />;
@@ -28,10 +27,10 @@ export function exceptions({ critical, warning, maintenance }: Pick<Tally, "crit
 }
 
 /** How many instances there are, and how many of them are in the worst state. */
-export function InstanceCounts({ counts, coverage }: { counts: Tally; coverage: Coverage }): JSX.Element {
+export function InstanceCounts({ counts, claim }: { counts: Tally; claim: Claim }): JSX.Element {
   const { total } = counts;
   const state = stateOfTally(counts);
-  if (total === 0) return <Absent text="none" coverage={coverage} />;
+  if (total === 0) return <Absent text="none" {...claim} />;
   if (state === "critical" || state === "warning")
     return <Status level={state === "critical" ? "bad" : "warn"}>{formatNumber(counts[state])} of {formatNumber(total)} {state}</Status>;
   if (counts.maintenance > 0) return <Status level="none">{formatNumber(counts.maintenance)} of {formatNumber(total)} in maintenance</Status>;

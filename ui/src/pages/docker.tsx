@@ -2,7 +2,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { isOutdated, leader } from "../cluster";
-import { type Coverage, coverageOf } from "../coverage";
+import { NODES, type Scope, counted, keysBelow, shortCount } from "../coverage";
 import { type Damage, uncheckedText, useDamages } from "../damages";
 import { type Docker, type Endpoint, type Engine, type Network, hostOf, useDocker } from "../docker";
 import { chosenPrefix } from "../docker-prefix";
@@ -16,10 +16,10 @@ import { ALIVE, type Member, fatePhrase, useFates, useMembers } from "../members
 import { folderPath, keyPath, paths } from "../paths";
 import { may } from "../permissions";
 import { type Session, timeLeft, useSessions } from "../sessions";
-import { useSharedNetworks } from "../shared-networks";
+import { SHARED_KEYS, useSharedNetworks } from "../shared-networks";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Button, Command, CopyButton, Facts, Link, Notice, PageHead, Status } from "../ui";
-import { Absent, Loading, Missing, None, Refused, Waiting } from "../waiting";
+import { Absent, Count, Loading, Missing, None, Refused, Waiting } from "../waiting";
 import { location_ } from "../router";
 import { Damages } from "./docker-damages";
 import { SharedNetworks } from "./docker-shared";
@@ -36,7 +36,7 @@ interface Context {
   sessions: Session[];
   readAt: number;
   members: Member[];
-  memberCoverage: Coverage;
+  membersUnread: boolean;
   fateOf: (member: Member) => string;
   damages: Live<Damage[]>;
 }
@@ -58,11 +58,13 @@ export function DockerPage({ dc, network, engine }: { dc: string; network?: stri
       </>
     );
   }
-  const context: Context = { dc, docker, sessions: sessions.data.value ?? [], readAt: sessions.at.value, members: members.data.value ?? [], memberCoverage: coverageOf(members), fateOf, damages };
+  const context: Context = { dc, docker, sessions: sessions.data.value ?? [], readAt: sessions.at.value, members: members.data.value ?? [], membersUnread: members.at.value === 0, fateOf, damages };
   if (network !== undefined) return <NetworkPage {...context} wanted={network} />;
   if (engine !== undefined) return <EnginePage {...context} wanted={engine} />;
   return <DockerOverview {...context} />;
 }
+
+const keysOf = ({ prefix }: Docker): Scope => keysBelow(prefix);
 
 function sessionOf(engine: Engine, sessions: Session[]): Session | undefined {
   return sessions.find(({ ID }) => ID === engine.entry.Session);
@@ -77,10 +79,10 @@ function onHost(docker: Docker, host: string): Endpoint[] {
 }
 
 /** The hosts that are known to have containers, but no registered engine. */
-const silentHostsOf = (docker: Docker) => (docker.engineCoverage === "complete" ? docker.silentHosts : []);
+const silentHostsOf = (docker: Docker) => (docker.hasAllEngines ? docker.silentHosts : []);
 
 function DockerOverview(context: Context): JSX.Element {
-  const { docker, readAt, members, damages } = context;
+  const { docker, readAt, members } = context;
   const shared = useSharedNetworks();
   const filter = location_.value.query.get("filter") ?? "";
   const match = matcher(filter, ["network", "host", "address"]);
@@ -93,16 +95,16 @@ function DockerOverview(context: Context): JSX.Element {
   if (docker.empty) {
     return (
       <>
-        <PageHead title="Docker" count={shared ? plural(shared.hosts.length, "host") : undefined} />
+        <PageHead title="Docker" count={shared ? counted(SHARED_KEYS, shared.hosts.length, "host") : undefined} />
         {docker.hasKeys && <Damages live={context.damages} />}
-        {shared ? <SharedNetworks shared={shared} /> : <NoDocker prefix={docker.prefix} members={members} coverage={coverageOf(docker.engineCoverage, shared === undefined ? "unchecked" : damages.status.value === 403 ? "hidden" : "complete")} />}
+        {shared ? <SharedNetworks shared={shared} /> : <NoDocker docker={docker} members={members} unread={shared === undefined} />}
       </>
     );
   }
   const problems = problemsOf(context);
   return (
     <>
-      <PageHead title="Docker" count={plural(docker.engines.length, "engine")} />
+      <PageHead title="Docker" count={counted(docker.ofEngines.of, docker.engines.length, "engine")} />
       <Damages live={context.damages} />
       {problems.length > 0 && (
         <section class="notice warn" aria-label="What is wrong">
@@ -114,19 +116,19 @@ function DockerOverview(context: Context): JSX.Element {
       )}
       <h2>Engines</h2>
       {docker.engines.length === 0
-        ? <None title="No engine is registered at the moment" what="engines" coverage={docker.engineCoverage}><p>The networks below were made by engines that are gone.</p></None>
+        ? <None title="No engine is registered at the moment" what="engines" {...docker.ofEngines}><p>The networks below were made by engines that are gone.</p></None>
         : <DataTable label="Engines" columns={engineColumns(context)} rows={docker.engines} rowKey={({ address }) => address} sortParameter="engines" defaultSort="address:asc" changed={newEngines} />}
-      <h2>Networks <span class="count">{docker.networks.length}</span></h2>
+      <h2>Networks <Count of={keysOf(docker)} count={docker.networks.length} /></h2>
       {docker.networks.length === 0
-        ? <None title="No overlay network yet" what="networks" coverage={docker.coverage}><p>Make one on any engine: <code>docker network create -d overlay my_net</code></p></None>
+        ? <None title="No overlay network yet" what="networks" of={keysOf(docker)}><p>Make one on any engine: <code>docker network create -d overlay my_net</code></p></None>
         : <DataTable label="Networks" columns={networkColumns(context)} rows={docker.networks} rowKey={({ id }) => id} sortParameter="networks" defaultSort="name:asc" changed={newNetworks} />}
-      <h2>Endpoints <span class="count">{docker.endpoints.length}</span></h2>
+      <h2>Endpoints <Count of={keysOf(docker)} count={docker.endpoints.length} /></h2>
       {docker.endpoints.length === 0 ? (
-        <None title="No container is connected to an overlay network" what="endpoints" coverage={docker.coverage}><p>Connect one: <code>docker run --network my_net …</code></p></None>
+        <None title="No container is connected to an overlay network" what="endpoints" of={keysOf(docker)}><p>Connect one: <code>docker run --network my_net …</code></p></None>
       ) : (
         <>
           <ListTools label="Filter endpoints" shown={endpoints.length} total={docker.endpoints.length} />
-          {endpoints.length === 0 ? <NothingFound what="endpoints" /> : <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={endpoints} rowKey={({ key }) => key} defaultSort="name:asc" changed={newEndpoints} />}
+          {endpoints.length === 0 ? <NothingFound what="endpoints" of={keysOf(docker)} /> : <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={endpoints} rowKey={({ key }) => key} defaultSort="name:asc" changed={newEndpoints} />}
         </>
       )}
       {shared && <SharedNetworks shared={shared} />}
@@ -138,7 +140,7 @@ function DockerOverview(context: Context): JSX.Element {
 function problemsOf({ docker, sessions, readAt, members, fateOf }: Context): string[] {
   const problems: string[] = [];
   const expected = expectedCount(docker);
-  if (docker.engineCoverage === "complete" && docker.engines.length + docker.silentHosts.length < expected) problems.push(`${docker.engines.length} of ${plural(expected, "engine")} registered`);
+  if (docker.hasAllEngines && docker.engines.length + docker.silentHosts.length < expected) problems.push(`${docker.engines.length} of ${plural(expected, "engine")} registered`);
   for (const host of silentHostsOf(docker)) {
     const member = memberOf(host, members);
     const name = member ? `${member.Name} (${host})` : host;
@@ -160,7 +162,7 @@ function Problems({ problems }: { problems: string[] }): JSX.Element | null {
   return problems.length > 0 ? <Status level="warn">{problems.join("; ")}</Status> : null;
 }
 
-function engineColumns({ dc, docker, sessions, readAt, members, memberCoverage }: Context): Column<Engine>[] {
+function engineColumns({ dc, docker, sessions, readAt, members, membersUnread }: Context): Column<Engine>[] {
   return [
     {
       id: "address", title: "Engine", main: true, width: "minmax(0, 2fr)", address: true, sort: (a, b) => compareText(a.address, b.address),
@@ -170,7 +172,7 @@ function engineColumns({ dc, docker, sessions, readAt, members, memberCoverage }
       id: "node", title: "Node",
       render: ({ host }) => {
         const member = memberOf(host, members);
-        return member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : <Absent text="no member" coverage={memberCoverage} />;
+        return member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : <Absent text="no member" of={NODES} unread={membersUnread} />;
       },
     },
     {
@@ -186,7 +188,7 @@ function engineColumns({ dc, docker, sessions, readAt, members, memberCoverage }
     {
       id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true,
       sort: (a, b) => onHost(docker, a.host).length - onHost(docker, b.host).length,
-      render: ({ host }) => String(onHost(docker, host).length),
+      render: ({ host }) => shortCount(keysOf(docker), onHost(docker, host).length),
     },
     {
       id: "raw", title: "", width: "5rem",
@@ -207,12 +209,12 @@ function networkColumns({ dc, docker, damages }: Context): Column<Network>[] {
         </span>
       ),
     },
-    { id: "subnet", title: "Subnet", width: "minmax(0, 1.3fr)", address: true, render: ({ subnets }) => <Lines lines={subnets.map(({ subnet }) => subnet)} none={<Absent text="none stored" coverage={docker.coverage} />} /> },
+    { id: "subnet", title: "Subnet", width: "minmax(0, 1.3fr)", address: true, render: ({ subnets }) => <Lines lines={subnets.map(({ subnet }) => subnet)} none={<Absent text="none stored" of={keysOf(docker)} />} /> },
     { id: "gateway", title: "Gateway", width: "minmax(0, 1.3fr)", address: true, wideOnly: true, render: ({ subnets }) => <Lines lines={subnets.map(({ gateway }) => gateway)} none="–" /> },
-    { id: "vni", title: "VXLAN id", width: "5.5rem", numeric: true, render: ({ subnets }) => <Lines lines={subnets.map(({ vni }) => (vni ? String(vni) : docker.coverage === "complete" ? "not yet" : "–"))} none="–" /> },
+    { id: "vni", title: "VXLAN id", width: "5.5rem", numeric: true, render: ({ subnets }) => <Lines lines={subnets.map(({ vni }) => (vni ? String(vni) : docker.complete ? "not yet" : "–"))} none="–" /> },
     {
       id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true, sort: (a, b) => a.endpoints.length - b.endpoints.length,
-      render: ({ endpoints }) => String(endpoints.length),
+      render: ({ endpoints }) => shortCount(keysOf(docker), endpoints.length),
     },
     { id: "used", title: "Addresses", width: "7rem", numeric: true, wideOnly: true, render: (network) => used(docker, network) },
     { id: "marks", title: "Marks", width: "7rem", render: ({ internal, encrypted, driver }) => (internal || encrypted || (driver !== "overlay" && driver)) && <span class="marks">{driver !== "overlay" && driver && <Badge>{driver}</Badge>}{internal && <Badge>internal</Badge>}{encrypted && <Badge>encrypted</Badge>}</span> },
@@ -272,7 +274,7 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
       <>
         <PageHead title={shorten(wanted)} above={above} />
         <Damages live={context.damages} network={wanted} />
-        <Missing what="network in the store" coverage={may("key:read", docker.prefix) === false ? "hidden" : docker.coverage} />
+        <Missing what="network in the store" of={keysOf(docker)} />
         {strays.length > 0 && <DataTable label="Endpoints left behind" columns={endpointColumns(context, false)} rows={strays} rowKey={({ key }) => key} />}
       </>
     );
@@ -291,22 +293,22 @@ function NetworkPage({ wanted, ...context }: Context & { wanted: string }): JSX.
         facts={[
           ["ID", <><code class="break">{network.id}</code> <CopyButton text={network.id} what="the network's id" /></>],
           ["Driver", network.driver || "–"],
-          ...network.subnets.map((subnet): [string, ComponentChildren] => [`Subnet ${subnet.subnet}`, `gateway ${subnet.gateway || "–"}, VXLAN id ${subnet.vni || (docker.coverage === "complete" ? "given with the first container" : "unknown")}`]),
+          ...network.subnets.map((subnet): [string, ComponentChildren] => [`Subnet ${subnet.subnet}`, `gateway ${subnet.gateway || "–"}, VXLAN id ${subnet.vni || (docker.complete ? "given with the first container" : "unknown")}`]),
           ["Addresses used", used(docker, network) || "–"],
           ["Created", network.created ? new Date(network.created).toLocaleString("en-GB") : "–"],
           ["Internal", network.internal ? "yes" : "no"],
-          ["Encrypted", network.encrypted ? "yes" : docker.coverage === "complete" || network.subnets.some(({ vni }) => vni) ? "no" : "unknown"],
+          ["Encrypted", network.encrypted ? "yes" : docker.complete || network.subnets.some(({ vni }) => vni) ? "no" : "unknown"],
         ]}
       />
       {json && <ValueView bytes={fromText(pretty(network.raw))} view="JSON" />}
-      <h2>Endpoints <span class="count">{network.endpoints.length}</span></h2>
-      {network.endpoints.length === 0 && <None title="No container is connected" what="endpoints" coverage={docker.coverage} />}
+      <h2>Endpoints <Count of={keysOf(docker)} count={network.endpoints.length} /></h2>
+      {network.endpoints.length === 0 && <None title="No container is connected" what="endpoints" of={keysOf(docker)} />}
       {hosts.map((host) => {
         const own = network.endpoints.filter((endpoint) => endpoint.host === host);
         const member = memberOf(host, context.members);
         return (
           <section key={host}>
-            <h3>{member ? `${member.Name}, ` : ""}{host || "unknown host"} <span class="count">{own.length}</span></h3>
+            <h3>{member ? `${member.Name}, ` : ""}{host || "unknown host"} <Count of={keysOf(docker)} count={own.length} /></h3>
             <DataTable label={`Endpoints on ${host}`} columns={endpointColumns(context, false)} rows={own} rowKey={({ key }) => key} />
           </section>
         );
@@ -343,7 +345,7 @@ function pretty(raw: string): string {
 }
 
 function EnginePage({ wanted, ...context }: Context & { wanted: string }): JSX.Element {
-  const { dc, docker, sessions, readAt, members, memberCoverage } = context;
+  const { dc, docker, sessions, readAt, members, membersUnread } = context;
   const engine = docker.engines.find(({ address }) => address === wanted);
   const host = hostOf(wanted);
   const own = onHost(docker, host);
@@ -355,18 +357,18 @@ function EnginePage({ wanted, ...context }: Context & { wanted: string }): JSX.E
       <PageHead title={wanted} above={<DockerCrumbs dc={dc}>{wanted}</DockerCrumbs>}>
         {engine && <Link class="button plain" to={keyPath(dc, engine.entry.Key)}>Raw key</Link>}
       </PageHead>
-      {!engine && docker.engineCoverage !== "complete" && <Missing what="engine" coverage={docker.engineCoverage} />}
-      {!engine && docker.engineCoverage === "complete" && <Notice level="warn" title="This engine is not registered (any more)."><p>Its key vanishes when the engine stops renewing its session: it was stopped, it crashed, or it cannot reach this cluster.</p></Notice>}
+      {!engine && !docker.hasAllEngines && <Missing what="engine" {...docker.ofEngines} />}
+      {!engine && docker.hasAllEngines && <Notice level="warn" title="This engine is not registered (any more)."><p>Its key vanishes when the engine stops renewing its session: it was stopped, it crashed, or it cannot reach this cluster.</p></Notice>}
       <Facts
         facts={[
-          ["Node", member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : <Absent text="no member has this address" coverage={memberCoverage} />],
-          ["Registration", left ? <Status level={left.late ? "warn" : "ok"}>{left.late ? `not renewed in time, ${left.text}` : left.text}</Status> : !engine ? <Absent text="none" coverage={docker.engineCoverage} /> : engine.entry.Session ? `session ${engine.entry.Session}` : "without a session"],
+          ["Node", member ? <Link to={paths.node(dc, member.Name)}>{member.Name}</Link> : <Absent text="no member has this address" of={NODES} unread={membersUnread} />],
+          ["Registration", left ? <Status level={left.late ? "warn" : "ok"}>{left.late ? `not renewed in time, ${left.text}` : left.text}</Status> : !engine ? <Absent text="none" {...docker.ofEngines} /> : engine.entry.Session ? `session ${engine.entry.Session}` : "without a session"],
           ...(session ? [["Session", <Link to={`${paths.sessions(dc)}?filter=${session.ID}`}>{session.ID}</Link>] as [string, ComponentChildren], ["TTL", formatDuration(session.TTL)] as [string, ComponentChildren]] : []),
           ...(engine ? [["Registered since index", engine.entry.CreateIndex] as [string, ComponentChildren]] : []),
         ]}
       />
-      <h2>Endpoints <span class="count">{own.length}</span></h2>
-      {own.length === 0 ? <None title="No container of this engine is connected to an overlay network" what="endpoints of this engine" coverage={docker.coverage} /> : <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={own} rowKey={({ key }) => key} defaultSort="name:asc" />}
+      <h2>Endpoints <Count of={keysOf(docker)} count={own.length} /></h2>
+      {own.length === 0 ? <None title="No container of this engine is connected to an overlay network" what="endpoints of this engine" of={keysOf(docker)} /> : <DataTable label="Endpoints" columns={endpointColumns(context, true)} rows={own} rowKey={({ key }) => key} defaultSort="name:asc" />}
     </>
   );
 }
@@ -382,13 +384,14 @@ function DockerCrumbs({ dc, children }: { dc: string; children: ComponentChildre
   );
 }
 
-function NoDocker({ prefix, members, coverage }: { prefix: string; members: Member[]; coverage: Coverage }): JSX.Element {
+function NoDocker({ docker: { prefix, ofEngines }, members, unread }: { docker: Docker; members: Member[]; unread: boolean }): JSX.Element {
+  const claim = { ...ofEngines, unread: unread || ofEngines.unread };
   const mayRead = may("key:read", prefix);
   if (!mayRead) return mayRead === false ? <Refused what="Docker's keys" text={`This needs the permission key:read on ${prefix}`} /> : <Loading what="Docker's keys" />;
   if (chosenPrefix.value) {
     return (
       <>
-        <None title={`No Docker engine has registered below ${prefix}`} what={`Docker engines below ${prefix}`} coverage={coverage} />
+        <None title={`No Docker engine has registered below ${prefix}`} what={`Docker engines below ${prefix}`} {...claim} />
         <p>This folder is set under <Link to={paths.settings()}>Settings</Link>. It must end with <code>docker/</code>. Clear the setting to have the folder looked for.</p>
       </>
     );
@@ -396,7 +399,7 @@ function NoDocker({ prefix, members, coverage }: { prefix: string; members: Memb
   const [address] = [...members.map(({ Addr }) => Addr), window.location.hostname];
   const options = `dockerd --cluster-store=consul://127.0.0.1:${window.location.port || "8500"} --cluster-advertise=eth0:2375`;
   return (
-    <None title="No Docker engine has registered here yet" what="Docker engines" coverage={coverage}>
+    <None title="No Docker engine has registered here yet" what="Docker engines" {...claim}>
       <p>This page fills by itself when an engine is started with these options (Docker 20.10 and older; the interface is the one that the hosts reach each other by):</p>
       <p><Command text={options} /></p>
       <p>If no agent listens at 127.0.0.1 on the engine's host, use an agent's address instead, such as {address}.</p>

@@ -3,9 +3,8 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { call } from "../api";
 import { asText, fromBase64, hexDump } from "../bytes";
-import { coverageOf } from "../coverage";
+import { EVENTS, counted } from "../coverage";
 import { feed } from "../feed";
-import { plural } from "../format";
 import { useLive } from "../live";
 import { type Column, DataTable } from "../table";
 import { Dialog, FormDialog } from "../dialog";
@@ -38,11 +37,11 @@ export function EventsPage(): JSX.Element {
   ];
   return (
     <>
-      <PageHead title="Events" count={live.at.value ? plural(events.length, "user event") : undefined}>
+      <PageHead title="Events" count={live.at.value ? counted(EVENTS, events.length, "user event") : undefined}>
         <Button icon="event" kind="primary" writes onClick={() => setFiring(true)}>Fire an event</Button>
       </PageHead>
       {live.at.value === 0 ? <Waiting what="the events" error={live.error.value} /> : events.length === 0 ? (
-        <None title="No user event was seen by this agent" what="user events" coverage={coverageOf(live)}><p>Programs fire them with <code>pyconsul event -name=…</code>; agents keep the last 256.</p></None>
+        <None title="No user event was seen by this agent" what="user events" of={EVENTS}><p>Programs fire them with <code>pyconsul event -name=…</code>; agents keep the last 256.</p></None>
       ) : <DataTable label="User events, newest first" columns={columns} rows={events} rowKey={({ ID }) => ID} />}
       <h2>Seen in this tab</h2>
       {feed.value.length > 0 && <p><Button kind="small" onClick={() => { feed.value = []; }}>Clear</Button></p>}

@@ -2,18 +2,18 @@
 //
 // In a secondary datacenter, that read comes from the replica, while the write goes to the primary.
 import type { ComponentChildren, JSX } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
-import { ActionForm } from "../action";
+import { useRef } from "preact/hooks";
+import { ActionForm, NextPage } from "../action";
 import { defaultPolicy } from "../api";
 import { datacenters } from "../cluster";
-import { type Coverage, coverageOf } from "../coverage";
+import { INTENTIONS, seesAll } from "../coverage";
 import { outdated } from "../failures";
 import { shellWord } from "../format";
-import { type Action, type Intention, WILDCARD, checkSparesPeers, create, findById, findDeciding, findExact, findNarrower, hasDestination, isEditable, isSame, readIntentions, remove, update, useIntentions } from "../intentions";
+import { type Action, type Intention, WILDCARD, create, findById, findDeciding, findExact, findNarrower, hasDestination, isEditable, isSame, readBeforeWriting, remove, update, useIntentions } from "../intentions";
 import { useSelf } from "../members";
 import { NEW, intentionId, parseIntentionId, paths } from "../paths";
 import { may, mayWrite } from "../permissions";
-import { go, isElsewhere, setGuard } from "../router";
+import { isElsewhere, useGuard } from "../router";
 import { Confirm, type Subject, useSubject } from "../dialog";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
@@ -51,25 +51,19 @@ export function IntentionPage({ dc, service, id }: Place & { id: string }): JSX.
         </nav>
       } />
       {!all ? <WaitingForIntentions error={live.error.value} />
-        : id === NEW ? <CreateForm dc={dc} service={service} all={all} coverage={coverageOf(live)} />
-        : last.current ? <EditForm dc={dc} service={service} intention={last.current} gone={!found} all={all} coverage={coverageOf(live)} />
-        : <Missing what="intention" coverage={coverageOf(live)} />}
+        : id === NEW ? <CreateForm dc={dc} service={service} all={all} />
+        : last.current ? <EditForm dc={dc} service={service} intention={last.current} gone={!found} all={all} />
+        : <Missing what="intention" of={INTENTIONS} />}
     </>
   );
 }
 
-function backToList({ dc, service }: Place, message: string): void {
-  setGuard(null);
+function backToList({ dc, service }: Place, message: string): NextPage {
   toast(message);
-  go(paths.intentions(dc, undefined, service));
+  return new NextPage(paths.intentions(dc, undefined, service));
 }
 
-interface Listed {
-  all: Intention[];
-  coverage: Coverage;
-}
-
-function CreateForm({ all, coverage, ...place }: Place & Listed): JSX.Element {
+function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Element {
   const [source, setSource] = useTyped("source", "");
   const [destination, setDestination] = useTyped("destination", place.service ?? "");
   const [changes, setChanges] = useTyped<Changes>("changes", {});
@@ -83,13 +77,12 @@ function CreateForm({ all, coverage, ...place }: Place & Listed): JSX.Element {
   const link = (each: Intention) => <Link to={paths.intentions(place.dc, intentionId(each), place.service)}>{endsLabel(each)}</Link>;
   let current = all;
   const check = async () => {
-    current = await readIntentions();
+    current = await readBeforeWriting(intention);
     if (findExact(current, intention)) throw new Error("Nothing was written: somebody else has created this intention meanwhile.");
-    await checkSparesPeers(current, intention);
   };
   const save = async () => {
     await create(intention, current);
-    backToList(place, `Created ${endsLabel(intention)}`);
+    return backToList(place, `Created ${endsLabel(intention)}`);
   };
   return (
     <Form
@@ -104,14 +97,14 @@ function CreateForm({ all, coverage, ...place }: Place & Listed): JSX.Element {
         {partial && <Notice level="bad" title="* cannot be a part of a name. Use * alone for all services, or create an intention for each." />}
         {existing && <Notice level="warn" title="This intention exists already."><p>Open {link(existing)} to change it. It says: <ActionOf intention={existing} /></p></Notice>}
         {replaced && <p class="hint">So far, {link(replaced)} decides this: <ActionOf intention={replaced} /></p>}
-        {isNew && <Exceptions narrower={findNarrower(all, intention)} coverage={replaced ? coverage : "complete"} title="It takes precedence over these, which decide for their source so far:" />}
+        {isNew && <Exceptions narrower={findNarrower(all, intention)} title="It takes precedence over these, which decide for their source so far:" />}
       </div>
       <Fields intention={intention} onChange={(more) => setChanges({ ...changes, ...more })} />
     </Form>
   );
 }
 
-function EditForm({ intention, gone, all, coverage, ...place }: Place & Listed & { intention: Intention; gone: boolean }): JSX.Element {
+function EditForm({ intention, gone, all, ...place }: Place & { all: Intention[]; intention: Intention; gone: boolean }): JSX.Element {
   /** `base`: the version that the person saw when the changes began, or was told of since. */
   const [edit, setEdit] = useTyped<{ base: Intention; changes: Changes } | undefined>("edit", undefined);
   const [deleting, askToDelete] = useSubject<Deletion>();
@@ -119,17 +112,22 @@ function EditForm({ intention, gone, all, coverage, ...place }: Place & Listed &
   const editable = isEditable(intention) && !gone;
   let current = intention;
   const check = async () => {
-    const now = await readIntentions();
+    const now = await readBeforeWriting(intention);
     const found = findExact(now, intention);
     if (!found) throw new Error("Nothing was written: somebody else has deleted this intention meanwhile.");
     current = found;
-    if (!edit || isSame(current, edit.base)) return checkSparesPeers(now, current);
+    if (edit?.changes.Action && current.Permissions) {
+      const { Description } = edit.changes;
+      setEdit(Description === undefined ? undefined : { base: current, changes: { Description } });
+      throw new Error(`${changedMeanwhile(current)} Nothing was written, because “${edit.changes.Action}” cannot stand beside them. Change its config entry, or delete it and create it anew.`);
+    }
+    if (!edit || isSame(current, edit.base)) return;
     setEdit({ ...edit, base: current });
     throw new Error(`${changedMeanwhile(current)} Press Save again to apply your changes to that.`);
   };
   const save = async () => {
     await update({ ...current, ...edit?.changes });
-    backToList(place, `Saved ${endsLabel(intention)}`);
+    return backToList(place, `Saved ${endsLabel(intention)}`);
   };
   const facts: [string, ComponentChildren][] = [
     ["Source", intention.SourcePeer ? sourceLabel(intention) : <ServiceLink dc={place.dc} name={intention.SourceName} />],
@@ -163,7 +161,7 @@ function EditForm({ intention, gone, all, coverage, ...place }: Place & Listed &
           <Command text={`pyconsul config read ${entry}`} />
         </Notice>
       )}
-      {deleting && <DeleteDialog {...place} subject={deleting} coverage={coverage} />}
+      {deleting && <DeleteDialog {...place} subject={deleting} />}
     </>
   );
 }
@@ -191,7 +189,7 @@ function deletionOf(intention: Intention, all: Intention[]): Deletion {
 
 const outcomeOf = ({ next, narrower, takesEntry }: Deletion) => JSON.stringify([takesEntry, [next, ...narrower].map((each) => each && [endsLabel(each), each.Action])]);
 
-function Exceptions({ title, narrower, coverage }: { title: string; narrower: Intention[]; coverage: Coverage }): JSX.Element {
+function Exceptions({ title, narrower }: { title: string; narrower: Intention[] }): JSX.Element {
   return (
     <>
       {narrower.length > 0 && (
@@ -199,34 +197,33 @@ function Exceptions({ title, narrower, coverage }: { title: string; narrower: In
           <ul class="plain-list">{narrower.map((each) => <li key={each.SourceName} class="break">{endsLabel(each)}: <ActionOf intention={each} /></li>)}</ul>
         </Notice>
       )}
-      {coverage !== "complete" && <p class="hint">An intention that you may not see can decide instead.</p>}
+      {seesAll(INTENTIONS) === false && <p class="hint">An intention that you may not see can decide instead.</p>}
     </>
   );
 }
 
-function DeleteDialog({ subject, coverage, ...place }: Place & { subject: Subject<Deletion>; coverage: Coverage }): JSX.Element {
+function DeleteDialog({ subject, ...place }: Place & { subject: Subject<Deletion> }): JSX.Element {
   const { intention: seen, next, narrower, takesEntry } = subject.shown;
   let current: Intention | undefined;
   const check = async (shown: Deletion) => {
-    const all = await readIntentions();
+    const all = await readBeforeWriting(seen);
     current = findExact(all, seen);
     if (!current) return;
     const now = deletionOf(current, all);
     subject.show(now);
     if (!isSame(current, seen)) throw new Error(`${changedMeanwhile(current)} Press Delete again to delete that.`);
     if (outcomeOf(now) !== outcomeOf(shown)) throw outdated("somebody else changed what applies without this intention");
-    await checkSparesPeers(all, current);
   };
   const confirm = async () => {
     if (current) await remove(current);
-    backToList(place, `Deleted ${endsLabel(seen)}`);
+    return backToList(place, `Deleted ${endsLabel(seen)}`);
   };
   return (
     <Confirm subject={subject} title={`Delete ${endsLabel(seen)}?`} confirm="Delete" danger writes={["intention:write", seen.DestinationName]} check={check} onConfirm={confirm}>
       <p class="break">
         It says <ActionOf intention={seen} />. Without it, {next ? <>{endsLabel(next)} decides: <ActionOf intention={next} /></> : <>the default policy decides{defaultPolicy.value && <>: <ActionOf intention={{ Action: defaultPolicy.value }} /></>}</>}.
       </p>
-      <Exceptions narrower={narrower} coverage={coverage} title="But these decide then for their source:" />
+      <Exceptions narrower={narrower} title="But these decide then for their source:" />
       {seen.Permissions && <p>Its HTTP permissions are deleted with it.</p>}
       {takesEntry && <p>It is the last intention of its destination, so the config entry is deleted, with its {seen.JWT ? "JWT requirement and " : ""}metadata.</p>}
     </Confirm>
@@ -263,16 +260,13 @@ interface FormProps {
   ready: boolean;
   disabled: boolean;
   check: () => Promise<void>;
-  onSave: () => Promise<void>;
+  onSave: () => Promise<NextPage>;
   actions?: ComponentChildren;
   children: ComponentChildren;
 }
 
 function Form({ dc, destination, label, changed, ready, disabled, check, onSave, actions, children }: FormProps): JSX.Element {
-  useLayoutEffect(() => {
-    setGuard(changed ? () => "The changes are not saved." : null);
-    return () => setGuard(null);
-  }, [changed]);
+  useGuard(changed ? () => "The changes are not saved." : null);
   const refused = destination !== "" && may("intention:write", destination) === false;
   const offered = label !== "" && !refused && mayWrite.value;
   return (

@@ -1,6 +1,7 @@
 // What the pages of intentions share: names, actions, L7 permissions, and the field for a service's name.
 import type { JSX } from "preact";
 import { useId, useMemo, useState } from "preact/hooks";
+import { SERVICES, seesAll } from "../coverage";
 import { type HeaderMatch, type Intention, type JwtRequirement, type Permission, WILDCARD, isConnectDisabled } from "../intentions";
 import { useLive } from "../live";
 import type { Ends } from "../paths";
@@ -76,7 +77,8 @@ export function ServiceField({ label, value, onChange, hints }: { label: string;
       <datalist id={`${id}-names`}>{matching?.slice(0, SUGGESTIONS_MAX).map((each) => <option key={each} value={each} />)}</datalist>
       {hints && (
         <small id={`${id}-hint`} class="hint">
-          {unknown ? "No such service is listed in the catalog. The intention applies once one is registered." : other ? `The catalog spells it ${other}.` : "A service, or * for all services"}
+          {unknown ? (seesAll(SERVICES) ? "No such service is listed in the catalog. The intention applies once one is registered." : "No service that you may see has this name. The intention applies to one that is hidden from you, too.")
+            : other ? `The catalog spells it ${other}.` : "A service, or * for all services"}
         </small>
       )}
     </div>

@@ -3,10 +3,9 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { defaultPolicy } from "../api";
 import { useChanged } from "../changed";
-import { coverageOf } from "../coverage";
+import { INTENTIONS, counted } from "../coverage";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { matcher } from "../filter";
-import { plural } from "../format";
 import { type Intention, WILDCARD, appliesFrom, appliesTo, findDeciding, findExact, useIntentions } from "../intentions";
 import { NEW, intentionId, paths } from "../paths";
 import { may } from "../permissions";
@@ -26,7 +25,7 @@ export function IntentionsPage({ dc }: { dc: string }): JSX.Element {
   const shown = useFiltered(all);
   return (
     <>
-      <PageHead title="Intentions" count={all && plural(all.length, "intention")}>
+      <PageHead title="Intentions" count={all && counted(INTENTIONS, all.length, "intention")}>
         {all && <Button icon="plus" kind="primary" writes id="create" onClick={() => go(paths.intentions(dc, NEW))}>Create an intention</Button>}
       </PageHead>
       {!all ? <WaitingForIntentions error={live.error.value} /> : (
@@ -34,7 +33,7 @@ export function IntentionsPage({ dc }: { dc: string }): JSX.Element {
           <Explanation all={all} />
           <ConnectionCheck dc={dc} all={all} />
           <Tools rows={all} shown={shown.length} />
-          {all.length === 0 ? <None title="There are no intentions yet" what="intentions" coverage={coverageOf(live)} /> : <List dc={dc} label="Intentions" rows={all} shown={shown} />}
+          {all.length === 0 ? <None title="There are no intentions yet" what="intentions" of={INTENTIONS} /> : <List dc={dc} label="Intentions" rows={all} shown={shown} />}
         </>
       )}
     </>
@@ -60,11 +59,11 @@ export function ServiceIntentions({ dc, name }: { dc: string; name: string }): J
       </Tools>
       <h2 class="break">Who may call {name}</h2>
       {may("intention:read", name) === false && <Notice level="warn" title={`Some may be missing: seeing all needs the permission intention:read on ${name}.`} />}
-      {incoming.length === 0 ? <p><Absent text="No intention applies." coverage={coverageOf(live)} /></p> : (
+      {incoming.length === 0 ? <p><Absent text="No intention applies." of={INTENTIONS} /></p> : (
         <List dc={dc} service={name} label={`Who may call ${name}`} rows={incoming} shown={shown.incoming} isOverridden={(each) => findDeciding(incoming, { ...each, DestinationName: name }) !== each} />
       )}
       <h2 class="break">Whom {name} may call</h2>
-      {outgoing.length === 0 ? <p><Absent text="No intention applies." coverage={coverageOf(live)} /></p> : (
+      {outgoing.length === 0 ? <p><Absent text="No intention applies." of={INTENTIONS} /></p> : (
         <List dc={dc} service={name} label={`Whom ${name} may call`} rows={outgoing} shown={shown.outgoing} sortParameter="sort-outgoing" isOverridden={(each) => findDeciding(outgoing, { ...each, SourceName: name }) !== each} />
       )}
     </>
@@ -112,7 +111,7 @@ interface ListProps {
 
 function List({ dc, label, rows, shown, service, sortParameter, isOverridden }: ListProps): JSX.Element {
   const changed = useChanged(rows, intentionId, (each) => `${accessOf(each)} ${each.Description}`);
-  if (shown.length === 0) return <NothingFound what="intentions" />;
+  if (shown.length === 0) return <NothingFound what="intentions" of={INTENTIONS} />;
   const columns: Column<Intention>[] = [
     {
       id: "SourceName", title: "Source", sort: (a, b) => compareText(a.SourceName, b.SourceName),

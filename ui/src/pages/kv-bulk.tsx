@@ -1,14 +1,14 @@
 // Asks before keys are deleted, moved or copied, and shows what will happen to which keys.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { partly } from "../api";
+import { keysBelow, seesAll } from "../coverage";
 import { Confirm, type Subject } from "../dialog";
 import { erasing, isErasable } from "../erase";
 import { failureText } from "../failures";
 import { formatBytes, plural, shellArgument } from "../format";
 import { historyKept } from "../history";
 import { startJob } from "../jobs";
-import { type RawEntry, PAGE_SIZE, isLocked, nameProblem, valueSize } from "../kv";
+import { type RawEntry, PAGE_SIZE, commonFolder, isLocked, nameProblem, valueSize } from "../kv";
 import { TooManyKeys, collect } from "../listing";
 import { folderPath, keyPath } from "../paths";
 import { go, isElsewhere, location_ } from "../router";
@@ -33,7 +33,7 @@ const SAMPLE = 8;
 
 const VERBS = { delete: ["Delete", "Deleted"], erase: ["Delete and forget", "Deleted and forgot"], move: ["Move", "Moved"], copy: ["Copy", "Copied"] } as const;
 
-export function BulkDialog({ dc, subject }: { dc: string; subject: Subject<Selection> }): JSX.Element {
+export function BulkDialog({ dc, subject, onStart }: { dc: string; subject: Subject<Selection>; onStart?: () => void }): JSX.Element {
   const { kind, base, paths, alone = false } = subject.shown;
   const [entries, setEntries] = useState<RawEntry[] | null>(null);
   const [error, setError] = useState<unknown>();
@@ -68,6 +68,7 @@ export function BulkDialog({ dc, subject }: { dc: string; subject: Subject<Selec
   const count = (entries?.length ?? 0) - (kind === "move" ? locked.length : 0);
 
   const start = () => {
+    onStart?.();
     const { path: from, route } = location_.peek();
     const isOpen = single ? route.page === "key" : kind === "move" && only === base;
     const [before, after] = single
@@ -124,7 +125,7 @@ export function BulkDialog({ dc, subject }: { dc: string; subject: Subject<Selec
               {entries.length > SAMPLE && <li>and {plural(entries.length - SAMPLE, "more", "more")}</li>}
             </ul>
           )}
-          {partly.value && folders.length > 0 && <p class="hint">There may be more keys, which you may not see.</p>}
+          {folders.length > 0 && seesAll(keysBelow(commonFolder(folders))) === false && <p class="hint">There may be more keys, which you may not see.</p>}
           {locked.length > 0 && kind !== "copy" && (
             <Notice level="warn" title={`${plural(locked.length, "key is", "keys are")} locked. ${kind === "move" ? "A move skips locked keys." : "Deleting takes the lock away. Undo restores only the value."}`}>
               {!single && <KeyNames label="Locked keys" names={locked.map(({ Key }) => Key)} />}

@@ -1,22 +1,24 @@
 // A new key, or a folder: made only if nothing is there yet.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { ActionForm, useAction } from "../action";
+import { ActionForm, NextPage, useAction } from "../action";
 import { EMPTY, toBase64 } from "../bytes";
 import { undoing } from "../jobs";
 import { nameProblem, putKey, readKey } from "../kv";
 import { folderPath, keyPath } from "../paths";
-import { go, location_, setGuard } from "../router";
+import { go, location_, useGuard } from "../router";
 import { toast } from "../toasts";
 import { useTyped } from "../typed";
 import { Button, Link, Notice, PageHead } from "../ui";
 import { Crumbs } from "./kv-crumbs";
+import { TtlField } from "./kv-expiry";
 import { type Draft, ValueField } from "./kv-value-field";
 
 export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.Element {
   const [name, setName] = useTyped("name", location_.value.query.get("name") ?? "");
   const [draft, setDraft] = useTyped<Draft>("value", { bytes: EMPTY, problem: "" });
   const [withValue, setWithValue] = useTyped("folder has a value", false);
+  const [ttl, setTtl] = useTyped("ttl", "");
   const [exists, setExists] = useState("");
   const action = useAction();
   const key = prefix + name;
@@ -25,10 +27,7 @@ export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   const value = folder && !withValue ? EMPTY : draft.bytes;
   const dirty = name !== "" || (draft.bytes?.length ?? 0) > 0;
 
-  useEffect(() => {
-    setGuard(() => (dirty ? "The new key is not saved. Leaving loses what you typed." : ""));
-    return () => setGuard(null);
-  }, [dirty]);
+  useGuard(dirty ? () => "The new key is not saved. Leaving loses what you typed." : null);
   useEffect(() => {
     setExists("");
     if (name === "" || problem) return undefined;
@@ -46,12 +45,12 @@ export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   }, [key]);
 
   const create = async () => {
-    const page = location_.peek().path;
-    if (!(await putKey(key, value ?? EMPTY, "0", 0))) return setExists(key);
+    if (!(await putKey(key, value ?? EMPTY, "0", 0, ttl))) {
+      setExists(key);
+      throw new Error(`${key} was not created, because it exists already.`);
+    }
     toast(`Created ${key}`, "ok", undoing({ step: { kind: "write", target: { Key: key, Value: toBase64(value ?? EMPTY), Flags: "0" } } }), true);
-    if (location_.peek().path !== page) return;
-    setGuard(null);
-    go(folder ? folderPath(dc, key) : keyPath(dc, key));
+    return new NextPage(folder ? folderPath(dc, key) : keyPath(dc, key));
   };
   const steps = { check: "by-the-write" as const, run: create, writes: true, disabled: name === "" || problem !== "" || value === null };
   const shortcut = (event: KeyboardEvent) => {
@@ -89,6 +88,7 @@ export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.
           )}
           {(!folder || withValue) && <ValueField initial={draft.bytes ?? EMPTY} label="Value" isJson={name.endsWith(".json")} onChange={setDraft} />}
           {draft.problem && <p class="problem" role="status">{draft.problem}</p>}
+          <TtlField value={ttl} onChange={setTtl} hint="Without one, it stays." />
         </ActionForm>
       </div>
     </>

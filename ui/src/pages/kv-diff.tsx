@@ -65,6 +65,8 @@ export interface KeyChange {
   /** Undefined: there was no such key. */
   before?: Content & Partial<RawEntry>;
   after: Content & Partial<RawEntry>;
+  /** The key is deleted, and `after` only names it. */
+  deletes?: boolean;
 }
 
 /** All that differs between two versions of a key: its flags and its value. */
@@ -90,13 +92,13 @@ export function KeyChanges({ label, changes }: { label: string; changes: KeyChan
   );
 }
 
-function Unfolding({ before, after }: KeyChange): JSX.Element {
+function Unfolding({ before, after, deletes }: KeyChange): JSX.Element {
   const [open, setOpen] = useState(false);
   return (
     <details onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>
         <code class="break">{after.Key}</code>
-        <span class="hint">{!before && " (added)"}{(before?.Session || after.Session) && " (locked by a session)"}</span>
+        <span class="hint">{!before && " (added)"}{deletes && " (deleted)"}{(before?.Session || after.Session) && " (locked by a session)"}</span>
       </summary>
       {open && <ContentDiff label={`Old and new value of ${after.Key}`} before={before} after={after} />}
     </details>

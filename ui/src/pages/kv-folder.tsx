@@ -3,16 +3,16 @@ import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { call } from "../api";
 import { fromBase64 } from "../bytes";
-import { formatBytes, formatNumber, plural } from "../format";
+import { formatBytes, formatNumber, formatWhen } from "../format";
 import { useChanged } from "../changed";
-import { coverageOf } from "../coverage";
+import { counted, keysBelow, seesAll } from "../coverage";
 import { useSubject } from "../dialog";
 import { ListTools, NothingFound, passes } from "../facets";
 import { matcher } from "../filter";
 import { type Change, historyKept, useLatest, usePast, whenByWhom } from "../history";
 import { Icon } from "../icons";
 import { type RawEntry, addressablePart, continues, flagsName, isAddressable, keyUrl, pageRequest, valueSize } from "../kv";
-import { useLive } from "../live";
+import { type Live, useLive } from "../live";
 import { createPath, folderPath, keyPath, paths } from "../paths";
 import { visited } from "../places";
 import { go, location_ } from "../router";
@@ -22,8 +22,10 @@ import { Badge, Button, CopyButton, Link, PageHead } from "../ui";
 import { Loading, None, Waiting } from "../waiting";
 import { BulkDialog, type Selection } from "./kv-bulk";
 import { Crumbs } from "./kv-crumbs";
+import { DeletedButton, DeletedKeys } from "./kv-deleted";
 import { ExportDialog } from "./kv-export";
-import { DeletedButton, DeletedKeys, NoHistory } from "./kv-history";
+import { FolderHistory, folderHistoryPath } from "./kv-folder-history";
+import { NoHistory } from "./kv-history";
 import { ImportDialog } from "./kv-import";
 import { BookmarkButton, Places } from "./kv-places";
 import { KeyPanel } from "./kv-key";
@@ -55,11 +57,34 @@ function grouped(keys: string[], prefix: string): string[] {
   return [...names];
 }
 
-export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.Element {
+function useNames(prefix: string, after: string): Live<string[]> {
+  return useLive(...pageRequest(prefix, { keys: "", separator: prefix === "" || isAddressable(prefix) ? "/" : undefined }, after));
+}
+
+const titleOf = (prefix: string) => (prefix === "" ? "Key/Value" : (prefix.slice(0, -1).split("/").pop() ?? "") || "∅");
+
+export function FolderPage(props: { dc: string; prefix: string }): JSX.Element {
+  return historyKept.value && location_.value.query.get("view") === "history" ? <HistoryPage {...props} /> : <EntriesPage {...props} />;
+}
+
+function HistoryPage({ dc, prefix }: { dc: string; prefix: string }): JSX.Element {
+  // The names are another list after each write below the folder.
+  const version = useNames(prefix, "").data.value ?? null;
+  return (
+    <>
+      <PageHead title={`History of ${prefix ? titleOf(prefix) : "all keys"}`} above={<Crumbs dc={dc} path={prefix} />}>
+        <Link class="button plain" to={folderPath(dc, prefix)}>Back to the folder</Link>
+      </PageHead>
+      <FolderHistory dc={dc} prefix={prefix} version={version} />
+    </>
+  );
+}
+
+function EntriesPage({ dc, prefix }: { dc: string; prefix: string }): JSX.Element {
   const plain = prefix === "" || isAddressable(prefix);
   const query = location_.value.query;
   const after = query.get("after") ?? "";
-  const names = useLive<string[]>(...pageRequest(prefix, { keys: "", separator: plain ? "/" : undefined }, after));
+  const names = useNames(prefix, after);
   const next = continues(names.next.value, prefix) ? names.next.value : "";
   const paged = after !== "" || next !== "";
   const onPage = paged ? " on this page" : "";
@@ -73,6 +98,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   const searching = query.get("below") === "1";
   const deleted = historyKept.value && query.get("deleted") === "1";
 
+  const scope = keysBelow(prefix);
   const data = names.data.value;
   const there = data !== undefined;
   const missing = !there && names.status.value === 404;
@@ -98,12 +124,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   }, [rows, filter, kinds]);
   // A row that a filter hides is not acted on.
   const chosen = useMemo(() => shown.filter(({ path }) => selected.has(path)), [shown, selected]);
-  useEffect(() => {
-    if (selection) return () => setSelected(new Set());
-    return undefined;
-  }, [selection]);
   const isKey = data?.includes(prefix) ?? false;
-  const title = prefix === "" ? "Key/Value" : (prefix.slice(0, -1).split("/").pop() ?? "") || "∅";
 
   const toggle = (path: string) => {
     const next = new Set(selected);
@@ -155,9 +176,9 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   return (
     <>
       <PageHead
-        title={title}
+        title={titleOf(prefix)}
         above={<Crumbs dc={dc} path={prefix} />}
-        count={data ? plural(rows.length, "entry", "entries") + onPage : undefined}
+        count={data && counted(scope, rows.length, `entry${onPage}`, `entries${onPage}`)}
       >
         <Button icon="plus" kind="primary" writes id="create" onClick={() => go(createPath(dc, prefix))}>Create</Button>
         <Button icon="up" writes onClick={() => setImporting(true)}>Import</Button>
@@ -184,7 +205,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       >
         <TreeButton />
         <SearchBelow dc={dc} prefix={prefix} open={searching} />
-        {historyKept.value && !searching && <DeletedButton />}
+        {historyKept.value && !searching && <><DeletedButton /><Link class="button plain" to={folderHistoryPath(dc, prefix)}>History</Link></>}
       </ListTools>
 
       {prefix === "" && !searching && !deleted && <Places dc={dc} />}
@@ -192,12 +213,12 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       {searching ? null : deleted ? <DeletedKeys dc={dc} prefix={prefix} version={version} /> : data === undefined && !missing ? (
         <Waiting what="this folder" error={names.error.value} />
       ) : rows.length === 0 && paged ? (
-        <None title="There are no entries on this page" what="entries on this page" coverage={coverageOf(names)} />
+        <None title="There are no entries on this page" what="entries on this page" of={scope} />
       ) : rows.length === 0 ? (
         <>
           <None
             title={prefix === "" ? "There are no keys yet" : isKey ? "There is nothing else in this folder" : `No key begins with ${prefix}`}
-            what={`${isKey ? "other " : ""}keys${prefix && " here"}`} coverage={coverageOf(names)}
+            what={`${isKey ? "other " : ""}keys${prefix && " here"}`} of={scope}
           >
             {prefix === "" ? (
               <p>Keys appear here as soon as somebody writes one, here or by a command: <code>pyconsul kv put greeting hello</code></p>
@@ -209,7 +230,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
           <DeletedKeys dc={dc} prefix={prefix} version={version} quiet />
         </>
       ) : shown.length === 0 ? (
-        <NothingFound what={`entries${onPage}`} />
+        <NothingFound what={`entries${onPage}`} of={scope} />
       ) : (
         <>
           <div class="selection" role="toolbar" aria-label="Selected entries">
@@ -236,8 +257,8 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       )}
 
       {!searching && !deleted && rows.length === 0 && (there || missing || names.error.value) && <ReadableKeys dc={dc} prefix={prefix} />}
-      <NoHistory dc={dc} asked={query.get("deleted") === "1"} />
-      {selection && <BulkDialog dc={dc} subject={selection} />}
+      <NoHistory dc={dc} asked={query.get("deleted") === "1" || query.get("view") === "history"} />
+      {selection && <BulkDialog dc={dc} subject={selection} onStart={() => setSelected(new Set())} />}
       {exported && <ExportDialog base={prefix} paths={exported} onClose={() => setExported(null)} />}
       {importing && <ImportDialog prefix={prefix} onClose={() => setImporting(false)} />}
     </>
@@ -255,7 +276,7 @@ function changedColumn(latest: (key: string) => Change | undefined): Column<Row>
 }
 
 function Marks({ dc, entry }: { dc: string; entry?: RawEntry }): JSX.Element | null {
-  if (!entry || (!entry.Session && entry.Flags === "0" && !previewOf(entry.Value))) return null;
+  if (!entry || (!entry.Session && !entry.Expires && entry.Flags === "0" && !previewOf(entry.Value))) return null;
   return (
     <span class="marks">
       {entry.Session && (
@@ -263,6 +284,7 @@ function Marks({ dc, entry }: { dc: string; entry?: RawEntry }): JSX.Element | n
           <Icon name="lock" /> locked
         </Link>
       )}
+      {entry.Expires && <Badge>expires {formatWhen(entry.Expires, "2-digit")}</Badge>}
       {entry.Flags !== "0" && <Badge title={`Flags ${entry.Flags}`}>{flagsName(entry.Flags) ? `flags: ${flagsName(entry.Flags)}` : `flags ${entry.Flags}`}</Badge>}
       {!entry.Session && previewOf(entry.Value) && <code class="preview ellipsis">{previewOf(entry.Value)}</code>}
     </span>
@@ -296,7 +318,7 @@ function Parent({ dc, prefix }: { dc: string; prefix: string }): JSX.Element | n
     };
   }, [prefix]);
   if (parent === null) return <Loading what="the nearest folder" />;
-  return <p>The nearest folder that exists: <Link to={folderPath(dc, parent)}>{parent || "the root"}</Link></p>;
+  return <p>The nearest folder {seesAll(keysBelow("")) ? "that exists" : "that you may see"}: <Link to={folderPath(dc, parent)}>{parent || "the root"}</Link></p>;
 }
 
 /** Size, flags and lock of the rows on screen, read a few at a time, and again when the list is another object. */

@@ -2,14 +2,15 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { useAction } from "../action";
-import { partly } from "../api";
 import { textOf, toBase64 } from "../bytes";
+import { keysBelow, seesAll } from "../coverage";
 import { FormDialog } from "../dialog";
+import { outdated } from "../failures";
 import { plural } from "../format";
 import { startJob } from "../jobs";
-import { type Imported, isSame, looksPlain, nameProblem, readExport } from "../kv";
+import { type Content, type Imported, commonFolder, isSame, looksPlain, nameProblem, readExport } from "../kv";
 import { pagesOfKeys } from "../listing";
-import { type Step, lostBy } from "../steps";
+import { type Step, keyOf, lostBy } from "../steps";
 import { useTyped } from "../typed";
 import { Notice } from "../ui";
 import { KeyChanges, KeyNames } from "./kv-diff";
@@ -17,39 +18,61 @@ import { Unkept } from "./kv-unkept";
 
 type Entry = Step & { kind: "write" };
 
-/** What an import of `text` below `folder` would do. */
+/** Where the keys of a file go: below `folder`, and if it `replaces`, without the folder that all of them share in the file. */
+interface Place {
+  folder: string;
+  replaces: boolean;
+}
+
+const AS_NAMED: Place = { folder: "", replaces: false };
+
+/** What an import of `text` to `place` would do. */
 interface Preview {
   text: string;
-  folder: string;
+  place: Place;
+  /** The folder that all keys of the file are in. */
+  common: string;
   added: Entry[];
   changed: Entry[];
-  same: number;
+  same: Entry[];
   /** How many entries of the file are repeated later in it. */
   repeated: number;
   plain: Imported[];
 }
 
-async function previewOf(text: string, folder: string, signal: AbortSignal): Promise<Preview> {
+const isNeedless = (target: Content, stored: Content) => !stored.Expires && isSame(stored, target);
+
+async function previewOf(text: string, place: Place, signal: AbortSignal): Promise<Preview> {
+  const { folder } = place;
   if (nameProblem(folder)) throw new Error(`Keys cannot be put below ${folder}. ${nameProblem(folder)}`);
-  const all = readExport(text).map((item) => ({ ...item, key: folder + item.key }));
+  const read = readExport(text);
+  const common = commonFolder(read.map(({ key }) => key));
+  const all = read.map((item) => ({ ...item, key: folder + item.key.slice(place.replaces ? common.length : 0) }));
   // A key that occurs twice counts as it is written last, as with `consul kv import`.
   const items = new Map(all.map((item) => [item.key, item]));
   const entries = new Map([...items].map(([Key, { value, flags }]): [string, Entry] => [Key, { kind: "write", target: { Key, Value: toBase64(value), Flags: flags } }]));
   for await (const [stored] of pagesOfKeys([...items.keys()], signal)) {
     for (const each of stored) (entries.get(each.Key) as Entry).replaces = each;
   }
-  const added = [...entries.values()].filter(({ replaces }) => !replaces);
-  const changed = [...entries.values()].filter(({ target, replaces }) => replaces && (replaces.Expires || !isSame(replaces, target)));
-  const same = items.size - added.length - changed.length;
-  return { text, folder, added, changed, same, repeated: all.length - items.size, plain: [...items.values()].filter(looksPlain) };
+  const { added = [], changed = [], same = [] } = Object.groupBy(entries.values(), ({ target, replaces }) => (!replaces ? "added" : isNeedless(target, replaces) ? "same" : "changed"));
+  return { text, place, common, added, changed, same, repeated: all.length - items.size, plain: [...items.values()].filter(looksPlain) };
+}
+
+/** Whether the keys that the import will not write still have the file's values. */
+async function areStillSame(same: Entry[], signal: AbortSignal): Promise<boolean> {
+  const wanted = new Map(same.map(({ target }) => [target.Key, target]));
+  for await (const [stored] of pagesOfKeys([...wanted.keys()], signal)) {
+    for (const each of stored) if (isNeedless(wanted.get(each.Key) as Content, each)) wanted.delete(each.Key);
+  }
+  return wanted.size === 0;
 }
 
 export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () => void }): JSX.Element {
   const [text, setText] = useTyped("import", "");
-  const [folder, setFolder] = useTyped("import below", "");
+  const [place, setPlace] = useTyped("import to", AS_NAMED);
   const close = () => {
     setText("");
-    setFolder("");
+    setPlace(AS_NAMED);
     onClose();
   };
   const [checked, setChecked] = useState<Preview>();
@@ -58,15 +81,15 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
   const [stopper] = useState(() => new AbortController());
   useEffect(() => () => stopper.abort(), []);
 
-  // A preview counts only for the text and the folder that it was made of.
-  const preview = checked?.text === text && checked.folder === folder ? checked : undefined;
+  // A preview counts only for the text and the place that it was made of.
+  const preview = checked?.text === text && checked.place === place ? checked : undefined;
   const steps = preview ? [...preview.added, ...(overwrite ? preview.changed : [])] : [];
   /** The action that makes a preview. It writes nothing. */
-  const checking = (read: () => string | Promise<string>, below = folder) => ({
+  const checking = (read: () => string | Promise<string>, to = place) => ({
     check: async () => {
       setOverwrite(false);
       try {
-        setChecked(await previewOf(await read(), below, stopper.signal));
+        setChecked(await previewOf(await read(), to, stopper.signal));
       } catch (error) {
         if (!stopper.signal.aborted) throw error;
       }
@@ -79,6 +102,15 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
     setText(content);
     return content;
   };
+  const choose = (to: Place) => {
+    setPlace(to);
+    if (text) action.start(checking(() => text, to));
+  };
+  const check = async () => {
+    if (await areStillSame(preview?.same ?? [], stopper.signal)) return;
+    await checking(() => text).check();
+    throw new Error(`${outdated("keys that had the file's values were changed").message} This is the new preview.`);
+  };
   const run = async () => {
     await startJob({ verb: "Import", past: "Imported", steps, success: `Imported ${plural(steps.length, "key")}`, onSuccess: close });
     setChecked(undefined); // After a failure, the text stays, and needs a new preview.
@@ -88,7 +120,7 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
     <FormDialog
       wide title="Import keys" onClose={close} action={action}
       {...(preview
-        ? { submit: `Import ${plural(steps.length, "key")}`, writes: true, disabled: steps.length === 0, check: "by-the-write", run }
+        ? { submit: `Import ${plural(steps.length, "key")}`, writes: true, disabled: steps.length === 0, check, run }
         : { submit: "Check", disabled: text === "", ...checking(() => text) })}
     >
       <p>A file as <code>pyconsul kv export</code> or Export on this page writes it.</p>
@@ -97,7 +129,6 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
         <input
           type="file"
           accept=".json,application/json"
-          onClick={(event) => action.busy && event.preventDefault()}
           onChange={(event) => {
             const file = event.currentTarget.files?.[0];
             if (file) action.start(checking(() => load(file)));
@@ -110,16 +141,14 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
       </label>
       {prefix !== "" && (
         <label class="check">
-          <input
-            type="checkbox"
-            checked={folder !== ""}
-            onChange={(event) => {
-              const below = event.currentTarget.checked ? prefix : "";
-              setFolder(below);
-              if (text) action.start(checking(() => text, below));
-            }}
-          />
+          <input type="checkbox" checked={place.folder !== ""} onChange={(event) => choose(event.currentTarget.checked ? { ...place, folder: prefix } : AS_NAMED)} />
           <span class="break">Put the keys below {prefix}</span>
+        </label>
+      )}
+      {place.folder !== "" && (place.replaces || checked?.common) && (
+        <label class="check">
+          <input type="checkbox" checked={place.replaces} onChange={(event) => choose({ ...place, replaces: event.currentTarget.checked })} />
+          <span class="break">In place of the file's folder {checked?.common}</span>
         </label>
       )}
       {preview && <Differences {...preview} overwrite={overwrite} onOverwrite={setOverwrite} />}
@@ -131,8 +160,8 @@ function Differences({ added, changed, same, repeated, plain, overwrite, onOverw
   return (
     <>
       <p role="status">
-        <strong>{added.length} new</strong>, {changed.length} changed, {same} the same.
-        {partly.value && added.length > 0 && " Keys that you may not see count as new."}
+        <strong>{added.length} new</strong>, {changed.length} changed, {same.length} the same.
+        {added.length > 0 && seesAll(keysBelow(commonFolder(added.map(keyOf)))) === false && " Keys that you may not see count as new."}
         {repeated > 0 && ` ${plural(repeated, "entry of the file is", "entries of the file are")} repeated later in it, and the last counts.`}
       </p>
       {plain.length > 0 && (

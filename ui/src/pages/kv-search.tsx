@@ -1,8 +1,8 @@
 // Search below a folder, in names and in values: in the first pages as one types, in all of them on request.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { partly } from "../api";
 import { fromBase64 } from "../bytes";
+import { keysBelow } from "../coverage";
 import { failureText } from "../failures";
 import { matcher, wordsOf } from "../filter";
 import { formatNumber, plural } from "../format";
@@ -139,7 +139,7 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
             : (
               <None
                 title={text === "" ? "There are no keys here" : `${result.more ? "None of these keys" : "No key"} matches “${text}”`}
-                what={text === "" ? "keys here" : `matching keys${result.more ? " among these" : ""}`} coverage={partly.value ? "hidden" : "complete"}
+                what={text === "" ? "keys here" : `matching keys${result.more ? " among these" : ""}`} of={keysBelow(prefix)}
               />
             )}
         </>

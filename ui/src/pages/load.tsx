@@ -4,6 +4,7 @@
 // `server` and `prefix` define the measurement; a longer one finds rare requests and slow growth. `tab`, `by` and
 // `sort` only rearrange the last measurement. The web UI's own requests are listed like any others.
 import type { ComponentChildren, JSX } from "preact";
+import { LOAD, keysBelow } from "../coverage";
 import { formatBytes, formatNumber, formatTime } from "../format";
 import { paused } from "../live";
 import { folderPath, keyPath, paths } from "../paths";
@@ -146,7 +147,7 @@ function Requests({ report }: { report: TopReport }): JSX.Element {
         <Segmented label="Group by" choices={GROUPINGS} current={by} onChoose={(each) => setQuery("by", each.toLowerCase())} />
       </div>
       <p class="hint">The heaviest are listed. Their CPU time excludes sockets, Raft and disk, so the servers use more. 100 % is one core.</p>
-      {rows.length === 0 ? <None what="requests" coverage="complete" title={report.By.All.length > 0 ? `No request had a ${by.toLowerCase()}` : "There were no requests"} /> : (
+      {rows.length === 0 ? <None what="requests" of={LOAD} title={report.By.All.length > 0 ? `No request had a ${by.toLowerCase()}` : "There were no requests"} /> : (
         <DataTable<LoadRow> label="Requests" columns={[...subjects, ...load]} rows={rows} rowKey={(row) => JSON.stringify(FIELDS.map((id) => row[id]))} defaultSort="cpu:desc" />
       )}
     </>
@@ -166,7 +167,7 @@ function Memory({ report }: { report: TopReport }): JSX.Element {
         <h2>Largest and fastest growing prefixes</h2>
         <Link to={keyOrFolder(parameter("prefix"))}>Open in Key/Value</Link>
       </div>
-      {report.Prefixes.length === 0 ? <None what="keys" coverage="complete" title="No keys were measured here" /> : (
+      {report.Prefixes.length === 0 ? <None what="keys here" of={keysBelow(parameter("prefix"))} title="No keys were measured here" /> : (
         <DataTable label="Prefixes" columns={prefixes} rows={report.Prefixes} rowKey={({ Name }) => Name} defaultSort="growth:desc" sortParameter="prefixes" />
       )}
       <h2>Buffers</h2>

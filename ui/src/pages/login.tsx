@@ -48,7 +48,7 @@ function Account({ onClose, onAnother }: { onClose: () => void; onAnother: () =>
           />
         )}
         <p class="hint">{isTokenKept() ? "Kept in this browser." : "For this tab only."} Logging out discards unsaved changes, drafts and offers to undo.</p>
-        {leavesKeptToken() && <p>The browser still keeps <KeptToken />, with which other tabs and new ones are logged in. Logging out here leaves it.</p>}
+        {leavesKeptToken() && <KeptTokenNote />}
       </div>
       <div class="dialog-actions">
         <Button onClick={onAnother}>Use another token</Button>
@@ -56,6 +56,10 @@ function Account({ onClose, onAnother }: { onClose: () => void; onAnother: () =>
       </div>
     </Dialog>
   );
+}
+
+export function KeptTokenNote(): JSX.Element {
+  return <p>The browser still keeps <KeptToken />, with which other tabs and new ones are logged in. Logging out here leaves it.</p>;
 }
 
 function KeptToken(): JSX.Element {

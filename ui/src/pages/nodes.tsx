@@ -4,19 +4,20 @@ import { useMemo } from "preact/hooks";
 import { type LiveCatalog, useCatalog } from "../catalog";
 import { leader } from "../cluster";
 import { useChanged } from "../changed";
-import { type Coverage, coverageOf } from "../coverage";
+import { NODES, SERVICES, SESSIONS, type Scope, counted, partsOf, shortCount } from "../coverage";
 import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { META, matcher } from "../filter";
-import { formatNumber, plural } from "../format";
+import { withCount } from "../format";
 import { type CatalogInstance, type CatalogNode, GOSSIP, type Health, STATES, type Tally, compareStates, groupBy, healthOf, isUnreachable, sourceOf, stateOfTally, tally, wordsFor } from "../health";
 import { type Live, useLive } from "../live";
+import type { LostServer } from "../lost-servers";
 import { ALIVE, FAILED, type Member, REMOVED, isServer, useFates, useMembers, useServers, versionOf } from "../members";
 import { paths } from "../paths";
 import { isElsewhere, location_ } from "../router";
 import { type Session, useSessionList, useSessions } from "../sessions";
 import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, CopyButton, Facts, Link, Notice, PageHead, Status, StatusOf, Tabs } from "../ui";
-import { Absent, Missing, None, Waiting } from "../waiting";
+import { Absent, type Claim, Missing, None, Waiting } from "../waiting";
 import { NodeActions } from "./actions";
 import { InstanceCounts, LostServers, RowTags, Sources, StateOf } from "./catalog-parts";
 import { type Check, CheckList } from "./services";
@@ -40,8 +41,8 @@ interface Row extends Health {
   voter: boolean;
   /** It is a dead server that the catalog has dropped. */
   lost: boolean;
-  /** Of its instances. */
-  coverage: Coverage;
+  /** What is known of its instances. */
+  claim: Claim;
   instances: CatalogInstance[];
   counts: Tally;
   sessions: number;
@@ -63,10 +64,10 @@ const COORDINATE_REST_MS = 12;
 
 type Coordinates = Map<string, Coordinate["Coord"]>;
 
-function useCoordinates(): [Coordinates, Coverage] {
+function useCoordinates(): [coordinates: Coordinates, isRead: boolean] {
   const live = useLive<Coordinate[]>("coordinate/nodes", { every: POLL_MS, restMs: ({ length }) => length * COORDINATE_REST_MS });
   const list = live.data.value;
-  return [useMemo(() => new Map((list ?? []).map(({ Node, Coord }) => [Node, Coord])), [list]), coverageOf(live)];
+  return [useMemo(() => new Map((list ?? []).map(({ Node, Coord }) => [Node, Coord])), [list]), live.at.value > 0];
 }
 
 function between(coordinates: Coordinates, a: string, b: string): number | null {
@@ -80,16 +81,22 @@ function memberByCheck(node: CatalogNode | undefined): Member | undefined {
   return check && { Name: check.Node, Addr: "", Port: 0, Tags: {}, Status: check.Status === "passing" ? ALIVE : FAILED };
 }
 
+/** Its checks have gone with it. */
+function healthOfLost({ isDead }: LostServer): Health {
+  const state = isDead ? "critical" : "warning";
+  return { state, states: [state] };
+}
+
 function useRows(): { rows: Row[]; loaded: boolean; complete: boolean } & Omit<LiveCatalog, "catalog"> {
   const members = useMembers();
   const known = useServers();
-  const { catalog, coverage, lost, error } = useCatalog();
+  const { catalog, lost, error } = useCatalog();
   const fateOf = useFates(members.data.value ?? []);
   const sessions = useSessionList() ?? [];
   const [coordinates] = useCoordinates();
   const self = members.data.value?.find(({ Addr }) => Addr === window.location.hostname)?.Name ?? "";
   // These are new lists after each poll, and mostly the same.
-  const polled = JSON.stringify([known.servers.map(({ ID, Node, Leader, Voter }) => [ID, Node, Leader, Voter]), sessions.map(({ Node }) => Node), members.data.value?.filter(isServer).map(fateOf), lost.map(({ name }) => name)]);
+  const polled = JSON.stringify([known.servers.map(({ ID, Node, Leader, Voter }) => [ID, Node, Leader, Voter]), sessions.map(({ Node }) => Node), members.data.value?.filter(isServer).map(fateOf), lost.map(({ name, isDead }) => [name, isDead])]);
   const rows = useMemo(() => {
     const nodes = new Map((catalog?.nodes ?? []).map((node) => [node.Node, node]));
     const memberOf = new Map((members.data.value ?? []).map((member) => [member.Name, member]));
@@ -99,9 +106,9 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean } & Omit<L
       const member = memberOf.get(name) ?? memberByCheck(node);
       const server = known.servers.find(({ ID, Node }) => (member?.Tags.id ? ID === member.Tags.id : Node === name));
       const instances = node?.instances ?? [];
-      const isLost = lost.some((each) => each.name === name);
+      const loss = lost.find((each) => each.name === name);
       return {
-        ...healthOf(node?.checks ?? []),
+        ...(loss ? healthOfLost(loss) : healthOf(node?.checks ?? [])),
         name,
         address: node?.Address ?? member?.Addr ?? "",
         id: node?.ID ?? member?.Tags.id ?? "",
@@ -110,8 +117,8 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean } & Omit<L
         meta: node?.Meta ?? {},
         leads: Boolean(leader.value) && Boolean(server?.Leader),
         voter: server?.Voter ?? false,
-        lost: isLost,
-        coverage: !catalog ? "unchecked" : isLost ? "lost" : catalog.partial ? "hidden" : "complete",
+        lost: !!loss,
+        claim: { of: SERVICES, lost: !!loss, unread: !catalog },
         instances,
         counts: tally(instances),
         sessions: sessionsOf.get(name)?.length ?? 0,
@@ -120,7 +127,7 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean } & Omit<L
     });
   }, [catalog, members.data.value, polled, coordinates, leader.value, self]);
   const loaded = members.at.value > 0 && catalog !== undefined;
-  return { rows, loaded, complete: loaded && known.loaded && leader.value !== null, coverage, lost, error: error ?? members.error.value };
+  return { rows, loaded, complete: loaded && known.loaded && leader.value !== null, lost, error: error ?? members.error.value };
 }
 
 const compareServices = (a: Row, b: Row) => compareStates(stateOfTally(a.counts), stateOfTally(b.counts));
@@ -129,12 +136,12 @@ function Fate({ word }: { word: string }): JSX.Element | null {
   return word === REMOVED ? <Status level="bad">{word}</Status> : word ? <StatusOf word={word} /> : null;
 }
 
-function NodeHealth({ row: { state, lost, coverage } }: { row: Row }): JSX.Element {
-  return state === "empty" && (lost || coverage === "unchecked") ? <Absent text="none" coverage={coverage} /> : <StateOf state={state} />;
+function NodeHealth({ row: { name, state, claim } }: { row: Row }): JSX.Element {
+  return state === "empty" && claim.unread ? <Absent text="none" of={partsOf("node", name)} unread /> : <StateOf state={state} />;
 }
 
 export function NodesPage({ dc }: { dc: string }): JSX.Element {
-  const { rows, loaded, complete, coverage, error } = useRows();
+  const { rows, loaded, complete, error } = useRows();
   const query = location_.value.query;
   const shown = useMemo(() => {
     const filter = query.get("filter") ?? "";
@@ -161,36 +168,36 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
       ),
     },
     { id: "Status", title: "Node checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: (row) => <NodeHealth row={row} /> },
-    { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: (row) => <InstanceCounts counts={row.counts} coverage={row.coverage} /> },
+    { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: (row) => <InstanceCounts counts={row.counts} claim={row.claim} /> },
     { id: "Member", title: "Member", width: "5.5rem", render: ({ member, fate }) => (member ? <Fate word={fate} /> : <span class="hint">external</span>) },
     { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", address: true, render: ({ address }) => <span class="with-copy"><Address text={address} /> <CopyButton text={address} what={`the address ${address}`} /></span> },
     { id: "version", title: "Version", width: "minmax(4rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
   ];
   if (rows.some(({ sessions }) => sessions > 0)) {
-    columns.push({ id: "sessions", title: "Sessions", width: "4.25rem", numeric: true, sort: (a, b) => a.sessions - b.sessions, render: ({ sessions }) => String(sessions) });
+    columns.push({ id: "sessions", title: "Sessions", width: "4.25rem", numeric: true, sort: (a, b) => a.sessions - b.sessions, render: ({ sessions }) => shortCount(SESSIONS, sessions) });
   }
   if (rows.some(({ rtt }) => rtt !== null)) {
     columns.push({ id: "rtt", title: "Round trip", width: "5.25rem", numeric: true, wideOnly: true, sort: (a, b) => (a.rtt ?? 0) - (b.rtt ?? 0), render: ({ rtt }) => (rtt === null ? "" : `${rtt.toFixed(2)} ms`) });
   }
   return (
     <>
-      <PageHead title="Nodes" count={loaded ? plural(rows.length, "node") : undefined} />
+      <PageHead title="Nodes" count={loaded ? counted(NODES, rows.length, "node") : undefined} />
       <ListTools
         label="Filter nodes" shown={shown.length} total={rows.length} properties={["Node", "Address", "Meta"]}
         facets={[{ name: "status", title: "Status", values: STATES, present: rows.flatMap(({ states }) => states) }]}
       />
-      {!loaded ? <Waiting what="the nodes" error={error} /> : rows.length === 0 ? <None title="No node is registered" what="nodes" coverage={coverage} /> : shown.length === 0 ? <NothingFound what="nodes" /> : (
+      {!loaded ? <Waiting what="the nodes" error={error} /> : rows.length === 0 ? <None title="No node is registered" what="nodes" of={NODES} /> : shown.length === 0 ? <NothingFound what="nodes" of={NODES} /> : (
         <DataTable label="Nodes" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
     </>
   );
 }
 
-/** For the title of a tab; "" until the rows have been read. */
-const countOf = (live: Live<unknown>, rows: unknown[]) => (live.at.value > 0 ? ` (${rows.length})` : "");
+/** The title of a tab. Its count is missing until the rows have been read. */
+const tabTitle = (title: string, of: Scope, isRead: boolean, { length }: unknown[]) => withCount(title, isRead ? shortCount(of, length) : "");
 
 export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: string }): JSX.Element {
-  const { rows, loaded, coverage, lost, error } = useRows();
+  const { rows, loaded, lost, error } = useRows();
   const sessions = useSessions();
   const checks = useLive<Check[]>(`health/node/${encodeURIComponent(name)}`);
   const [coordinates, measured] = useCoordinates();
@@ -202,10 +209,10 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
     .filter((each): each is { node: string; ms: number } => each.ms !== null)
     .sort((a, b) => a.ms - b.ms);
   const tabs = [
-    { id: "health-checks", title: `Health checks${countOf(checks, own)}` },
-    { id: "service-instances", title: row?.instances.length || (loaded && !row?.lost) ? `Services (${formatNumber(row?.instances.length ?? 0)})` : "Services" },
+    { id: "health-checks", title: tabTitle("Health checks", SERVICES, checks.at.value > 0, own) },
+    { id: "service-instances", title: tabTitle("Services", SERVICES, !!row?.instances.length || (loaded && !row?.lost), row?.instances ?? []) },
     ...(trips.length > 0 || tab === "round-trip-time" ? [{ id: "round-trip-time", title: "Round-trip times" }] : []),
-    { id: "lock-sessions", title: `Sessions${countOf(sessions, held)}` },
+    { id: "lock-sessions", title: tabTitle("Sessions", SESSIONS, sessions.at.value > 0, held) },
     { id: "metadata", title: "Metadata" },
   ].map((each) => ({ ...each, to: paths.node(dc, name, each.id) }));
   return (
@@ -218,7 +225,7 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
         {row && checks.at.value > 0 && <NodeActions node={name} member={row.member} checks={own} />}
       </PageHead>
       {!loaded && !row ? <Waiting what="this node" error={error} /> : !row ? (
-        <Missing what="node" coverage={coverage === "lost" ? "complete" : coverage} /> // a lost server has a row
+        <Missing what="node" of={partsOf("node", name)} />
       ) : (
         <>
           <LostServers dc={dc} servers={lost.filter((each) => each.name === name)} />
@@ -229,7 +236,7 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
             facts={[
               ["Address", <>{row.address} <CopyButton text={row.address} what="the address" /></>],
               ["Node checks", <NodeHealth row={row} />],
-              ["Services", <InstanceCounts counts={row.counts} coverage={row.coverage} />],
+              ["Services", <InstanceCounts counts={row.counts} claim={row.claim} />],
               ["Member", row.member ? <Fate word={row.fate} /> : "not a member"],
               ["Role", row.member && isServer(row.member) ? (row.voter ? "server, votes" : "server, does not vote") : row.member ? "client" : "external"],
               ["Version", row.member ? versionOf(row.member) : "–"],
@@ -237,9 +244,9 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
             ]}
           />
           <Tabs tabs={tabs} current={tab} />
-          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList node={name} checks={own} /> : <None title="This node has no checks" what="checks of this node" coverage={coverageOf(checks, row.lost ? "lost" : "complete")} />)}
-          {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} coverage={row.coverage} />}
-          {tab === "round-trip-time" && <RoundTrips dc={dc} trips={trips} coverage={measured} />}
+          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList node={name} checks={own} /> : <None title="This node has no checks" what="checks of this node" {...row.claim} />)}
+          {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} claim={row.claim} />}
+          {tab === "round-trip-time" && <RoundTrips dc={dc} trips={trips} isRead={measured} />}
           {tab === "lock-sessions" && <NodeSessions dc={dc} sessions={held} live={sessions} />}
           {tab === "metadata" && <Metadata row={row} />}
         </>
@@ -248,8 +255,8 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
   );
 }
 
-function NodeServices({ dc, name, instances, coverage }: { dc: string; name: string; instances: CatalogInstance[]; coverage: Coverage }): JSX.Element {
-  if (instances.length === 0) return <None title="No service is registered on this node" what="services on this node" coverage={coverage} />;
+function NodeServices({ dc, name, instances, claim }: { dc: string; name: string; instances: CatalogInstance[]; claim: Claim }): JSX.Element {
+  if (instances.length === 0) return <None title="No service is registered on this node" what="services on this node" {...claim} />;
   const pathOf = ({ service }: CatalogInstance, part?: string) => paths.instance(dc, service.Service, name, service.ID, part);
   const columns: Column<CatalogInstance>[] = [
     {
@@ -264,8 +271,8 @@ function NodeServices({ dc, name, instances, coverage }: { dc: string; name: str
   return <DataTable label={`Services on ${name}`} columns={columns} rows={instances} rowKey={({ service }) => service.ID} defaultSort="name:asc" />;
 }
 
-function RoundTrips({ dc, trips, coverage }: { dc: string; trips: { node: string; ms: number }[]; coverage: Coverage }): JSX.Element {
-  if (trips.length === 0) return <None title="There are no coordinates of other nodes yet" what="coordinates of other nodes" coverage={coverage} />;
+function RoundTrips({ dc, trips, isRead }: { dc: string; trips: { node: string; ms: number }[]; isRead: boolean }): JSX.Element {
+  if (trips.length === 0) return <None title="There are no coordinates of other nodes yet" what="coordinates of other nodes" of={NODES} unread={!isRead} />;
   const most = Math.max(...trips.map(({ ms }) => ms));
   const middle = trips[Math.floor(trips.length / 2)].ms;
   return (
@@ -288,12 +295,12 @@ function RoundTrips({ dc, trips, coverage }: { dc: string; trips: { node: string
 
 function NodeSessions({ dc, sessions, live }: { dc: string; sessions: Session[]; live: Live<Session[]> }): JSX.Element {
   if (live.at.value === 0) return <Waiting what="the sessions" error={live.error.value} />;
-  if (sessions.length === 0) return <None title="No session belongs to this node" what="sessions of this node" coverage={coverageOf(live)} />;
+  if (sessions.length === 0) return <None title="No session belongs to this node" what="sessions of this node" of={SESSIONS} />;
   return <SessionTable dc={dc} sessions={sessions} readAt={live.at.value} refresh={live.refresh} />;
 }
 
 function Metadata({ row }: { row: Row }): JSX.Element {
   const facts = [...Object.entries(row.meta), ...Object.entries(row.member?.Tags ?? {}).map(([name, value]) => [`tag ${name}`, value])].filter(([, value]) => value !== "");
-  return facts.length === 0 ? <None title="There is no metadata" what="metadata" coverage={row.coverage === "hidden" ? "complete" : row.coverage} /> : <Facts facts={facts as [string, string][]} />;
+  return facts.length === 0 ? <None title="There is no metadata" what="metadata" {...row.claim} of={partsOf("node", row.name)} /> : <Facts facts={facts as [string, string][]} />;
 }
 

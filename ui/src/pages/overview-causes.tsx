@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { type Cause, type Place, causesOf, hasSeveralChecks } from "../causes";
 import { formatNumber, plural } from "../format";
-import { type Catalog, GOSSIP, groupBy } from "../health";
+import { type Catalog, GOSSIP, groupBy, reasonOf } from "../health";
 import { paths } from "../paths";
 import { type Summary, since, timesFinder } from "../status-history";
 import { Link, StatusOf } from "../ui";
@@ -12,7 +12,6 @@ import { OverviewList } from "./overview-list";
 const PLACES_MAX = 3;
 /** A service with more causes than this has one line for its rarest. Every service and state has a line. */
 const CAUSES_MAX = 8;
-const NO_REASON = /^Maintenance mode is enabled for this \w+, but no reason was provided/;
 
 interface Props {
   dc: string;
@@ -96,7 +95,7 @@ function inMaintenance(places: Place[]): string {
 }
 
 function textOf({ state, check, places }: Cause): string {
-  if (state === "maintenance") return !check.Notes || NO_REASON.test(check.Notes) ? "No reason was given." : check.Notes;
+  if (state === "maintenance") return reasonOf(check);
   const [name, output] = [check.Name || check.CheckID, check.Output?.trim()];
   return !output ? `${name} has no output.` : hasSeveralChecks(places[0]) ? `${name}: ${output}` : output;
 }

@@ -1,5 +1,6 @@
 // The first lists of the overview: services without a passing instance, degraded services, and flapping checks.
 import type { JSX } from "preact";
+import { SERVICES, thatYouMaySee } from "../coverage";
 import { formatNumber, joinWords, plural } from "../format";
 import { paths } from "../paths";
 import { type CheckTimes, type Effect, type Summary, since } from "../status-history";
@@ -15,32 +16,32 @@ const flappingIn = ({ Checks }: Summary) => Checks.filter(({ Flapping }) => Flap
 /** A service that is in maintenance as a whole is listed, but is no alarm. */
 const outagesIn = ({ Services }: Summary) => Services.filter(({ Passing, Critical, Warning }) => !Passing && Critical + Warning > 0);
 
-/** `partial`: the token may not see all instances. Of a service with a time, it does. */
-const noInstance = (partial: boolean, time: string | null) => `no passing instance${since(time) || (partial ? " that you may see" : "")}`;
+/** The servers tell the time only to a token that may see all instances of the service. */
+const noInstance = (time: string | null) => `no passing instance${since(time) || thatYouMaySee(SERVICES)}`;
 
 /** The sentences for the verdict; some are "". */
-export function effectSentences(summary: Summary, partial: boolean): string[] {
+export function effectSentences(summary: Summary): string[] {
   const outages = outagesIn(summary);
   const names = outages.length > NAMED_MAX ? plural(outages.length, "service") : joinWords(outages.map(({ Name }) => Name));
   const counted = (count: number, what: string, how: string) => (count ? `${plural(count, `${what} is`, `${what}s are`)} ${how}.` : "");
   return [
-    names && (outages.length === 1 ? `${names} has ${noInstance(partial, outages[0].Since)}.` : `${names} have ${noInstance(partial, null)}.`),
+    names && (outages.length === 1 ? `${names} has ${noInstance(outages[0].Since)}.` : `${names} have ${noInstance(null)}.`),
     counted(summary.Services.filter(({ Passing }) => Passing).length, "service", "degraded"),
     counted(flappingIn(summary).length, "check", "flapping"),
   ];
 }
 
-export function Effects({ dc, summary, partial }: { dc: string; summary: Summary; partial: boolean }): JSX.Element {
+export function Effects({ dc, summary }: { dc: string; summary: Summary }): JSX.Element {
   const flapping = flappingIn(summary).sort((a, b) => compareText(a.ServiceName, b.ServiceName) || compareText(a.Node, b.Node));
   return (
     <>
-      <OverviewList title="Affected services" kind="effects" urgent={outagesIn(summary).length} lines={summary.Services.map((effect) => <EffectLine key={effect.Name} dc={dc} effect={effect} partial={partial} />)} />
+      <OverviewList title="Affected services" kind="effects" urgent={outagesIn(summary).length} lines={summary.Services.map((effect) => <EffectLine key={effect.Name} dc={dc} effect={effect} />)} />
       <OverviewList title="Flapping checks" kind="flapping" lines={flapping.map((check) => <FlappingLine key={`${check.Node} ${check.CheckID}`} dc={dc} check={check} />)} />
     </>
   );
 }
 
-function EffectLine({ dc, effect, partial }: { dc: string; effect: Effect; partial: boolean }): JSX.Element {
+function EffectLine({ dc, effect }: { dc: string; effect: Effect }): JSX.Element {
   const { Name, Instances, Passing, Critical: critical, Warning: warning, Maintenance: maintenance } = effect;
   const state = critical && !Passing ? "critical" : critical || warning ? "warning" : "maintenance";
   return (
@@ -48,7 +49,7 @@ function EffectLine({ dc, effect, partial }: { dc: string; effect: Effect; parti
       {Passing ? <Status level="warn">degraded</Status> : <StatusOf word={state} />}
       <p>
         <Link class="subject" to={paths.service(dc, Name)}>{Name}</Link>
-        {" has "}{Passing ? `${formatNumber(Passing)} of ${formatNumber(Instances)} instances passing` : <strong>{noInstance(partial, effect.Since)}</strong>}
+        {" has "}{Passing ? `${formatNumber(Passing)} of ${formatNumber(Instances)} instances passing` : <strong>{noInstance(effect.Since)}</strong>}
         {" "}<span class="hint">({exceptions({ critical, warning, maintenance })})</span>
       </p>
     </li>

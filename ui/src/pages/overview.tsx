@@ -4,6 +4,7 @@ import { useEffect, useMemo } from "preact/hooks";
 import { HttpError, errorText } from "../api";
 import { useCatalog } from "../catalog";
 import { datacenters, isOutdated, leader, leaderlessSince, noLeader, now } from "../cluster";
+import { NODES, SERVICES, SESSIONS, type Scope, counted, keysBelow, seesAll, thatYouMaySee } from "../coverage";
 import { type Damage, uncheckedText, useDamages } from "../damages";
 import { type Docker, useDocker } from "../docker";
 import { followDocker, followMembers } from "../feed";
@@ -11,13 +12,13 @@ import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural 
 import { type Catalog, type Tally, healthOfService, isProxy, tally } from "../health";
 import { Icon } from "../icons";
 import type { Live } from "../live";
-import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useFates, useHealth, useMembers, useRemovedServers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
+import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useFates, useHealth, useMembers, useRemovedServers, useSelf, useServers, useServersEverywhere, versionOf, withHiddenServers } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { may } from "../permissions";
 import { useSessionList } from "../sessions";
-import { type Shared, useSharedNetworks } from "../shared-networks";
+import { SHARED_KEYS, type Shared, useSharedNetworks } from "../shared-networks";
 import { checklist, expectedEngines } from "../settings";
-import { type Summary, useSummary } from "../status-history";
+import { type Summary, useSummary, withLostInstances } from "../status-history";
 import { compareText } from "../table";
 import { Badge, Button, type Level, Link, Notice, PageHead, Status, StatusOf } from "../ui";
 import { Absent, Waiting } from "../waiting";
@@ -65,16 +66,16 @@ function verdict(facts: Facts): Verdict | null {
   if (isOutdated.value) return null;
   const { servers, members, counts, summary, docker, expected, damaged, unknown } = facts;
   // A server that the token may not see is not lost.
-  const seen = !unknown || (servers.some(({ Leader }) => Leader) && servers.every(({ Node }) => members.some(({ Name }) => Name === Node)));
+  const seen = seesAll(NODES) || (may("operator:read") && servers.every(({ Node }) => members.some(({ Name }) => Name === Node)));
   const state = seen ? stateOf(facts) : null;
-  const [outages, degraded, flapping] = summary ? effectSentences(summary, unknown !== "") : [];
+  const [outages, degraded, flapping] = summary ? effectSentences(summary) : [];
   // Older servers have no summary, and a new failure is in the catalog first: then failing services are only counted.
   const rest = counts && (outages || degraded ? { ...counts, services: tally([]) } : counts);
   const critical = rest && failing(rest, "critical");
   const isDown = summary?.Services.some(({ Passing, Critical }) => !Passing && Critical);
   const troubles = [outages, degraded, flapping, critical, rest && failing(rest, "warning")];
   const engines = docker?.engines.length ?? 0;
-  if (docker?.engineCoverage === "complete" && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
+  if (docker?.hasAllEngines && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
   if (damaged > 0) troubles.push(`Docker's networks have ${plural(damaged, "damage")}.`);
   const sentences = (...parts: (string | false | null | undefined)[]) => parts.filter(Boolean).join(" ");
   if (state?.level === "bad") return { ...state, text: sentences(state.text, ...troubles, unknown) };
@@ -151,13 +152,15 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const members = useMembers();
   const known = useServers();
   const self = useSelf();
-  const { catalog, coverage, lost, error } = useCatalog();
+  const { catalog, lost, error } = useCatalog();
   const counts = useMemo(() => catalog && countsOf(catalog), [catalog]);
   const summarized = useSummary(counts?.instances.total ?? 0);
-  const summary = summarized.error.value instanceof HttpError ? undefined : summarized.data.value;
+  const ofServers = summarized.error.value instanceof HttpError ? undefined : summarized.data.value;
+  const summary = useMemo(() => ofServers && catalog && withLostInstances(ofServers, catalog), [ofServers, catalog]);
+  const seesCatalog = seesAll(SERVICES);
   // This page is rendered every second, and the lists may be long.
   const lists = useMemo(
-    () => catalog && <>{summary && <Effects dc={dc} summary={summary} partial={catalog.partial} />}<Causes dc={dc} catalog={catalog} summary={summary} /></>,
+    () => catalog && <>{summary && <Effects dc={dc} summary={summary} />}<Causes dc={dc} catalog={catalog} summary={summary} /></>,
     [dc, catalog, summary],
   );
   const sessions = useSessionList();
@@ -175,12 +178,13 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   }, [members.data.value, list.filter(isServer).map(fateOf).join()]);
 
   const servers = [...known.servers].sort((a, b) => compareText(a.Node, b.Node));
-  const removed = useRemovedServers(servers, list);
   const health = useHealth();
+  const everybody = seesAll(NODES) === false ? withHiddenServers(list, health.data.value?.Servers ?? []) : list;
+  const removed = useRemovedServers(servers, everybody);
   const verification = useVerification();
   const stats = self.data.value?.Stats.raft ?? {};
   const expected = expectedCount(docker);
-  if (!known.loaded || (list.length === 0 && !catalog?.partial)) {
+  if (!known.loaded || seesCatalog === undefined || (list.length === 0 && seesAll(NODES))) {
     return (
       <>
         <PageHead title="Overview" />
@@ -191,14 +195,14 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy);
   const warned = (health.data.value?.Servers ?? []).filter(({ Warnings }) => Warnings);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
-  const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
-  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, damaged, sick, removed, dev }) : null);
+  const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : !seesCatalog ? "You may not see all nodes and services, so others may be failing." : "";
+  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: everybody, counts, summary, unknown, docker, expected, damaged, sick, removed, dev }) : null);
   // A client agent has no part in Raft: then autopilot's word for it.
   const term = stats.term ?? health.data.value?.Servers?.find((each) => each.Leader)?.LastTerm;
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
-  const serverMembers = list.filter(isServer);
+  const serverMembers = everybody.filter(isServer);
   const leadingNode = leader.value ? (servers.find((server) => server.Leader) ?? servers.find(({ Address }) => Address === leader.value)) : undefined;
-  const noneFailing = isOutdated.value || error ? "as last known" : catalog?.partial ? "that you may see" : removed.length > 0 || coverage === "lost" ? "not counting lost servers" : "none is failing";
+  const noneFailing = isOutdated.value || error ? "as last known" : !seesCatalog ? "" : removed.length + lost.length > 0 ? "not counting lost servers" : "none is failing";
   return (
     <>
       <PageHead title="Overview" />
@@ -221,7 +225,9 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       {counts && (
         <dl class="figures">
           {([["Services", counts.services], ["Instances", counts.instances], ["Nodes", counts.nodes]] as const).map(([term, each]) => (
-            <Figure key={term} term={term} value={formatNumber(each.total)} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={(term === "Services" && summary?.Services.length && !lost.some(({ node }) => node) ? `${formatNumber(summary.Services.length)} affected` : exceptions(each)) || noneFailing} />
+            <Figure key={term} term={term} value={formatNumber(each.total)} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={
+              [!seesCatalog && "that you may see", (term === "Services" && summary?.Services.length ? `${formatNumber(summary.Services.length)} affected` : exceptions(each)) || noneFailing].filter(Boolean).join(", ")
+            } />
           ))}
         </dl>
       )}
@@ -231,7 +237,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       <h2>Servers</h2>
       <dl class="figures">
         <Figure term="Leader" value={leader.value ? (leadingNode?.Node ?? leader.value) : "none"} detail={leader.value || "this agent knows of none"} />
-        {servers.length > 0 && <Figure term="Voters" value={String(servers.filter(({ Voter }) => Voter).length)} detail={`of ${plural(servers.length, "server")}`} />}
+        {servers.length > 0 && <Figure term="Voters" value={String(servers.filter(({ Voter }) => Voter).length)} detail={`of ${plural(servers.length, "server")}${may("operator:read") ? "" : thatYouMaySee(NODES)}`} />}
         <Figure term="Term" value={term === undefined ? "–" : String(term)} detail="of the election" />
         <Figure term="Commit index" value={stats.commit_index ? formatNumber(Number(stats.commit_index)) : tip > 0 ? formatNumber(tip) : "–"} detail={commitDetail(stats)} />
         <Figure term="Data age" value={dataAge(members.at.value)} detail={`read from ${self.data.value?.Config.NodeName ?? window.location.host}`} />
@@ -251,7 +257,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
                 {isLeader ? <Badge kind="accent">Leader</Badge> : <Badge>{!server.Voter ? "Not voting" : leadingNode ? "Follower" : "Voter"}</Badge>}
               </div>
               <p class="marks">
-                {member ? <StatusOf word={statusWord(member)} /> : <Status level="warn">not a member</Status>}
+                {member ? <StatusOf word={statusWord(member)} /> : seesAll(NODES) && <Status level="warn">not a member</Status>}
                 {judged && !judged.Healthy && <Status level="warn">unhealthy</Status>}
               </p>
               <dl class="card-facts">
@@ -279,8 +285,8 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
         <section>
           <h2>In the store</h2>
           <ul class="counts">
-            <Count to={paths.nodes(dc)} count={list.length} one="member" />
-            <Count to={paths.sessions(dc)} count={sessions?.length} one="session" />
+            <Count to={paths.nodes(dc)} of={NODES} count={list.length} one="member" />
+            <Count to={paths.sessions(dc)} of={SESSIONS} count={sessions?.length} one="session" />
             <li><Link to={folderPath(dc, "")}>Key/Value</Link></li>
             <LastSnapshot dc={dc} catalog={catalog} recorded={health.data.value?.LastBackup} />
           </ul>
@@ -320,7 +326,7 @@ function Datacenters({ dc }: { dc: string }): JSX.Element | null {
               {name === dc ? <strong>{name}</strong> : <Link to={paths.overview(name)}>{name}</Link>}{" "}
               {servers.length > 0 && (
                 <Status level={alive === 0 ? "bad" : alive < servers.length ? "warn" : "ok"}>
-                  {alive === 0 ? "not reachable" : `${alive} of ${plural(servers.length, "server")} alive`}
+                  {alive === 0 ? "not reachable" : `${alive} of ${plural(servers.length, "server")}${thatYouMaySee(NODES)} alive`}
                 </Status>
               )}
             </li>
@@ -361,15 +367,15 @@ function Figure({ term, value, detail, to }: { term: string; value: string; deta
   );
 }
 
-function Count({ to, count, one }: { to: string; count: number | undefined; one: string }): JSX.Element {
-  return <li><Link to={to}>{count === undefined ? `${one}s` : plural(count, one)}</Link></li>;
+function Count({ to, of, count, one }: { to: string; of: Scope; count: number | undefined; one: string }): JSX.Element {
+  return <li><Link to={to}>{(count !== undefined && counted(of, count, one)) || `${one}s`}</Link></li>;
 }
 
 /** Of `pyconsul snapshot agent`, if there was one. The notes of its check have the time, too, for older servers and other tokens. */
 function LastSnapshot({ dc, catalog, recorded }: { dc: string; catalog: Catalog | undefined; recorded?: LastBackup }): JSX.Element | null {
   const found = catalog?.services.get(SNAPSHOT_SERVICE)?.instances.flatMap(({ checks }) => checks) ?? [];
   if (found.length === 0 && !recorded) return null;
-  const isStopped = found.length > 0 ? found.every(({ Status: status }) => status !== "passing") : catalog?.partial === false;
+  const isStopped = found.length > 0 ? found.every(({ Status: status }) => status !== "passing") : catalog && seesAll(SERVICES);
   const at = Math.max(recorded?.Saved ? Date.parse(recorded.Time) : 0, ...found.map(({ Notes }) => Date.parse(Notes ?? "") || 0));
   const text = at > 0 ? `Last snapshot ${formatSpan(now.value - at)} ago` : "No snapshot yet";
   return (
@@ -385,7 +391,7 @@ function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Doc
     const [first] = shared.problems;
     return (
       <>
-        <p><Link to={paths.docker(dc)}>{plural(shared.hosts.length, "host")} {shared.hosts.length === 1 ? "has" : "share"} {plural(shared.networks.length, "network")}</Link></p>
+        <p><Link to={paths.docker(dc)}>{plural(shared.hosts.length, "host")} {shared.hosts.length === 1 ? "has" : "share"} {plural(shared.networks.length, "network")}</Link>{thatYouMaySee(SHARED_KEYS)}</p>
         {first && <p><Status level="warn">{first}</Status></p>}
       </>
     );
@@ -393,13 +399,13 @@ function DockerStrip({ dc, docker, shared, expected }: { dc: string; docker: Doc
   if (!docker) return <p class="hint">Loading …</p>;
   const count = docker.engines.length;
   const addresses = joinWords(docker.engines.map(({ address }) => address));
-  const seen = docker.coverage === "complete" ? "" : " that you may see";
+  const seen = thatYouMaySee(keysBelow(docker.prefix));
   const problems = [...docker.networks, ...docker.endpoints].filter((each) => each.problems.length > 0).length;
   return (
     <>
-      {docker.engineCoverage === "complete"
+      {docker.hasAllEngines
         ? <p><Status level={count < expected ? "warn" : count === 0 || isOutdated.value ? "none" : "ok"}>{count > expected ? plural(count, "engine") : `${count} of ${plural(expected, "engine")}`}: {addresses || "none"}</Status></p>
-        : <p>Engines: {addresses || <Absent text="none" coverage={docker.engineCoverage} />}</p>}
+        : <p>Engines: {addresses || <Absent text="none" {...docker.ofEngines} />}</p>}
       <p><Link to={paths.docker(dc)}>{plural(docker.networks.length, "network")}, {plural(docker.endpoints.length, "endpoint")}</Link>{seen}</p>
       {problems > 0 && <p><Status level="warn">{plural(problems, "problem")}</Status></p>}
     </>
@@ -423,7 +429,7 @@ function Checklist({ servers, members, docker, expected }: { servers: RaftServer
     ["First overlay network", (docker?.networks.length ?? 0) > 0],
     ["Containers on two engines", hosts.size > 1],
   ];
-  if (checklist.value === "off" || docker?.engineCoverage !== "complete" || steps.every(([, done]) => done)) return null;
+  if (checklist.value === "off" || !docker?.hasAllEngines || steps.every(([, done]) => done)) return null;
   return (
     <section>
       <h2>On the way to overlay networks <Button kind="small" onClick={() => { checklist.value = "off"; }}>Hide these steps</Button></h2>

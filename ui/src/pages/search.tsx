@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Policy, type Role, type Token, tokenName } from "../acl";
 import { errorText } from "../api";
-import { coverageOf } from "../coverage";
+import { SERVICES, SESSIONS, thatYouMaySee } from "../coverage";
 import { matcher, usesField, wordsOf } from "../filter";
 import { formatNumber, plural } from "../format";
 import type { NodeRow } from "../health";
@@ -57,7 +57,7 @@ export function SearchPage({ dc }: { dc: string }): JSX.Element {
   const services = useHits(text, useList<Record<string, string[]>>("catalog/services", wanted), (found) =>
     Object.entries(found).map(([name, tags]) => ({ name, more: "", tags, to: paths.service(dc, name) })));
   const registered = useList<NodeRow[]>("catalog/nodes", wanted);
-  const losses = useLosses(registered.data.value);
+  const lost = useLosses(registered.data.value);
   const nodes = useHits(text, registered, (found) =>
     found.map(({ Node, Address }) => ({ name: Node, more: Address, to: paths.node(dc, Node) })));
   const sessions = useHits(text, useSessions(), (found) =>
@@ -75,15 +75,14 @@ export function SearchPage({ dc }: { dc: string }): JSX.Element {
   const instances = useInstances(wanted && !byTag ? text : "");
   const lists = [services, nodes, sessions, ...(withAcls ? [tokens, policies, roles] : [])];
   const isNothing = lists.every(({ live, hits }) => live.at.value > 0 && hits.length === 0) && (byTag || instances.data.value?.Total === 0);
-  const isHidden = coverageOf(...lists.map(({ live }) => live)) === "hidden";
   return (
     <>
       <PageHead title="Search" />
       <SearchPanel dc={dc} prefix="">
         {wanted ? (
           <>
-            {isNothing && <LostServers dc={dc} servers={losses.servers} />}
-            {isNothing && <p>No service{!byTag && ", instance"}, node{withAcls ? ", session, token, policy or role" : " or session"}{isHidden && " that you may see"} matches “{text}”.</p>}
+            {isNothing && <LostServers dc={dc} servers={lost} />}
+            {isNothing && <p>No service{!byTag && ", instance"}, node{withAcls ? ", session, token, policy or role" : " or session"}{thatYouMaySee([...SERVICES, ...SESSIONS])} matches “{text}”.</p>}
             <div class="columns">
               <Matching text={text} one="service" icon="services" all={paths.services(dc) + all} found={services} />
               <InstanceHits key={text} dc={dc} text={text} live={instances} />

@@ -3,16 +3,16 @@ import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { useCatalog } from "../catalog";
 import { useChanged } from "../changed";
-import { coverageOf } from "../coverage";
+import { SERVICES, counted, partsOf, seesAll, shortCount, thatYouMaySee } from "../coverage";
 import { type Facet, ListTools, NothingFound, chosenOf, passes, searchText } from "../facets";
 import { matcher } from "../filter";
-import { formatNumber, formatWhen, plural } from "../format";
+import { formatNumber, formatWhen, withCount } from "../format";
 import {
   type CatalogInstance, type CatalogService, type CheckRow, GOSSIP, type Health, PROXY, STATES, type Tally,
   compareStates, healthOf, healthOfService, isFailing, isUnreachable, sourceOf, stateOfCheck, stateOfTally, tally,
 } from "../health";
 import { instanceFilter, namesOf } from "../instance-filter";
-import { type Live, useLive } from "../live";
+import { useLive } from "../live";
 import { paths } from "../paths";
 import { location_, setQuery } from "../router";
 import { type CheckTimes, timesFinder, useCheckHistory } from "../status-history";
@@ -62,7 +62,7 @@ function summarize(service: CatalogService): Summary {
 }
 
 export function ServicesPage({ dc }: { dc: string }): JSX.Element {
-  const { catalog, coverage, lost, error } = useCatalog();
+  const { catalog, lost, error } = useCatalog();
   const all = useMemo(() => [...(catalog?.services.values() ?? [])].map(summarize), [catalog]);
   // A proxy is shown with its service, unless somebody looks for proxies.
   const rows = useMemo(() => all.filter(({ kind }) => kind !== PROXY || chosenOf("kind")?.includes(PROXY)), [all, location_.value.query]);
@@ -88,12 +88,12 @@ export function ServicesPage({ dc }: { dc: string }): JSX.Element {
   ];
   return (
     <>
-      <PageHead title="Services" count={catalog && plural(rows.length, "service")} />
+      <PageHead title="Services" count={catalog && counted(SERVICES, rows.length, "service")} />
       <LostServers dc={dc} servers={lost} />
       <ListTools label="Filter services" shown={shown.length} total={rows.length} facets={facets} properties={["Name", "Tags"]} />
       {!catalog ? <Waiting what="the services" error={error} /> : rows.length === 0 ? (
-        <ServicesWithoutNodes><None title="No service is registered" what="services" coverage={coverage} /></ServicesWithoutNodes>
-      ) : shown.length === 0 ? <NothingFound what="services" /> : (
+        <ServicesWithoutNodes><None title="No service is registered" what="services" of={SERVICES} lost={lost.length > 0} /></ServicesWithoutNodes>
+      ) : shown.length === 0 ? <NothingFound what="services" of={SERVICES} /> : (
         <DataTable label="Services" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
     </>
@@ -149,7 +149,7 @@ const propertiesOf = ({ node, service }: CatalogInstance) => ({
 });
 
 function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: string }): JSX.Element {
-  const { catalog, coverage, lost, error } = useCatalog();
+  const { catalog, lost, error } = useCatalog();
   const [kept, setKept] = useState(NO_INSTANCES);
   const found = catalog?.services.get(name.toLowerCase());
   const onlyProxies = found?.instances.length === 0;
@@ -179,7 +179,7 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
     },
     {
       id: "Status", title: "Status", width: "12.25em", sort: (a, b) => compareStates(a.state, b.state),
-      render: ({ state, checks, node }) => <span class="marks"><StateOf state={state} />{state !== "passing" && state !== healthOf(checks).state && <span class="hint">{node.lost ? "lost" : "by node"}</span>}</span>,
+      render: ({ state, checks, node }) => gone ? <span class="hint">no longer listed</span> : <span class="marks"><StateOf state={state} />{state !== "passing" && state !== healthOf(checks).state && <span class="hint">{node.lost ? "lost" : "by node"}</span>}</span>,
     },
     { id: "Node", title: "Node", width: "minmax(0, 1.6fr)", sort: (a, b) => compareText(a.node.Node, b.node.Node), render: ({ node }) => <Link to={paths.node(dc, node.Node)} title={node.Node}>{node.Node}</Link> },
     {
@@ -193,16 +193,16 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
   if (tags.length > 0) columns.push({ id: "tags", title: "Tags", width: "minmax(0, 2fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each, "metadata")} /> });
   return (
     <>
-      <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={catalog && (onlyProxies ? plural(instances.length, "proxy", "proxies") : plural(instances.length, "instance"))}>
+      <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={catalog && (onlyProxies ? counted(SERVICES, instances.length, "proxy", "proxies") : counted(SERVICES, current.length, "instance"))}>
         {DASHBOARD && <a class="button" href={dashboardOf(dc, name)} target="_blank" rel="noopener noreferrer">Open dashboard</a>}
       </PageHead>
       <LostServers dc={dc} servers={lost} />
-      {onlyProxies && <Notice level="warn" title={`This service has no instance${catalog?.partial ? " that you may see" : ""}. These are its proxies.`} />}
-      {gone && <ServicesWithoutNodes name={name}>{kept.length > 0 && !catalog.partial ? <Notice level="warn" title="This service was deregistered while it was open. This is what it was." /> : <Missing what="service" coverage={coverage} />}</ServicesWithoutNodes>}
+      {onlyProxies && <Notice level="warn" title={`This service has no instance${thatYouMaySee(SERVICES)}. These are its proxies.`} />}
+      {gone && <ServicesWithoutNodes name={name}>{kept.length > 0 && seesAll(SERVICES) ? <Notice level="warn" title="This service was deregistered while it was open. This is what it was." /> : <Missing what="service" of={SERVICES} lost={lost.length > 0} />}</ServicesWithoutNodes>}
       {!catalog ? <Waiting what="this service" error={error} /> : (
         <>
-          <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "intentions", title: "Intentions", to: paths.intentions(dc, undefined, name) }, { id: "tags", title: `Tags (${tags.length})`, to: paths.service(dc, name, "tags") }]} />
-          {tab === "intentions" ? <ServiceIntentions dc={dc} name={name} /> : tab === "tags" ? (tags.length > 0 ? <AllTags tags={tags} /> : <None title="No instance has tags" what="tags" coverage={coverage} />) : instances.length > 0 && (
+          <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "intentions", title: "Intentions", to: paths.intentions(dc, undefined, name) }, { id: "tags", title: withCount("Tags", shortCount(SERVICES, tags.length)), to: paths.service(dc, name, "tags") }]} />
+          {tab === "intentions" ? <ServiceIntentions dc={dc} name={name} /> : tab === "tags" ? (tags.length > 0 ? <AllTags tags={tags} /> : <None title="No instance has tags" what="tags" of={SERVICES} lost={lost.length > 0} />) : instances.length > 0 && (
             <>
               <ListTools
                 label="Filter instances" shown={shown.length} total={instances.length}
@@ -212,7 +212,7 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
                 ]}
                 properties={["Name", "Node", "Tags", "ID", "Address", "Port", "Service.Meta", "Node.Meta"]}
               />
-              {shown.length === 0 ? <NothingFound what="instances" /> : <DataTable label={`Instances of ${name}`} columns={columns} rows={shown} rowKey={keyOfInstance} defaultSort="Status:asc" changed={changed} />}
+              {shown.length === 0 ? <NothingFound what="instances" of={SERVICES} /> : <DataTable label={`Instances of ${name}`} columns={columns} rows={shown} rowKey={keyOfInstance} defaultSort="Status:asc" changed={changed} />}
             </>
           )}
         </>
@@ -260,27 +260,27 @@ function InstancePage({ dc, name, tab, wanted }: InstanceProps): JSX.Element {
       <PageHead title={wanted.id} heading={<>{wanted.id} {instance && <Sources sources={[sourceOf(instance.Service)]} />}</>} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />}>
         {instance && <InstanceActions key={`${wanted.node} ${wanted.id}`} node={wanted.node} service={instance.Service} checks={instance.Checks} />}
       </PageHead>
-      {!instance ? (live.at.value > 0 ? <MissingInstance dc={dc} node={wanted.node} live={live} /> : <Waiting what="this instance" error={live.error.value} />) : (
+      {!instance ? (live.at.value > 0 ? <MissingInstance dc={dc} node={wanted.node} /> : <Waiting what="this instance" error={live.error.value} />) : (
         <>
           <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ["Tags", tags.length > 0 ? <RowTags tags={tags} all={paths.instance(dc, name, wanted.node, wanted.id, "metadata")} /> : "none"]]} />
           <Tabs
             current={current}
             tabs={[["health-checks", `Health checks (${instance.Checks.length})`], ["metadata", "Tags and metadata"], ["addresses", "Addresses"]].map(([id, title]) => ({ id, title, to: paths.instance(dc, name, wanted.node, wanted.id, id) }))}
           />
-          {current === "health-checks" && (instance.Checks.length > 0 ? <CheckList node={wanted.node} checks={instance.Checks} /> : <None title="There are no checks" what="checks" coverage={coverageOf(live)} />)}
+          {current === "health-checks" && (instance.Checks.length > 0 ? <CheckList node={wanted.node} checks={instance.Checks} /> : <None title="There are no checks" what="checks" of={partsOf("service", name)} />)}
           {current === "metadata" && tags.length > 0 && <AllTags tags={tags} />}
-          {current === "metadata" && (Object.keys(instance.Service.Meta ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.Meta ?? {})} /> : tags.length === 0 && <None title="There are no tags and no metadata" what="tags and metadata" coverage="complete" />)}
-          {current === "addresses" && (Object.keys(instance.Service.TaggedAddresses ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.TaggedAddresses ?? {}).map(([tag, { Address, Port }]) => [tag, `${Address}:${Port}`])} /> : <None title="There are no tagged addresses" what="tagged addresses" coverage="complete" />)}
+          {current === "metadata" && (Object.keys(instance.Service.Meta ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.Meta ?? {})} /> : tags.length === 0 && <None title="There are no tags and no metadata" what="tags and metadata" of={partsOf("service", name)} />)}
+          {current === "addresses" && (Object.keys(instance.Service.TaggedAddresses ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.TaggedAddresses ?? {}).map(([tag, { Address, Port }]) => [tag, `${Address}:${Port}`])} /> : <None title="There are no tagged addresses" what="tagged addresses" of={partsOf("service", name)} />)}
         </>
       )}
     </>
   );
 }
 
-function MissingInstance({ dc, node, live }: { dc: string; node: string; live: Live<unknown> }): JSX.Element {
+function MissingInstance({ dc, node }: { dc: string; node: string }): JSX.Element {
   const { catalog, lost } = useCatalog();
   const own = lost.filter(({ name }) => name === node);
-  return <><LostServers dc={dc} servers={own} /><Missing what="instance" coverage={coverageOf(live, !catalog ? "unchecked" : own.length > 0 ? "lost" : "complete")} /></>;
+  return <><LostServers dc={dc} servers={own} /><Missing what="instance" of={SERVICES} lost={own.length > 0} unread={!catalog} /></>;
 }
 
 const CHECK_PROPERTIES = ["Name", "Node", "CheckID", "Notes", "Output", "ServiceTags"];
@@ -317,7 +317,7 @@ export function CheckList({ node, checks }: { node: string; checks: Check[] }): 
       <ListTools label="Filter checks" shown={shown.length} total={checks.length} facets={facets} properties={CHECK_PROPERTIES}>
         {checks.length > 1 && <Button onClick={() => setQuery("sort", by.toLowerCase() === "name" ? "" : "Name:asc")}>{by.toLowerCase() === "name" ? "Worst first" : "By name"}</Button>}
       </ListTools>
-      {shown.length === 0 && <NothingFound what="checks" />}
+      {shown.length === 0 && <NothingFound what="checks" of={SERVICES} />}
       {isUnreachable(checks) && <Notice level="warn" title="The node does not answer to gossip, so the other statuses are those from before." />}
       <ul class="cards checks">
         {sorted.map((check) => (

@@ -1,7 +1,8 @@
 // The session that holds a key, and how to end it.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { call, partly } from "../api";
+import { call } from "../api";
+import { keysBelow, seesAll, thatYouMaySee } from "../coverage";
 import { outdated } from "../failures";
 import { formatDuration, formatNanos, joinWords, plural } from "../format";
 import { folderPath, keyPath, paths } from "../paths";
@@ -93,9 +94,9 @@ export function EndSession({ subject, onDone }: { subject: Subject<Session>; onD
     <Confirm subject={subject} title={`Invalidate session ${name}`} confirm="Invalidate" danger writes={["session:write", session.Node]} check={check} onConfirm={invalidate}>
       <p>
         {held === undefined ? `The keys that it holds will be ${fate}.`
-          : held.length === 0 ? `It holds no key${partly.value ? " that you may read" : ""}.`
+          : held.length === 0 ? `It holds no key${thatYouMaySee(keysBelow(""))}.`
             : <><strong>{atLeast(held) && "At least "}{plural(held.length, "key")} will be {fate}: </strong><span class="break">{joinWords(held.length > 8 ? [...held.slice(0, 8), "more"] : held)}</span>.</>}
-        {held && partly.value && ` Keys that are hidden from you will be ${fate} too.`}
+        {held && !seesAll(keysBelow("")) && ` Keys that are hidden from you will be ${fate} too.`}
       </p>
       <p class="hint">Whoever created it is told by its next renewal, and may create another.</p>
       {regardless !== undefined && (

@@ -1,12 +1,11 @@
 // Sessions and locks: who holds what, for how long, and how to end it.
 import type { JSX } from "preact";
-import { partly } from "../api";
 import { useChanged } from "../changed";
-import { coverageOf } from "../coverage";
+import { SESSIONS, counted, keysBelow, thatYouMaySee } from "../coverage";
 import { useSubject } from "../dialog";
 import { ListTools, NothingFound, searchText } from "../facets";
 import { matcher } from "../filter";
-import { formatDuration, formatNanos, plural } from "../format";
+import { formatDuration, formatNanos } from "../format";
 import { paths } from "../paths";
 import { location_ } from "../router";
 import { type Session, sessionName, tells, timeLeft, useSessions } from "../sessions";
@@ -26,11 +25,11 @@ export function SessionsPage({ dc }: { dc: string }): JSX.Element {
   );
   return (
     <>
-      <PageHead title="Sessions and locks" count={live.at.value ? plural(sessions.length, "session") : undefined} />
+      <PageHead title="Sessions and locks" count={live.at.value ? counted(SESSIONS, sessions.length, "session") : undefined} />
       <ListTools label="Filter sessions" shown={shown.length} total={sessions.length} properties={["Name", "ID", "Node", "Keys", "Behavior"]} />
       {live.at.value === 0 ? <Waiting what="the sessions" error={live.error.value} /> : sessions.length === 0 ? (
-        <None title="There are no sessions" what="sessions" coverage={coverageOf(live)}><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></None>
-      ) : shown.length === 0 ? <NothingFound what="sessions" /> : (
+        <None title="There are no sessions" what="sessions" of={SESSIONS}><p>Programs make a session to hold locks: a Docker engine makes one for its registration, <code>pyconsul lock</code> one for the time that its command runs.</p></None>
+      ) : shown.length === 0 ? <NothingFound what="sessions" of={SESSIONS} /> : (
         <>
           <SessionTable dc={dc} sessions={shown} readAt={live.at.value} refresh={live.refresh} changed={changed} />
           <p class="hint">A session ends when nobody renewed it for twice its TTL.</p>
@@ -56,7 +55,7 @@ export function SessionTable({ dc, sessions, readAt, refresh, changed }: { dc: s
     { id: "Node", title: "Node", sort: (a, b) => compareText(a.Node, b.Node), render: ({ Node }) => <Link data-row to={paths.node(dc, Node, "lock-sessions")}>{Node}</Link> },
     {
       id: "held", title: "Holds", width: "minmax(0, 3.2fr)", address: true, // Docker's engines have theirs in the key
-      render: ({ HeldKeys: held }) => held === undefined ? <span class="hint">unknown</span> : held.length === 0 ? <span class="hint">nothing{partly.value && " that you may read"}</span> : <HeldKeys dc={dc} held={held} shown={4} />,
+      render: ({ HeldKeys: held }) => held === undefined ? <span class="hint">unknown</span> : held.length === 0 ? <span class="hint">nothing{thatYouMaySee(keysBelow(""))}</span> : <HeldKeys dc={dc} held={held} shown={4} />,
     },
     {
       id: "left", title: "Time left", width: "8.5rem", sort: (a, b) => (a.ExpiresInMs ?? 1e12) - (b.ExpiresInMs ?? 1e12),

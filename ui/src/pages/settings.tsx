@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { FormDialog } from "../dialog";
 import { setPaused } from "../live";
-import { logOut } from "../logout";
+import { leavesKeptToken, logOut } from "../logout";
 import { access } from "../permissions";
 import { paths } from "../paths";
 import { forgetPlaces } from "../places";
@@ -12,6 +12,7 @@ import { ownDatacenter } from "../router";
 import { checklist, codeSize, dockerPrefix, expectedEngines, isTokenKept, liveDefault, loginOpen, shortcuts, startPage, theme, token, treeShown, wrap } from "../settings";
 import { toast } from "../toasts";
 import { Button, Link, PageHead } from "../ui";
+import { KeptTokenNote } from "./login";
 
 export function SettingsPage(): JSX.Element {
   const [resetting, setResetting] = useState(false);
@@ -55,6 +56,7 @@ function TokenSetting(): JSX.Element {
     <>
       <h2>Token</h2>
       <p>{token.value ? `All requests carry a token, ${isTokenKept() ? "kept in this browser" : "for this tab only"}.` : "Requests carry no token."}</p>
+      {leavesKeptToken() && <KeptTokenNote />}
       <p class="actions">
         <Button icon="user" onClick={() => { loginOpen.value = true; }}>{token.value ? "Who am I?" : "Log in with a token"}</Button>
         {token.value && <Button onClick={logOut}>Log out</Button>}

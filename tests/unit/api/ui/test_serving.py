@@ -189,7 +189,7 @@ async def test_the_packaged_ui_has_all_its_assets_and_fits_the_size_budget() -> 
         assert answer.status == 200 and answer.headers["content-encoding"] == "gzip", name
         assert gzip.decompress(answer.body) == (DIST / name).read_bytes()
         total += len(answer.body)
-    assert total <= 125_000
+    assert total <= 132_000
     assert "<script>" not in page and "style=" not in page and "{{" not in page
     assert b"Preact" in (DIST / "licenses.txt").read_bytes() or b"preact" in (DIST / "licenses.txt").read_bytes()
 

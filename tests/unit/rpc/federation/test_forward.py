@@ -85,6 +85,7 @@ async def test_less_common_request_bodies_give_the_same_response_when_forwarded(
     node = {"Node": "n", "Address": "10.0.0.1", "Datacenter": "dc2", "Meta": {"a": "b"}}
     gateway = {"Kind": "terminating-gateway", "Name": "gate", "Services": [{"Name": "without-instances"}]}
     questions = [{"Resource": "key", "Segment": "a", "Access": "write"}, {"Resource": "acl", "Access": "read"}]
+    questions.append({"Resource": "node", "Access": "read", "Prefix": True})
     for method, target, body in (
         ("PUT", "/v1/txn", [{"Node": {"Verb": "set", "Node": node}}]),
         ("PUT", "/v1/txn", [{"Node": {"Verb": "get", "Node": {"Node": "n"}}}]),
