@@ -53,15 +53,15 @@ export function FolderHistory({ dc, prefix, version }: { dc: string; prefix: str
   const open = writes.find(({ indexes }) => indexes.includes(index));
   const columns: Column<FolderWrite>[] = [
     {
-      id: "when", title: "When, by whom", main: true, width: "minmax(0, 3fr)",
+      id: "when", title: "When, by whom", main: true, width: "minmax(0, 4fr)",
       render: (write) => <Link class="row-link" data-row to={folderHistoryPath(dc, prefix, firstOf(write).Index)}><span class="ellipsis">{whenByWhom(firstOf(write), "2-digit")}</span></Link>,
     },
     {
-      id: "keys", title: "Keys", width: "minmax(0, 3fr)",
+      id: "keys", title: "Keys", width: "minmax(0, 2.5fr)",
       render: (write) => write.changes.length === 1 ? <span class="ellipsis">{write.changes[0].Key.slice(prefix.length) || prefix}</span> : (isCut(write) ? "at least " : "") + plural(write.changes.length, "key"),
     },
     {
-      id: "what", title: "What", width: "minmax(0, 3fr)",
+      id: "what", title: "What", width: "minmax(0, 3.5fr)",
       render: (write) => (
         <span class="marks">
           <span>{effectOf(write)}</span>
@@ -71,7 +71,7 @@ export function FolderHistory({ dc, prefix, version }: { dc: string; prefix: str
         </span>
       ),
     },
-    { id: "index", title: "Index", width: "7rem", numeric: true, wideOnly: true, render: (write) => firstOf(write).Index },
+    { id: "index", title: "Index", width: "6rem", numeric: true, wideOnly: true, render: (write) => firstOf(write).Index },
   ];
   return (
     <section aria-label="History of this folder">

@@ -68,7 +68,7 @@ export function GoBackDialog({ prefix, subject, list }: { prefix: string; subjec
   const laterLine = (key: string) => `${key}: ${whenByWhom(preview?.later.get(key) as Change, "2-digit")}${own.has(key) ? " (also in this write)" : ""}`;
   return (
     <Confirm
-      subject={subject} wide title={`Take ${prefix || "all keys"} back to before ${whenByWhom(firstOf(write), "2-digit")}`}
+      subject={subject} wide title={`Go back to before the write of ${whenByWhom(firstOf(write), "2-digit")}`}
       confirm={preview ? `Take back ${plural(reversals.length, "key")}` : "Take back"} danger writes check="by-the-write" onConfirm={goBack}
       disabled={reversals.length === 0 || (contested.length > 0 && keeps === undefined)}
     >

@@ -138,7 +138,7 @@ function ChangeView({ entryKey, index, current, changes }: { entryKey: string; i
           <span>Compare with the value before</span>
           <select value={otherIndex} onChange={(event) => setOtherIndex(Number(event.currentTarget.value))}>
             <option value={0}>this change</option>
-            {others.map((each) => <option key={each.Index} value={each.Index}>{whenByWhom(each, "2-digit")}, index {each.Index}</option>)}
+            {others.map((each) => <option key={each.Index} value={each.Index}>index {each.Index}, {whenByWhom(each)}</option>)}
           </select>
         </label>
       )}
