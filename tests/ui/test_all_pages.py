@@ -59,6 +59,7 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
         write(agent, "event/fire/secret")
         write(agent, "acl/role", {"Name": "readers"})
         write(agent, "acl/policy", {"Name": "anything"})
+        call_api(agent, "POST", "/v1/operator/raft/verify")
         yield agent
     cluster.assert_no_tracebacks()
 
@@ -174,7 +175,7 @@ def test_nothing_is_written_after_the_user_has_left_a_page(tab, pages):
         return [re.sub(r"\s+", " ", each) for each in buttons.all_inner_texts()]
 
     for path in (each for each in pages if each.startswith("dc1/") and "load" not in each):
-        kind = re.sub(r"^dc1/(acls/\w+|\w+).*?(/create|/edit|view=history|deleted)?$", r"\1\2", shape_of(path))
+        kind = re.sub(r"^dcN/(acls/\w+|\w+).*?(/create|/edit|view=history|deleted)?$", r"\1\2", shape_of(path))
         for label in prepare(path):
             if (kind, label) in tried or label.startswith("Copy ") or label not in (labels := prepare(path)):
                 continue

@@ -17,7 +17,7 @@ export function FilterBox({ label, shown, total }: { label: string; shown: numbe
         spellcheck={false}
         onInput={(event) => setQuery("filter", event.currentTarget.value)}
       />
-      {(value || shown !== total) && <span class="filter-count" role="status">{shown} of {total}</span>}
+      {total > 0 && (value || shown !== total) && <span class="filter-count" role="status">{shown} of {total}</span>}
     </div>
   );
 }

@@ -1,7 +1,7 @@
 // The history of a folder: the writes below it, and what each of them has changed.
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { historyBelow, seesAll } from "../coverage";
+import { historyBelow, seesAll, thatYouMaySee } from "../coverage";
 import { useSubject } from "../dialog";
 import { formatNumber, plural } from "../format";
 import { CHANGES_MAX, type Change, useFolderPast, whenByWhom, whoMade } from "../history";
@@ -82,7 +82,7 @@ export function FolderHistory({ dc, prefix, version }: { dc: string; prefix: str
         <OneWrite key={index} dc={dc} prefix={prefix} write={open} isCut={isCut(open)} earlier={writes.find((each) => each.indexes[0] <= open.before && authorOf(firstOf(each)) === authorOf(firstOf(open)))} />
       ) : writes.length === 0 ? <None title="No write is remembered here" what="writes here" of={scope} /> : (
         <>
-          {index > 0 && (count > 0 ? <Loading what="that write" /> : <Notice level="warn" title={`The write at index ${index} is not in this list.`} />)}
+          {index > 0 && (count > 0 ? <Loading what="that write" /> : <Notice level="warn" title={`No write${thatYouMaySee(scope)} in this list has the index ${index}.`} />)}
           <div class="list-head">
             <h2>Writes, the newest first</h2>
             <label class="check"><input type="checkbox" checked={singly} onChange={() => setQuery("singly", singly ? "" : "1")} />List the batches of a large change singly</label>
