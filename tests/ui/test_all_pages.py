@@ -19,9 +19,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.access_control, pytest.mark.timeout(
 WITHOUT_LINKS = (
     "overview", "docker", "kv/app/create", "kv/app/?deleted=1", "kv/app/?below=1&q=secret", "kv/secret/pw",
     "intentions/create", "search?q=secret", "acls/tokens/create", "acls/policies/create", "acls/roles/create",
-    "load?tab=memory&prefix=secret/",
+    "load?tab=memory&prefix=secret/", "acls/tokens/00000000-0000-0000-0000-000000000002",
 )  # fmt: skip
-"""The first page, and those that only a button or a typed address leads to."""
+"""The first page, those that only a button or a typed address leads to, and a token that is not in use."""
 
 SEES_A_PART = """
     key_prefix "app/" { policy = "write" }  key_prefix "app/secret" { policy = "deny" }
@@ -36,7 +36,7 @@ SEES_ALL_BUT_A_PART = """
     session_prefix "" { policy = "read" }  session "docker1" { policy = "deny" }
     event_prefix "" { policy = "read" }  event "secret" { policy = "deny" }  operator = "read"  acl = "read"
 """
-ABSENCE = re.compile(r"\b(no|none|nothing|not|never|nobody)\b|(^|\(| )0($|\)| (?!%|B))", re.IGNORECASE)
+ABSENCE = re.compile(r"\b(no|none|nothing|not|never|nobody)\b|(^|\(| )0($|\)| (?!%|B|s$))", re.IGNORECASE)
 MODESTY = re.compile(r"may (not )?(see|read|write)|permission|hidden|not logged in|not be checked|not checked", re.I)
 
 

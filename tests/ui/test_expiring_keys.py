@@ -55,7 +55,9 @@ def test_undo_does_not_bring_back_a_deleted_key_that_had_a_ttl(tab, agent):
 
 def test_an_import_over_a_key_with_a_ttl_writes_a_permanent_key(tab, agent):
     page = open_as(tab, MANAGEMENT, FOLDER)
-    prepare_import(page, ["back/old/cache"]).click()
+    button = prepare_import(page, ["back/old/cache"])
+    expect(page.get_by_role("dialog")).to_contain_text("1 of them has a TTL")
+    button.click()
     expect(page.locator(".toast").get_by_role("button", name="Undo")).to_be_visible()
     assert has_ttl(agent) == {"old/0000": False, "old/cache": False}
 

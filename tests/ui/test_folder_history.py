@@ -1,6 +1,10 @@
 """The history of a folder lists its writes, and takes the folder back to before any of them, from any browser."""
 
+import json
 import re
+import subprocess
+import sys
+from base64 import b64encode
 from collections.abc import Iterator
 from typing import Any
 
@@ -9,7 +13,7 @@ import pytest
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
-from tests.ui.key_changes import fill, prepare, stored
+from tests.ui.key_changes import fill, names, prepare, stored
 from tests.ui.seeding import put, put_many, session
 from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with
@@ -102,6 +106,44 @@ def test_work_on_a_folder_is_taken_back_after_a_reload(tab, agent, change):
     expect(rows_of(page).filter(has_text="writes")).to_have_count(0)
 
 
+def test_an_import_by_the_command_is_one_write_which_appears_by_itself_and_going_back_has_an_undo(tab, agent):
+    fill(agent, 400)
+    before = stored(agent)
+    page = open_as(tab, MANAGEMENT, "dc1/kv/back/?view=history")
+    expect(rows_of(page)).to_have_count(1)
+    values = {name: name if number % 10 else "wrong" for number, name in enumerate(names(400))}
+    file = [
+        {"key": f"back/old/{name}", "flags": 7, "value": b64encode(value.encode()).decode()}
+        for name, value in values.items()
+    ]
+    command = [sys.executable, "-m", "pyconsul", "kv", "import", f"-http-addr={agent.http_url}"]
+    command += [f"-token={token_with(agent, WRITES_BACK)}", "-"]
+    subprocess.run(command, input=json.dumps(file), text=True, capture_output=True, timeout=60, check=True)
+    imported = stored(agent)
+    expect(rows_of(page)).to_contain_text(["40 keys", "400 keys"])
+    confirm(ask_to_go_back(page, "40 keys"), "40 keys")
+    expect(page.get_by_text("Took back 40 keys")).to_be_visible()
+    assert stored(agent) == before
+    page.get_by_role("button", name="Undo").click()
+    expect(page.get_by_text("Restored 40 keys")).to_be_visible()
+    assert stored(agent) == imported
+
+
+def test_the_destination_of_a_move_leads_to_the_folder_that_has_both_halves(tab, agent):
+    fill(agent, 2)
+    before, page = stored(agent), open_as(tab, token_with(agent, WRITES_BACK), "dc1/kv/back/old/")
+    prepare(page, "Move", 2).click()
+    expect(page.locator("h1")).to_contain_text("new")
+    open_as(tab, MANAGEMENT, "dc1/kv/back/new/?view=history")
+    dialog = ask_to_go_back(page, "2 keys")
+    expect(dialog).to_contain_text("also changed keys outside of back/new/, such as back/old/0000")
+    dialog.get_by_role("link", name="open it in the folder above").click()
+    page.get_by_role("button", name="Go back to before this").click()
+    confirm(dialog, "4 keys")
+    expect(page.get_by_text("Took back 4 keys")).to_be_visible()
+    assert stored(agent) == before
+
+
 def test_what_cannot_come_back_is_named_before_and_after(tab, agent):
     for key, value in (("small", b"1"), ("large", b"x" * 70_000), ("locked", b"2")):
         put(agent, f"back/{key}", value)
@@ -148,7 +190,7 @@ def test_older_writes_are_read_on_request_and_for_a_link(tab, agent):
     put(agent, "back/first", b"1")
     index = call_api(agent, "GET", "/v1/kv/back/first")[0]["ModifyIndex"]
     for number in range(40):
-        overwrite(agent, *(f"{number}/{each}" for each in range(30)))
+        overwrite(agent, f"shared/{number // 2}", f"shared/{(number + 1) // 2}/", *(f"{number}/{n}" for n in range(28)))
     page = open_as(tab, MANAGEMENT, "dc1/kv/back/?view=history")
     expect(rows_of(page).last).to_contain_text("at least 10 keys")
     page.get_by_role("button", name="Show older writes").click()

@@ -455,7 +455,7 @@ def history_of(*writes: tuple[int, str, str, range]) -> list[dict[str, Any]]:
     return [
         {
             "Key": str(key), "Index": index, "First": {"Index": index}, "Time": f"2027-01-01T00:00:{second:02}Z",
-            "By": {"Name": author}, "Way": way, "After": {"Size": 1},
+            "By": {"Name": author}, "Way": way, "After": {"Size": 1}, "Count": 1,
         }
         for index, (second, author, way, keys) in reversed(list(enumerate(writes, 1)))
         for key in keys
@@ -469,8 +469,11 @@ JOINED = {
         [BATCH, (0, "b", "txn", range(-1, 0)), (1, "a", "txn", range(64, 70))],
         [[3, 1], [2]],
     ),
-    "a small write in between": ([BATCH, (0, "a", "txn", range(-1, 0)), (1, "a", "txn", range(64, 99))], [[3, 1], [2]]),
-    "a small write before": ([(0, "a", "txn", range(-1, 0)), BATCH], [[2], [1]]),
+    "batches with few changes": ([(0, "a", "txn", range(3)), (1, "a", "txn", range(3, 5))], [[2, 1]]),
+    "a small write well before": ([(0, "a", "txn", range(-1, 0)), (2, "a", "txn", range(64))], [[2], [1]]),
+    "the first key of an import": ([(0, "a", "kv", range(-1, 0)), BATCH], [[2, 1]]),
+    "a single write well before": ([(0, "a", "kv", range(-1, 0)), (1, "a", "txn", range(64))], [[2], [1]]),
+    "a single write in between": ([BATCH, (0, "a", "kv", range(-1, 0)), (0, "a", "txn", range(64, 70))], [[3, 1], [2]]),
     "a pause": ([BATCH, (11, "a", "txn", range(64, 70))], [[2], [1]]),
     "the same keys again": ([BATCH, BATCH], [[2], [1]]),
     "a single write after": ([BATCH, (0, "a", "kv", range(64, 65))], [[2], [1]]),

@@ -146,7 +146,7 @@ def test_the_list_of_deleted_keys_leads_to_all_keys_of_a_large_deletion(tab: Bro
     page.get_by_role("row").filter(has_text="1 200 deleted").get_by_role("link").click()
     page.get_by_role("button", name="Go back to before this").click()
     page.get_by_role("button", name="Take back 1 200 keys").click()
-    expect(page.locator(".toast")).to_contain_text("Took back 1 200 keys")
+    expect(page.get_by_text("Took back 1 200 keys")).to_be_visible()
     assert stored(agent) == before
 
 

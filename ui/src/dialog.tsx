@@ -3,7 +3,6 @@ import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ActionForm, type ActionFormProps, type NoCheck, useAction } from "./action";
 import { outdated } from "./failures";
-import { visit } from "./router";
 import { toast } from "./toasts";
 import { Button } from "./ui";
 
@@ -127,11 +126,11 @@ export interface ConfirmProps<T> extends Omit<FormDialogProps, "submit" | "check
 /** Asks before it acts on something that is stored. Its title and text must come from `subject.shown`. */
 export function Confirm<T>({ subject: { shown, close }, confirm, check, onConfirm, ...dialog }: ConfirmProps<T>): JSX.Element {
   // The dialog goes with the row or list that has opened it. Unless an action tells the outcome, the user must learn why.
-  const own = useRef({ page: visit.peek(), closed: false, busy: false }).current;
+  const own = useRef({ address: window.location.href, closed: false, busy: false }).current;
   const action = useAction();
   own.busy = action.busy;
   useLayoutEffect(() => () => {
-    if (!own.closed && !own.busy && visit.peek() === own.page) toast(`${dialog.title}: ${outdated("its subject changed").message}`, "warn");
+    if (!own.closed && !own.busy && window.location.href === own.address) toast(`${dialog.title}: ${outdated("its subject changed").message}`, "warn");
   }, []);
   const finish = () => {
     own.closed = true;

@@ -14,6 +14,7 @@ const WORDINGS: [RegExp, string][] = [
   [/no Name is set/, "Enter a name."],
   [/invalid Name\. (.*)/, "This name is not possible. $1."],
   [/Deletion of the request's authorization token/, "This page uses that token. Log in with another one to delete it."],
+  [/not a recognized HTTP API endpoint/, "The servers run Consul or an older release, and cannot do this."],
   [/UUID must be 36 characters/, "This is no complete ID: an ID has 36 characters."],
 ];
 

@@ -44,7 +44,7 @@ const PAUSE_MS = 2000;
 /** Of the time that the servers need for an answer: a long one is asked for less often. */
 const PAUSE_FACTOR = 20;
 const FOLDER_PAUSE_MS = 500;
-const FOLDER_PAUSE_FACTOR = 8;
+const FOLDER_PAUSE_FACTOR = 4;
 /** A history can begin, once all servers are upgraded. */
 const AGAIN_MS = 60_000;
 /** For so long after forgetting, a server's own copy may still list what was forgotten. */
@@ -99,6 +99,12 @@ export async function readPages(prefix: string, query: Query, goesOn: (changes: 
     past.warnings = [...new Set([...past.warnings, ...page.warnings])];
   }
   return past;
+}
+
+/** A key outside of the prefix that the write at this index has changed too; undefined if the token sees none. */
+export async function readKeyOutside(prefix: string, index: number): Promise<string | undefined> {
+  const past = await readPast("", { recurse: "", facts: "", before: index + 1, limit: CHANGES_MAX / 4 }).catch(refused);
+  return past?.changes.find(({ Index, Key }) => Index === index && !Key.startsWith(prefix))?.Key;
 }
 
 /** A refusal concerns one key or folder, and says nothing about the history of others. */

@@ -147,8 +147,8 @@ export const startJob = (plan: Plan): Promise<void> => new Job(plan).start();
 
 export const restoring = (steps: Step[]): Plan => ({ verb: "Restore", past: "Restored", steps });
 
-/** The offer to take back one write that was no job. */
-export const undoing = (done: Done): Action | undefined => undoOffer([inverseOf(done)]);
+/** The offer to take back what was written without a job. */
+export const undoing = (done: Done | Done[]): Action | undefined => undoOffer([done].flat().map(inverseOf));
 
 const namesOf = ({ source, target }: Step): string[] => [source, target].flatMap((each) => each?.Key ?? []);
 

@@ -1,8 +1,8 @@
 // Takes a folder back to before one of its writes, by the servers' history.
 import { call } from "./api";
-import { type Change, type Version, readPages } from "./history";
+import { type Change, type Version, readKeyOutside, readPages } from "./history";
 import { type Content, type RawEntry, addressablePart, keyUrl } from "./kv";
-import { type Step, inverseOf } from "./steps";
+import { type Done, type Step, inverseOf } from "./steps";
 import type { FolderWrite } from "./writes";
 
 /** What happens to one key. Undefined: there is no such key. */
@@ -25,6 +25,8 @@ export interface UndoPreview {
   left: Left[];
   /** By key, the newest change that other writes have made since the folder's former state. */
   later: Map<string, Change>;
+  /** A key in another folder that the write has changed too, as a move does. */
+  outside?: string;
 }
 
 interface Planned {
@@ -49,6 +51,7 @@ export async function previewUndo(prefix: string, write: FolderWrite, signal: Ab
   const content = (Key: string, version: Version | null) => (version ? { Key, Value: version.Value, Flags: version.Flags } : undefined);
   return {
     index: data.Index,
+    outside: prefix ? await readKeyOutside(prefix, write.indexes[write.indexes.length >> 1]) : undefined,
     reversals: data.Changes.filter(({ Key }) => Key.startsWith(prefix)).map(({ Key, Before, After }) => ({ key: Key, now: content(Key, Before), then: content(Key, After) })),
     left: data.Left.filter(({ Key }) => Key.startsWith(prefix) || prefix.startsWith(Key)),
     later: new Map(later.map((change) => [change.Key, change])),
@@ -62,7 +65,10 @@ export async function undoWhole(prefix: string, write: FolderWrite, { index }: U
 }
 
 /** For a job that writes only some keys of a preview. The step happens if the key still has the value that was shown. */
-export function stepOf({ now, then }: Reversal): Step {
-  const former = then as RawEntry; // An inverse uses only its content.
-  return inverseOf({ step: now ? { kind: "write", target: now, replaces: former } : { kind: "delete", source: former } });
+export const stepOf = ({ now, then }: Reversal): Step => inverseOf(changeFrom(then, now));
+
+/** A change between two contents, whose indexes are not known. An inverse needs no more. */
+export function changeFrom(from: Content | undefined, to: Content | undefined): Done {
+  const former = from as RawEntry;
+  return { step: to ? { kind: "write", target: to, replaces: former } : { kind: "delete", source: former } };
 }

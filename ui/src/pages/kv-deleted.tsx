@@ -12,7 +12,7 @@ import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { Button, Link, Notice } from "../ui";
 import { Loading, None } from "../waiting";
-import { type FolderWrite, firstOf, writesOf } from "../writes";
+import { type FolderWrite, firstOf, subjectOf, writesOf } from "../writes";
 import { KeyNames } from "./kv-diff";
 import { folderHistoryPath } from "./kv-folder-history";
 import { Gaps, Refusal, historyPath, isTooLong, restoration } from "./kv-history";
@@ -41,7 +41,7 @@ function RestoreDialog({ prefix, subject }: { prefix: string; subject: Subject<C
           {writes.map((write) => (
             <label class="check" key={write.indexes[0]}>
               <input type="checkbox" checked={chosen.includes(write)} onChange={() => toggle(write)} />
-              <span class="break">{write.changes.length > 1 ? plural(write.changes.length, "key") : write.changes[0].Key}, deleted {whenByWhom(firstOf(write), "2-digit")}</span>
+              <span class="break">{subjectOf(write)}, deleted {whenByWhom(firstOf(write), "2-digit")}</span>
             </label>
           ))}
         </fieldset>

@@ -4,13 +4,13 @@ import { useMemo, useState } from "preact/hooks";
 import { historyBelow, seesAll, thatYouMaySee } from "../coverage";
 import { useSubject } from "../dialog";
 import { formatNumber, plural } from "../format";
-import { CHANGES_MAX, type Change, useFolderPast, whenByWhom, whoMade } from "../history";
+import { CHANGES_MAX, type Change, useFolderPast, whenByWhom } from "../history";
 import { folderPath } from "../paths";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { Badge, Button, Link, Notice } from "../ui";
 import { Loading, None, Waiting } from "../waiting";
-import { BATCH_KEYS_MIN, type FolderWrite, authorOf, firstOf, followsSoon, mayGoOn, writesOf } from "../writes";
+import { BATCH_KEYS_MIN, type FolderWrite, authorOf, firstOf, followsSoon, mayGoOn, subjectOf, writesOf } from "../writes";
 import { GoBackDialog } from "./kv-go-back";
 import { Gaps, Refusal, historyPath, whatChanged } from "./kv-history";
 
@@ -49,7 +49,7 @@ export function FolderHistory({ dc, prefix, version }: { dc: string; prefix: str
   const scope = historyBelow(prefix);
   const oldest = past.next ? past.changes.at(-1) : undefined;
   const isCut = (write: FolderWrite) => !!oldest && mayGoOn(write, oldest) && (write.changes.length >= BATCH_KEYS_MIN || write.indexes.includes(oldest.Index));
-  const older = past.next && <p><Button onClick={() => setWanted(past.changes.length + 1)}>Show older writes</Button></p>;
+  const older = past.next && <p><Button onClick={() => setWanted(4 * past.changes.length)}>Show older writes</Button></p>;
   const open = writes.find(({ indexes }) => indexes.includes(index));
   const columns: Column<FolderWrite>[] = [
     {
@@ -57,8 +57,8 @@ export function FolderHistory({ dc, prefix, version }: { dc: string; prefix: str
       render: (write) => <Link class="row-link" data-row to={folderHistoryPath(dc, prefix, firstOf(write).Index)}><span class="ellipsis">{whenByWhom(firstOf(write), "2-digit")}</span></Link>,
     },
     {
-      id: "keys", title: "Keys", width: "minmax(0, 2.5fr)",
-      render: (write) => write.changes.length === 1 ? <span class="ellipsis">{write.changes[0].Key.slice(prefix.length) || prefix}</span> : (isCut(write) ? "at least " : "") + plural(write.changes.length, "key"),
+      id: "keys", title: "Keys", width: "minmax(0, 2.5fr)", largestFirst: true, sort: (a, b) => a.changes.length - b.changes.length,
+      render: (write) => <span class="ellipsis">{isCut(write) && write.changes.length > 1 && "at least "}{subjectOf(write)}</span>,
     },
     {
       id: "what", title: "What", width: "minmax(0, 3.5fr)",
@@ -84,7 +84,7 @@ export function FolderHistory({ dc, prefix, version }: { dc: string; prefix: str
         <>
           {index > 0 && (count > 0 ? <Loading what="that write" /> : <Notice level="warn" title={`No write${thatYouMaySee(scope)} in this list has the index ${index}.`} />)}
           <div class="list-head">
-            <h2>Writes, the newest first</h2>
+            <h2>Writes</h2>
             <label class="check"><input type="checkbox" checked={singly} onChange={() => setQuery("singly", singly ? "" : "1")} />List the batches of a large change singly</label>
           </div>
           <DataTable label={`Writes below ${prefix || "the root"}`} columns={columns} rows={writes} rowKey={(write) => String(firstOf(write).Index)} />
@@ -118,21 +118,20 @@ function OneWrite({ dc, prefix, write, isCut, earlier }: OneProps): JSX.Element 
   const rows = useMemo(() => write.changes.toSorted((a, b) => (a.Key < b.Key ? -1 : 1)), [write]);
   const doubt = isCut && first.Way !== "kv" ? <Notice level="warn" title="This work may have begun earlier. Show older writes to find its beginning." />
     : earlier && followsSoon(write, earlier.changes[0]) && (
-      <Notice title={`${whoMade(first) || "The same author"} also wrote just before this.`}>
-        If that was part of the mistake, <Link to={folderHistoryPath(dc, prefix, firstOf(earlier).Index)}>open the earlier write</Link>.
+      <Notice title={`Just before this, the same author wrote ${subjectOf(earlier)}.`}>
+        That stays. If it was part of the mistake, <Link to={folderHistoryPath(dc, prefix, firstOf(earlier).Index)}>open the earlier write</Link>.
       </Notice>
     );
   return (
     <>
       <h2 class="break">Written {whenByWhom(first, "2-digit")}</h2>
       <p>{isCut && "At least "}{effectOf(write)}{write.indexes.length > 1 && `, in ${plural(write.indexes.length, "write")}`}. Open a key to compare its values.</p>
-      {doubt}
       <div class="toolbar">
         <Button icon="up" kind="primary" writes onClick={() => ask(write)}>Go back to before this</Button>
         <Link class="button plain" to={folderHistoryPath(dc, prefix)}>All writes</Link>
       </div>
       <DataTable label="Keys of this write" columns={columns} rows={rows} rowKey={({ Key, Index }) => `${Index} ${Key}`} />
-      {asked && <GoBackDialog prefix={prefix} subject={asked} list={folderHistoryPath(dc, prefix)} />}
+      {asked && <GoBackDialog prefix={prefix} subject={asked} pathOf={(folder, index) => folderHistoryPath(dc, folder, index)}>{doubt}</GoBackDialog>}
     </>
   );
 }

@@ -157,6 +157,7 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
 }
 
 function Differences({ added, changed, same, repeated, plain, overwrite, onOverwrite }: Preview & { overwrite: boolean; onOverwrite: (overwrite: boolean) => void }): JSX.Element {
+  const expiring = changed.filter(({ replaces }) => replaces?.Expires).length;
   return (
     <>
       <p role="status">
@@ -175,6 +176,7 @@ function Differences({ added, changed, same, repeated, plain, overwrite, onOverw
             <input type="checkbox" checked={overwrite} onChange={(event) => onOverwrite(event.currentTarget.checked)} />
             Overwrite the {plural(changed.length, "key that differs", "keys that differ")}
           </label>
+          {expiring > 0 && <Notice level="warn" title={`${plural(expiring, "of them has", "of them have")} a TTL, and will stay for ever if overwritten.`} />}
           {overwrite && <Unkept lost={lostBy(changed)} />}
           <KeyChanges label="Values that differ" changes={changed.map(({ target, replaces }) => ({ before: replaces, after: target }))} />
         </>

@@ -12,8 +12,8 @@ const SAFE_BYTES = 4 * 1024 * 1024;
 /** The servers' warning about a prefix that they do not record. A prefix with an escape in it is not captured. */
 const EXCLUDED = /^(?:"([^"\\]*)")?.*exclude_prefixes/;
 
-/** `lost`: what the change deletes or overwrites. A `final` change has no Undo. One that `forgets` also erases their history. */
-export function Unkept({ lost, forgets, final = forgets }: { lost: Content[]; forgets?: boolean; final?: boolean }): JSX.Element | null {
+/** `lost`: what the change deletes or overwrites. With `forgets`, it has no Undo and erases their history. */
+export function Unkept({ lost, forgets }: { lost: Content[]; forgets?: boolean }): JSX.Element | null {
   const one = lost.length === 1;
   const path = one ? lost[0].Key : commonFolder(lost.map(({ Key }) => Key));
   const past = usePast(path, { ...(!one && { recurse: "" }), facts: "", limit: 1 }, lost.length > 0 || undefined);
@@ -30,8 +30,8 @@ export function Unkept({ lost, forgets, final = forgets }: { lost: Content[]; fo
   if (unkept.length === 0) return past || !late || lost.length === 0 ? null : <p class="hint">It is not known yet whether the history records {one ? "this key" : "these keys"}.</p>;
   const what = one ? "the present value" : plural(unkept.length, "value");
   return (
-    <Notice level="warn" title={`${final ? "Nothing" : "Only Undo"} can bring back ${what}`}>
-      <p>{[...new Set(unkept.map(reasonFor))].join(" ")}{!final && " Undo is offered for your last eight changes, until you reload the page."}</p>
+    <Notice level="warn" title={`${forgets ? "Nothing" : "Only Undo"} can bring back ${what}`}>
+      <p>{[...new Set(unkept.map(reasonFor))].join(" ")}{!forgets && " Undo is offered for your last eight changes, until you reload the page."}</p>
       {!one && unkept.length <= PAGE_SIZE && <KeyNames label="Values that the history will not hold" names={unkept.map(({ Key }) => Key)} />}
       <Button icon="down" kind="small" onClick={() => downloadExport(path, [exportItems(unkept)])}>Export {what}</Button>
     </Notice>
