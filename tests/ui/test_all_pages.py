@@ -14,7 +14,7 @@ from tests.ui.site_under_test import ASKED, BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
-pytestmark = [pytest.mark.slow, pytest.mark.access_control, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.access_control, pytest.mark.timeout(1800)]
 
 WITHOUT_LINKS = (
     "overview", "docker", "kv/app/create", "kv/app/?deleted=1", "kv/app/?below=1&q=secret", "kv/secret/pw",

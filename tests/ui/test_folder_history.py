@@ -190,7 +190,10 @@ def test_older_writes_are_read_on_request_and_for_a_link(tab, agent):
     put(agent, "back/first", b"1")
     index = call_api(agent, "GET", "/v1/kv/back/first")[0]["ModifyIndex"]
     for number in range(40):
-        overwrite(agent, f"shared/{number // 2}", f"shared/{(number + 1) // 2}/", *(f"{number}/{n}" for n in range(28)))
+        # Writes that change the same key are never joined.
+        shared = {"Verb": "set", "Key": f"back/shared/{number // 2}", "Flags": number}
+        other = {"Verb": "set", "Key": f"back/shared/{(number + 1) // 2}/", "Flags": number}
+        put_many(agent, [shared, other, *({"Verb": "set", "Key": f"back/{number}/{each}"} for each in range(28))])
     page = open_as(tab, MANAGEMENT, "dc1/kv/back/?view=history")
     expect(rows_of(page).last).to_contain_text("at least 10 keys")
     page.get_by_role("button", name="Show older writes").click()
