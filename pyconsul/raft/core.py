@@ -246,12 +246,12 @@ class Raft(RaftState):
         """
         on_read.ask(self, context, lease)
 
-    def answer_leased_reads(self) -> None:
+    def answer_leased_reads(self, due_ticks: int = 0) -> None:
         """Answers the pending reads for which the leader's lease is enough, if the lease is valid.
 
-        Call this only if no tick is overdue, and before ``ready``, which starts a heartbeat round for remaining reads.
+        Call this before ``ready``, which starts a heartbeat round for remaining reads. See ``has_lease`` for the ticks.
         """
-        on_read.answer_leased(self)
+        on_read.answer_leased(self, due_ticks)
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Writes the first entry of a new cluster. Several servers may do this if they use the same configuration.

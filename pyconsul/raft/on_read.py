@@ -27,10 +27,10 @@ def ask(raft: RaftState, context: int, lease: bool) -> None:
         raft.read_states.append(ReadState(context, 0))
 
 
-def answer_leased(raft: RaftState) -> None:
+def answer_leased(raft: RaftState, due_ticks: int) -> None:
     """Answers the reads for which the leader's lease is enough. If the lease is not valid, they wait for a round."""
     reads = raft.reads
-    if reads.leased and raft.has_lease():
+    if reads.leased and raft.has_lease(due_ticks):
         leased, reads.leased = reads.leased, []
         for requester, context in leased:
             raft.answer_read(requester, context, raft.log.commit)

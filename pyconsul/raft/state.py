@@ -194,7 +194,7 @@ class RaftState:
         """
         return dict(self.peers)
 
-    def has_lease(self) -> bool:
+    def has_lease(self, due_ticks: int = 0) -> bool:
         """Returns whether this leader may answer reads from its state machine, once ``commit_index`` is applied.
 
         There is no lease until an entry of this term is committed. From then on, a sole voter always has one. Any other
@@ -203,7 +203,7 @@ class RaftState:
         dissertation, section 6.4.1). The election in a leadership transfer does not wait for that timeout, so sending
         TimeoutNow gives up the lease until the next term.
 
-        After a pause, the driver must first account for the missed time with ``tick`` or ``paused_for``.
+        ``due_ticks`` have passed by the driver's clock, but were not yet given to ``tick`` or ``paused_for``.
         """
         if self.role is not LEADER or self.log.commit < self.noop_index:
             return False
@@ -212,7 +212,7 @@ class RaftState:
         if not self.config.check_quorum or self.lease_given_up:
             return False
         start = self.rounds.confirmed_tick
-        return start is not None and self.ticks - start < self.config.lease_ticks
+        return start is not None and self.ticks + due_ticks - start < self.config.lease_ticks
 
     def is_confirmed(self) -> bool:
         """Returns whether a quorum confirmed this leader within the lease period, even if the lease was given up.

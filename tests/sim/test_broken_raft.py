@@ -136,7 +136,10 @@ def a_heartbeat_answer_speaks_of_unsynced_entries(patch: Patch) -> None:
 
 @bug(INVALID_LEASE)
 def the_lease_never_ends(patch: Patch) -> None:
-    patch.setattr(Raft, "has_lease", lambda self: self.role is RaftRole.LEADER and self.log.commit >= self.noop_index)
+    def for_ever(self: Raft, due_ticks: int = 0) -> bool:
+        return self.role is RaftRole.LEADER and self.log.commit >= self.noop_index
+
+    patch.setattr(Raft, "has_lease", for_ever)
 
 
 @bug(INVALID_LEASE)
@@ -163,10 +166,10 @@ def the_lease_forgets_a_standstill(patch: Patch) -> None:
 def the_lease_begins_before_the_first_commit(patch: Patch) -> None:
     has_lease = Raft.has_lease
 
-    def early(self: Raft) -> bool:
+    def early(self: Raft, due_ticks: int = 0) -> bool:
         noop, self.noop_index = self.noop_index, 0
         try:
-            return has_lease(self)
+            return has_lease(self, due_ticks)
         finally:
             self.noop_index = noop
 

@@ -23,7 +23,7 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership import expiry, lock_delays, session_timers
 from pyconsul.server.peer_rpc import rpc_methods
 from pyconsul.server.peer_rpc.consensus_rpc import ConsensusHandlers
-from pyconsul.server.replication import disk_writer, ticks
+from pyconsul.server.replication import disk_writer
 from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -175,7 +175,8 @@ def entries_of_a_newer_version_are_skipped(patch: Patch) -> None:
 @bug(INVALID_LEASE)
 def the_lease_is_not_checked_after_a_pause(patch: Patch) -> None:
     """A paused leader trusts its expired lease, so a default read returns old data after a failover."""
-    patch.setattr(ticks, "LATE_TICKS_MAX", 1e9)
+    has_lease = Raft.has_lease
+    patch.setattr(Raft, "has_lease", lambda self, due_ticks=0: has_lease(self))
 
 
 @bug(INVALID_LEASE)
@@ -252,7 +253,7 @@ def _pause_and_isolate_the_leader(self: Nemesis) -> None:
 
 @bug("stale leader read")
 def a_leader_answers_for_its_followers_without_a_lease(patch: Patch) -> None:
-    def hasty(raft: Raft) -> None:
+    def hasty(raft: Raft, due_ticks: int) -> None:
         if raft.log.commit < raft.noop_index:
             return  # an index of an earlier term would stop the follower, which is another bug
         reads = raft.reads

@@ -1,53 +1,55 @@
-"""Ticks: the lease is measured in them, so none may get lost when the timer is late."""
+"""Ticks: the lease is measured in them, so their number depends on the clock alone, and not on the timer."""
 
 import pytest
 
 from pyconsul.server.replication.ticks import Ticks
+from tests.unit.server.replication.kit import TICK, ReplicaSet
 
 
-class Clock:
-    seconds = 100.0
+class Driver:
+    """Takes the ticks whenever it is woken. ``taken`` has each result."""
 
-    def __call__(self) -> float:
-        return self.seconds
+    def __init__(self, cluster: ReplicaSet) -> None:
+        self.server = cluster.add("a")
+        self.taken: list[tuple[int, int]] = []
+        self.ticks: Ticks = self.server.call(Ticks, self.server.process.monotonic, TICK, self._wake)
+
+    def _wake(self) -> None:
+        self.taken.append(self.ticks.take())
+        self.ticks.wake_for_next()
 
 
-@pytest.mark.parametrize(
-    ("delays", "counts"),
-    [
-        pytest.param([1, 1, 1], [1, 1, 1], id="punctual"),
-        pytest.param([1.25] * 8, [1, 1, 1, 2] * 2, id="fractions add up"),
-        pytest.param([7.5, 1.5, 1], [7, 2, 1], id="pause"),
-        pytest.param([0, 0.5, 2], [1, 1, 2], id="early ticks leave no debt"),
-    ],
-)
-def test_the_tick_counter_returns_the_whole_ticks_since_its_last_call_and_at_least_one(
-    delays: list[float], counts: list[int]
+@pytest.mark.parametrize("late_ticks", [-0.5, 0, 0.25, 1.5])
+def test_the_number_of_ticks_is_the_same_however_late_or_early_the_timer_fires(
+    cluster: ReplicaSet, late_ticks: float
 ) -> None:
-    clock, counted = Clock(), []
-    ticks = Ticks(clock, 0.25)
-    for delay in delays:
-        clock.seconds += delay * 0.25
-        counted.append(ticks.count())
-    assert counted == counts
+    driver = Driver(cluster)
+    driver.server.process.loop.late_seconds = late_ticks * TICK
+    driver.ticks.start()
+    cluster.tick(40.5)
+    assert sum(map(sum, driver.taken)) + driver.ticks.due() == 40
+    assert driver.ticks.due() <= 2
 
 
-def test_the_tick_counter_ignores_the_time_before_it_was_started() -> None:
-    clock = Clock()
-    ticks = Ticks(clock, 0.25)
-    clock.seconds += 10
-    ticks.start()
-    clock.seconds += 0.5
-    assert ticks.count() == 2
+def test_the_ticks_that_fall_due_while_the_timer_is_late_count_as_missed(cluster: ReplicaSet) -> None:
+    driver = Driver(cluster)
+    driver.ticks.start()
+    cluster.block(7.5 * TICK)
+    cluster.tick(0.5)
+    assert driver.taken == [(1, 6), (1, 0)]
 
 
-def test_a_tick_is_overdue_if_the_counter_is_not_started_or_the_tick_is_half_an_interval_late() -> None:
-    clock = Clock()
-    clock.seconds = 0.0
-    ticks = Ticks(clock, 2.0)
-    assert ticks.late_from <= clock()
-    ticks.start()
-    assert ticks.late_from == 3.0
-    clock.seconds = 10.0
-    ticks.count()
-    assert ticks.late_from == 13.0
+def test_a_timer_that_fires_a_millisecond_early_finds_its_tick_due(cluster: ReplicaSet) -> None:
+    driver = Driver(cluster)
+    driver.server.process.loop.late_seconds = -0.001
+    driver.ticks.start()
+    cluster.tick(3)
+    assert driver.taken == [(1, 0)] * 3
+
+
+def test_no_ticks_are_counted_for_the_time_before_the_start(cluster: ReplicaSet) -> None:
+    driver = Driver(cluster)
+    cluster.tick(10.5)
+    driver.ticks.start()
+    cluster.tick(1.75)
+    assert (driver.taken, driver.ticks.due()) == ([(1, 0)], 0)
