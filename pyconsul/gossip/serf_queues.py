@@ -16,6 +16,11 @@ class SerfQueues:
             BroadcastQueue(multiplier, members, finished, QUEUE_SIZE_MAX) for _ in range(3)
         )
 
+    @property
+    def size(self) -> int:
+        """The bytes in all queues."""
+        return self.intents.size + self.queries.size + self.events.size
+
     def fetch(self, overhead: int, limit: int) -> list[bytes]:
         """Returns broadcasts, as SWIM user messages, that fit into ``limit`` bytes with ``overhead`` added to each."""
         messages: list[bytes] = []

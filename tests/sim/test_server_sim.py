@@ -60,7 +60,8 @@ def test_the_same_seed_gives_the_same_trace() -> None:
 
 @pytest.mark.gate
 def test_without_faults_no_request_is_refused_or_has_an_unknown_outcome() -> None:
-    cluster = run_seed(1, 6.0, frozenset(FAULTS))
+    """The run outlasts the four seconds for which all clients may wait for a server that has stopped."""
+    cluster = run_seed(1, 7.0, frozenset(FAULTS))
     counts = cluster.checker.counts
     assert counts["writes"] > 5
     assert not [what for what in counts if "refused" in what or "unknown" in what or what.startswith("nemesis")]

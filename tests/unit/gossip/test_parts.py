@@ -301,3 +301,19 @@ def test_the_keyring_file_is_loaded_or_refused_without_showing_keys(tmp_path: Pa
     with pytest.raises(CorruptionError, match=r"is damaged \(at line 1, column 2\)") as caught:
         load_keyring(path)
     assert "'s'" not in str(caught.value)
+
+
+def test_a_periodic_timer_without_work_has_no_deadline_and_resumes_in_its_phase():
+    context, work, ran = GossipContext(seeded_random(1)), [], []
+    context.every(2.0, lambda: ran.append(work.pop()), lambda: bool(work))
+    first = context.deadline()
+    context.enter(first)
+    context.run_due()
+    assert context.deadline() is None
+
+    context.enter(first + 7)
+    work.append("broadcast")
+    assert context.deadline() == pytest.approx(first + 8)
+    context.enter(context.deadline())
+    context.run_due()
+    assert ran == ["broadcast"]

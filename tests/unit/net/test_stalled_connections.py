@@ -15,6 +15,7 @@ from pyconsul.net.raft_transport import (
     LOSSY_STALLS,
     STALLED_BYTES_MAX,
     RaftTransport,
+    _Peer,
 )
 from pyconsul.net.retransmission import InFlight
 from tests.sim.runtime import IO, Process, Runtime
@@ -179,3 +180,24 @@ def test_a_link_that_stalls_often_is_reported_as_lossy_and_logged_once(link, cap
         link.wait(pause)
     assert link.lossy == [PEER] * reports
     assert caplog.messages == ["the link to a raft peer loses packets"] * warnings
+
+
+def test_heartbeats_on_a_working_link_postpone_the_check_so_that_it_never_runs(link, monkeypatch):
+    link.connect()
+    link.wait(1)
+    monkeypatch.setattr(_Peer, "_check", check := Mock())
+    for _ in range(10):
+        link.send()
+        link.wait(0.1)
+    check.assert_not_called()
+
+
+def test_heartbeats_on_a_stalled_link_do_not_postpone_the_check(link):
+    connection = link.connect()
+    link.wait(1)
+    link.send()
+    connection.in_flight = STALLED
+    link.wait(0.1)
+    link.send()
+    link.wait(CHECK_SECONDS)
+    assert link.pending
