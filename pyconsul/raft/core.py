@@ -80,7 +80,15 @@ class Raft(RaftState):
             elif not self.keeps_leader:
                 self.set_leader("")
 
+    def ticks_until_timeout(self) -> int:
+        """Returns in how many ticks the next heartbeat or election is due. Until then, ticks may be run in a batch."""
+        if self.role is not LEADER:
+            return max(1, self.election_timeout - self.election_elapsed)
+        return self.config.heartbeat_ticks - self.heartbeat_elapsed if self.peers else self.config.election_ticks
+
     def _tick_leader(self) -> None:
+        if not self.peers and self.transfer is None:
+            return
         if self.config.check_quorum and not self._quorum_active():
             self.become_follower(self.term, "")
             return

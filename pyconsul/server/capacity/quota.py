@@ -79,6 +79,7 @@ class Quota:
         # Writes pass unchecked until ``Log.bytes_added`` plus the queued bytes reach this value. It is 0 if, at the
         # last tick, this server was not the leader or a restore was in progress.
         self._unchecked_to = 0.0
+        self._is_outdated = True
         # The largest disk sizes of instances and of tokens. Both are set when the leader finds the state at the disks'
         # limit, and cleared when the state is below it. They are valid only for the store with the epoch ``_epoch``.
         self._ceilings: dict[DataKind, float] = {}
@@ -103,18 +104,20 @@ class Quota:
             self._fitting_restore = id_
 
     def tick(self) -> None:
-        """Recomputes how much the state may grow. Call it after each Raft tick."""
-        self._unchecked_to = 0.0
-        if self._raft.is_leader:
-            store, core, disk_limit = self._raft.machine.store, self._raft.core, self._disks.state_bytes_max()
-            if store.restoring is None:
-                limit, _ = lower_limit(self.quota_bytes, disk_limit)
-                self._unchecked_to = core.log.bytes_added + limit - store.size - core.uncommitted.size
-            self._admitted = {kind: min(size, self._pending_bytes) for kind, size in self._admitted.items()}
-            self._update_ceilings(disk_limit)
-        else:
+        """Makes the next write recompute how much the state may grow. Call it in the upkeep of ``RaftLoop``."""
+        self._unchecked_to, self._is_outdated = 0.0, True
+        if not self._raft.is_leader:
             self._ceilings.clear()
         self._disks.tick()
+
+    def _recompute(self) -> None:
+        self._is_outdated = False
+        store, core, disk_limit = self._raft.machine.store, self._raft.core, self._disks.state_bytes_max()
+        if store.restoring is None:
+            limit, _ = lower_limit(self.quota_bytes, disk_limit)
+            self._unchecked_to = core.log.bytes_added + limit - store.size - core.uncommitted.size
+        self._admitted = {kind: min(size, self._pending_bytes) for kind, size in self._admitted.items()}
+        self._update_ceilings(disk_limit)
 
     def refusal(self) -> str:
         """Returns the error text for growth if the state is at its limit, otherwise an empty string."""
@@ -127,6 +130,8 @@ class Quota:
         The error is an ApplyError because only then does anti-entropy go on with other writes.
         """
         raft = self._raft
+        if self._is_outdated and raft.is_leader:
+            self._recompute()
         if raft.core.log.bytes_added + raft.queued_bytes < self._unchecked_to:
             return None
         if isinstance(command, RestorePiece):

@@ -106,10 +106,10 @@ class PeerHealth:
     async def _pause(self) -> None:
         """Waits for the next poll, or until the Raft configuration changes.
 
-        So a new server is asked at once, before autopilot would promote it.
+        So a new server is asked at once, before autopilot would promote it. A single server has nobody to poll.
         """
         with suppress(TimeoutError):
-            async with asyncio.timeout(POLL_SECONDS):
+            async with asyncio.timeout(POLL_SECONDS if self._raft.core.peers else None):
                 await self._reconfigured.wait()
 
     async def refresh(self) -> set[str]:

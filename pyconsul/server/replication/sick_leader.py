@@ -64,7 +64,7 @@ This backoff does not apply if the successor's disk is full, or one save takes `
 class SickLeader:
     """A watchdog that transfers leadership away from this server when a healthier server could lead.
 
-    Call ``tick`` after each Raft tick, and ``set_full`` when the disk of ``data_dir`` becomes full or has space again.
+    Call ``tick`` after Raft's ticks, and ``set_full`` when the disk of ``data_dir`` becomes full or has space again.
     ``timers_restarted_until()`` returns when the last timer expires that this leader restarted after its election.
     """
 
@@ -96,12 +96,12 @@ class SickLeader:
         self._health.update()
         self._start_attempts()
 
-    def tick(self) -> None:
+    def tick(self, ticks: int) -> None:
         if not self._raft.is_leader:
             if leader := self._raft.core.leader_id:
                 self._predecessor, self._ticks_in_office, self._backs_off = leader, 0, False
             return
-        self._ticks_in_office += 1
+        self._ticks_in_office += ticks
         if self._predecessor and self._ticks_in_office <= PREDECESSOR_TICKS and self._is_slow(self._predecessor):
             self._backs_off, self._backoff_until = True, self._clock.monotonic() + BACKOFF_SECONDS
         self._start_attempts()

@@ -10,6 +10,7 @@ from pyconsul.errors import DecodeError, LeadershipLostError, NotLeaderError, St
 from pyconsul.raft.messages import NORMAL, AppendReply, AppendRequest, Entry, SnapshotChunk
 from pyconsul.server.replication import snapshotter
 from pyconsul.server.replication.failures import FRAMES_MAX, describe, locate
+from pyconsul.server.replication.raft_loop import PERIOD_SECONDS_MAX
 from pyconsul.state.fsm.commands import KVSet, encode
 from tests.unit.server.replication.kit import Replica, ReplicaSet, address, raising, types
 
@@ -121,10 +122,10 @@ def test_a_scheduled_snapshot_is_not_written_after_a_fatal_error(
     assert server.failure() and server.snapshot_files() == []
 
 
-def test_an_unreported_error_of_the_disk_thread_stops_the_server_at_the_next_tick(cluster: ReplicaSet) -> None:
+def test_an_unreported_error_of_the_disk_thread_stops_the_server_when_it_next_wakes(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     error = server.raft.writer.failure = MemoryError()
-    cluster.tick()
+    cluster.wait(PERIOD_SECONDS_MAX)
     assert server.failure() is error
 
 

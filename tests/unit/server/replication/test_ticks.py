@@ -16,7 +16,7 @@ class Driver:
 
     def _wake(self) -> None:
         self.taken.append(self.ticks.take())
-        self.ticks.wake_for_next()
+        self.ticks.wake_after(1)
 
 
 @pytest.mark.parametrize("late_ticks", [-0.5, 0, 0.25, 1.5])
