@@ -1,5 +1,6 @@
-"""Measures agents that get no requests: a single server, and three servers with a client agent.
+"""Measures quiet agents: a single server, and three servers with a client agent.
 
+Each server gets the requests of a Docker engine that starts no container. The client agent gets none.
 All programs run at the same time, with their default timing. CPU time and wake-ups are those of all threads.
 """
 
@@ -10,6 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from compat.bench.peers import Peer, PeerProcess, Pyconsul, peer_makers
+from compat.bench.resting_engine import RestingEngine
 from compat.bench.results import Results
 
 MIB = 1_048_576
@@ -26,9 +28,11 @@ def scheduled(agent: PeerProcess) -> tuple[float, int, int]:
 def start_agents(single: Peer, cluster: Peer, stack: ExitStack) -> dict[str, PeerProcess]:
     """Returns them by role."""
     (alone,) = stack.enter_context(single.running(1))
-    stack.enter_context(cluster.running(3))
+    servers = stack.enter_context(cluster.running(3))
     assert isinstance(cluster, Pyconsul)
     client = stack.enter_context(cluster.client_agent())
+    for server in (alone, *servers):
+        stack.enter_context(RestingEngine(server).running())
     leader, follower = cluster.leader_and_follower()
     return {"single server": alone, "leader of three": leader, "follower": follower, "client agent": client}
 
