@@ -13,7 +13,7 @@ import socket
 import sys
 from importlib.util import find_spec
 
-from pyconsul.agent.process.lazy_modules import OF_ALL_AGENTS, OF_SERVERS
+from pyconsul.agent.process.lazy_modules import LARGE, OF_ALL_AGENTS, OF_SERVERS
 from pyconsul.system.lazy_import import preload
 
 AT_THE_START = (
@@ -64,7 +64,9 @@ def serve() -> None:
 
 if __name__ == "__main__":
     gc.disable()
-    preload((*AT_THE_START, *OF_ALL_AGENTS, *OF_SERVERS, *filter(find_spec, OPTIONAL)), logging.getLogger(__name__))
+    preload(
+        (*AT_THE_START, *OF_ALL_AGENTS, *OF_SERVERS, *LARGE, *filter(find_spec, OPTIONAL)), logging.getLogger(__name__)
+    )
     gc.freeze()
     gc.enable()
     serve()

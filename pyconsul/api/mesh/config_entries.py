@@ -47,12 +47,14 @@ def _may_read(call: Call) -> None:
         call.access.require(permission, name)
 
 
-def _is_long(call: Call) -> bool:
-    return len(read_body(call)) > LONG_ENTRY_BYTES
+def _is_slow_to_validate(call: Call) -> bool:
+    """Returns whether the entry is long, or has a certificate, whose library may still have to be imported."""
+    body = read_body(call)
+    return len(body) > LONG_ENTRY_BYTES or b"inline-certificate" in body
 
 
 def _may_write(call: Call) -> None:
-    entry = (unvalidated_entry if _is_long(call) else entry_of)(call.fields["entry"])
+    entry = (unvalidated_entry if _is_slow_to_validate(call) else entry_of)(call.fields["entry"])
     call.access.require(write_permission(entry.kind), entry.name)
 
 
@@ -90,7 +92,7 @@ def _named(call: Call) -> tuple[str, str]:
 
 async def write(call: Call) -> Response:
     given = call.fields["entry"]
-    entry = await asyncio.to_thread(entry_of, given) if _is_long(call) else entry_of(given)
+    entry = await asyncio.to_thread(entry_of, given) if _is_slow_to_validate(call) else entry_of(given)
     command = ConfigEntrySet(entry, _cas_index(call))
     await call.read(ReadMode.DEFAULT)
     raise_first(write_conflicts(call.api.consensus.store.config_entries, command.entry))

@@ -74,10 +74,10 @@ def import_lazy_modules():
     On a busy machine, that thread may outlast a test's first look at the agent. The objects and reference cycles that
     the imports leave once would then count as a leak.
     """
-    from pyconsul.agent.process.lazy_modules import OF_ALL_AGENTS, OF_SERVERS
+    from pyconsul.agent.process.lazy_modules import LARGE, OF_ALL_AGENTS, OF_SERVERS
     from pyconsul.system.lazy_import import preload
 
-    preload([*OF_ALL_AGENTS, *OF_SERVERS, "aiohttp", "jwt"], logging.getLogger())
+    preload([*OF_ALL_AGENTS, *OF_SERVERS, *LARGE, "aiohttp", "jwt"], logging.getLogger())
 
 
 def main():

@@ -50,15 +50,16 @@ class Installation:
 
     def late_imports(self, pid: int) -> set[str]:
         """What the process has tried to import after ``replace``."""
-        return {name for name in self._imports(pid) if name.startswith("late:")}
+        return {name for name in self.imports(pid) if name.startswith("late:")}
 
     def unloaded(self, pid: int) -> set[str]:
         """The modules that the process lacks, although one of its own modules may import them later."""
-        loaded = self._imports(pid) | set(sys.builtin_module_names)
+        loaded = self.imports(pid) | set(sys.builtin_module_names)
         own = (name for name in loaded if name.startswith("pyconsul"))
         return {each for name in own for each in deferred_imports(name)} - loaded
 
-    def _imports(self, pid: int) -> set[str]:
+    def imports(self, pid: int) -> set[str]:
+        """What the process has imported, or tried to."""
         return set(Path(f"{self.folder}.{pid}.imports").read_text().split())
 
 
