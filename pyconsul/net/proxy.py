@@ -21,6 +21,11 @@ A proxy would return the metadata of its own machine, including that machine's c
 """
 
 
+def names_proxy(scheme: str, environ: Mapping[str, str] = os.environ) -> bool:
+    """Returns whether the environment sets a proxy for the scheme, even if ``proxy_for`` leaves some hosts out."""
+    return bool(_variable(f"{scheme}_proxy", environ))
+
+
 def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
     """Returns the URL of the proxy to use for ``url``, or None to connect directly.
 
@@ -52,7 +57,7 @@ def describe_route(url: str, environ: Mapping[str, str] = os.environ) -> str:
     if proxy := proxy_for(url, environ):
         address = proxy.rpartition("@")[2].rpartition("://")[2].rstrip("/")
         return f"{parts.hostname} is reached through the proxy {address} of {name}, unless NO_PROXY lists it"
-    return f"{parts.hostname} is reached directly, without {name}" if _variable(name, environ) else ""
+    return f"{parts.hostname} is reached directly, without {name}" if names_proxy(parts.scheme, environ) else ""
 
 
 def proxy_note(url: str) -> str:

@@ -18,7 +18,7 @@ from pyconsul.net.outbound.http1 import ResponseReader, encode_head
 from pyconsul.net.outbound.message import Headers
 from pyconsul.net.outbound.stream import OutboundStream
 from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls, secure
-from pyconsul.net.proxy import proxy_for
+from pyconsul.net.proxy import names_proxy, proxy_for
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import errno_text
 
@@ -36,9 +36,11 @@ SOCKS_ERRORS = {
 def proxy_of(scheme: str, address: str, given: str | None = None) -> Url | None:
     """Returns the proxy through which to reach ``host:port``, or None for a direct connection.
 
-    ``given`` overrides the environment's proxy variables: it is a proxy URL, or "" for no proxy. Raises OSError if the
-    address or the proxy URL is invalid.
+    ``given`` overrides the environment's proxy variables: it is a proxy URL, or "" for no proxy. Raises OSError if
+    there is a proxy, and its URL or the address is invalid.
     """
+    if given is None and not names_proxy(scheme):
+        return None
     host, port = dial_target(address)
     source = f"{scheme.upper()}_PROXY" if given is None else "the configured proxy"
     try:
@@ -69,11 +71,14 @@ def basic_authorization(header: str, url: Url) -> Headers:
     return [(header, f"Basic {b64encode(b':'.join(credentials)).decode()}")] if credentials else []
 
 
-@asynccontextmanager
-async def connected(address: str, tls: Tls | None = None, proxy: Url | None = None) -> AsyncIterator[OutboundStream]:
+async def open_stream(address: str, tls: Tls | None = None, proxy: Url | None = None) -> OutboundStream:
     """Opens a connection to ``host:port``, tunneled through ``proxy`` if there is one. Raises OSError on failure."""
+    if proxy is None and tls is None:
+        return await dial(address)
     host, port = dial_target(address)
-    with closing(await (dial(address) if proxy is None else dial_proxy(proxy, tls or Tls()))) as stream:
+    with ExitStack() as on_failure:
+        stream = await (dial(address) if proxy is None else dial_proxy(proxy, tls or Tls()))
+        on_failure.callback(stream.close)
         if proxy is not None:
             try:
                 await (_socks if proxy.scheme in SOCKS else _connect)(stream, proxy, host, port)
@@ -81,6 +86,14 @@ async def connected(address: str, tls: Tls | None = None, proxy: Url | None = No
                 raise ConnectionError(f"proxy {proxy.address}: {error}") from error
         if tls is not None:
             await secure(stream, host, tls)
+        on_failure.pop_all()
+    return stream
+
+
+@asynccontextmanager
+async def connected(address: str, tls: Tls | None = None, proxy: Url | None = None) -> AsyncIterator[OutboundStream]:
+    """Opens a connection as ``open_stream`` does, and closes it at the end of the block."""
+    with closing(await open_stream(address, tls, proxy)) as stream:
         yield stream
 
 

@@ -59,7 +59,8 @@ class OutboundStream(asyncio.Protocol):
         """Returns up to ``bytes_max`` bytes, or b"" at the end of the stream. Raises OSError if the connection
         broke.
         """
-        await asyncio.sleep(0)
+        if self._buffer or self._has_ended:
+            await asyncio.sleep(0)  # Every read yields to the event loop, even if it need not wait.
         while not self._buffer and not self._has_ended:
             if self._paused is not None and not self._paused.is_closing():
                 paused, self._paused = self._paused, None
