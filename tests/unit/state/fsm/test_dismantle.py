@@ -3,8 +3,9 @@
 import gc
 import weakref
 
-from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.commands import KVDeleteTree, KVSet
+from pyconsul.model.txn import KVOp
+from pyconsul.state.fsm.apply import TIDY_KEYS, StateMachine
+from pyconsul.state.fsm.commands import ExpiringTxn, KVDeleteTree, KVSet
 from pyconsul.state.sorted_map import BLOCK_MAX
 from pyconsul.state.store import Store
 
@@ -41,6 +42,16 @@ def test_keys_of_a_large_recursive_delete_are_freed_in_steps() -> None:
         steps += 1
     assert steps > KEYS // BLOCK_MAX
     machine.tidy()  # nothing is left, and nothing happens
+
+
+def test_one_step_frees_far_fewer_keys_if_they_have_a_ttl_because_each_takes_longer() -> None:
+    machine, count = StateMachine(Store()), TIDY_KEYS
+    machine.apply(1, ExpiringTxn([KVOp("set", b"%d" % number) for number in range(count)], [1000] * count, 1))
+    machine.apply(2, KVDeleteTree(b""))
+    assert machine.tidy() and len(machine.store.kv.deadlines) >= count / 2
+    while machine.tidy():
+        pass
+    assert len(machine.store.kv.deadlines) == 0
 
 
 def test_keys_of_many_small_recursive_deletes_are_freed_in_one_step() -> None:
