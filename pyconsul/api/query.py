@@ -134,17 +134,17 @@ class QueryCache:
     """A cache of parsed query strings that many requests have in common.
 
     It keeps two kinds. Query strings without values, such as ``recurse`` or ``raw&consistent``, are few. The most
-    recent ones with ``index`` repeat because all clients that one change wakes send the same next request. A query
-    string with a token is never cached.
+    recent ones with ``index`` repeat because all clients that one change wakes send the same next request, and so
+    do those with only a ``ttl``. A query string with a token is never cached.
     """
 
     ENTRIES_MAX = 64
-    """The maximum number of cached query strings with ``index``, and likewise of those without values."""
+    """The maximum number of cached query strings with values, and likewise of those without values."""
     QUERY_BYTES_MAX = 256
 
     def __init__(self) -> None:
         self._cache: dict[bytes, Query] = {}
-        self._blocking: deque[bytes] = deque()
+        self._with_values: deque[bytes] = deque()
         self.find = self._cache.get
         """Returns the cached query for a raw query string, or None."""
 
@@ -152,10 +152,10 @@ class QueryCache:
         """Caches a parsed query string if it is likely to be repeated. ``raw`` must not be in the cache yet."""
         if not query or len(raw) > self.QUERY_BYTES_MAX or "token" in query:
             return
-        if "index" in query:
-            if len(self._blocking) == self.ENTRIES_MAX:
-                del self._cache[self._blocking.popleft()]
-            self._blocking.append(raw)
+        if "index" in query or (raw.startswith(b"ttl=") and b"&" not in raw):
+            if len(self._with_values) == self.ENTRIES_MAX:
+                del self._cache[self._with_values.popleft()]
+            self._with_values.append(raw)
             self._cache[raw] = query
-        elif b"=" not in raw and len(self._cache) - len(self._blocking) < self.ENTRIES_MAX:
+        elif b"=" not in raw and len(self._cache) - len(self._with_values) < self.ENTRIES_MAX:
             self._cache[raw] = query

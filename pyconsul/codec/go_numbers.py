@@ -95,6 +95,9 @@ def parse_int_literal(text: str, *, signed: bool) -> int:
 
 def parse_duration(text: str) -> int:
     """Parses a duration (``1h5m``, ``300ms``, ``-1.5h``) into nanoseconds, as Go's ``time.ParseDuration`` does."""
+    unit = text[:6].lstrip(_DIGITS) + text[6:]
+    if unit != text and unit in UNITS_NS:  # The usual form, such as 30s. Six digits are too few to overflow.
+        return int(text[: -len(unit)]) * UNITS_NS[unit]
     rest = text[1:] if text[:1] in ("+", "-") else text
     if rest == "0":
         return 0

@@ -612,6 +612,13 @@ def test_the_query_string_cache_keeps_the_newest_blocking_queries_but_no_tokens(
     assert cache.find(b"index=1&%74oken=secret") is None
 
 
+def test_the_query_string_cache_keeps_a_ttl_unless_it_comes_with_an_index_that_will_not_repeat() -> None:
+    cache = QueryCache()
+    for raw in (b"ttl=30s", b"ttl=30s&cas=7"):
+        cache.keep(raw, Query.parse(raw))
+    assert cache.find(b"ttl=30s") is not None and cache.find(b"ttl=30s&cas=7") is None
+
+
 async def test_a_name_that_is_too_long_for_the_regexp_of_a_query_template_is_refused() -> None:
     api, template = MemoryAgent(), {"Type": "name_prefix_match", "Regexp": "(a?b?){200}z"}
     await api.ask("POST", "/v1/query", {"Name": "a", "Template": template, "Service": {"Service": "web"}})
